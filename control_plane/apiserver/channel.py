@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+from collections import deque
 from collections.abc import Awaitable, Callable, Collection
 from functools import lru_cache, partial
 
@@ -16,6 +17,7 @@ from multidict import CIMultiDict
 
 from component_base.program import logs
 from component_base.transport import frames
+from control_plane.apiserver.balancing import BURST_REQUESTS
 from control_plane.apiserver.compression import pieces
 from control_plane.apiserver.http1.requests import MAX_HEADERS
 from control_plane.apiserver.messages import BodyTooLarge, Connection, Request, Response, request_of
@@ -23,6 +25,8 @@ from control_plane.apiserver.turns import Turns
 from control_plane.client import channel_frames as wire
 
 _PIECE_BYTES = 256 * 1024
+# So many requests of a channel begin in one iteration of the event loop. Other clients wait for those.
+_REQUESTS_PER_TURN = 8
 _NAME = re.compile(r"[A-Za-z0-9-]{1,64}")
 # These belong to an HTTP connection, and must not reach a backend that a request is proxied to.
 _OF_CONNECTIONS = frozenset({"connection", "upgrade", "transfer-encoding", "content-length", "expect"})
@@ -35,6 +39,8 @@ class _Broken(Exception):
 
 
 class ChannelConnection(asyncio.Protocol):
+    is_multiplexed = True
+
     def __init__(
         self,
         transport: asyncio.Transport,
@@ -42,15 +48,19 @@ class ChannelConnection(asyncio.Protocol):
         handler: Callable[[Request], Awaitable[Response]],
         is_draining: Callable[[], bool],
         on_lost: Callable[[ChannelConnection], None],
+        on_active: Callable[[], None] = lambda: None,
     ) -> None:
         """Take over a connection whose client has asked for Balsa's multiplexed channel protocol,
         and confirm that to it."""
         self._transport, self._client, self._handler = transport, client, handler
-        self._is_draining, self._on_lost = is_draining, on_lost
+        self._is_draining, self._on_lost, self._on_active = is_draining, on_lost, on_active
+        self.requests = 0
         self._loop = asyncio.get_running_loop()
         self._reader = frames.FrameReader(wire.MAX_REQUEST_BYTES)
         self._writer = frames.FrameWriter(transport)
         self._tasks: dict[int, asyncio.Task[None]] = {}
+        self._turns: deque[asyncio.Event] = deque()  # each lets the next requests begin
+        self._in_last_turn = 0
         self._writable = asyncio.Event()
         self._writable.set()
         self.idle_since = self._loop.time()
@@ -63,6 +73,9 @@ class ChannelConnection(asyncio.Protocol):
 
     def close(self) -> None:
         self._transport.close()
+
+    def move(self) -> None:
+        self._writer.send(0, wire.MOVE)
 
     # -- asyncio.Protocol --
 
@@ -97,7 +110,26 @@ class ChannelConnection(asyncio.Protocol):
             return
         if kind != wire.REQUEST or number in self._tasks or len(self._tasks) >= wire.MAX_REQUESTS:
             raise _Broken("a frame is no request, repeats a number, or is one too many")
-        self._tasks[number] = self._loop.create_task(self._serve(number, self._request(payload)))
+        serving = self._serve(number, self._request(payload), self._join_turn())
+        self._tasks[number] = self._loop.create_task(serving)
+        self.requests += 1
+        if self.requests == BURST_REQUESTS:
+            self._on_active()
+
+    def _join_turn(self) -> asyncio.Event:
+        """Return the event that is set when the next request may begin."""
+        if not self._turns:
+            self._loop.call_soon(self._begin_turn)
+        if not self._turns or self._in_last_turn == _REQUESTS_PER_TURN:
+            self._turns.append(asyncio.Event())
+            self._in_last_turn = 0
+        self._in_last_turn += 1
+        return self._turns[-1]
+
+    def _begin_turn(self) -> None:
+        self._turns.popleft().set()
+        if self._turns:
+            self._loop.call_soon(self._begin_turn)
 
     def _request(self, payload: bytes) -> Request:
         """Decode a request from a channel frame. Raises _Broken if its target or headers are not allowed."""
@@ -109,8 +141,9 @@ class ChannelConnection(asyncio.Protocol):
             raise _Broken("a header is not allowed")
         return request_of(method, target, CIMultiDict(headers), self._client, partial(_body, body))
 
-    async def _serve(self, number: int, request: Request) -> None:
+    async def _serve(self, number: int, request: Request, turn: asyncio.Event) -> None:
         try:
+            await turn.wait()
             await self._send(number, await self._handler(request))
         except Exception:
             log.exception("a request could not be answered", method=request.method, path=request.path)

@@ -57,7 +57,8 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     except CertsError as error:
         raise FatalError(str(error)) from error
     sockets = _sockets(settings)
-    http = HTTPServer(server.pipeline, sockets, server.tls_context, _own_socket(settings))
+    siblings = Siblings(sockets[0]) if settings.listen_fds else None
+    http = HTTPServer(server.pipeline, sockets, server.tls_context, _own_socket(settings), siblings)
     await http.start()
     if settings.listen_fds:
         asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, _part, server, http)
@@ -72,8 +73,8 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         *(asyncio.create_task(reloader.run()) for reloader in server.reloaders),
         *(asyncio.create_task(reloading.run()) for reloading in server.reloading),
     ]
-    if settings.listen_fds:
-        tasks.append(asyncio.create_task(_stand_back_without_store(server, http, sockets[0])))
+    if siblings is not None:
+        tasks.append(asyncio.create_task(_stand_back_without_store(server, http, siblings)))
     if args.etcd_servers_file is not None:
         tasks.append(asyncio.create_task(_follow_members(server, args.etcd_servers_file)))
     if settings.compaction_interval_s:
@@ -134,7 +135,7 @@ async def _follow_members(server: Server, file: Path) -> None:
         await tick(MEMBERS_INTERVAL_S)
 
 
-async def _stand_back_without_store(server: Server, http: HTTPServer, shared: socket.socket) -> None:
+async def _stand_back_without_store(server: Server, http: HTTPServer, siblings: Siblings) -> None:
     core = server.core
 
     def tell_watchers(has_store: bool) -> None:
@@ -143,7 +144,7 @@ async def _stand_back_without_store(server: Server, http: HTTPServer, shared: so
 
     await core.feed.synced.wait()
     await StoreMonitor(
-        Siblings(shared), http, core.freshness.store_revision, tell_watchers, server.client.troubled
+        siblings, http, core.freshness.store_revision, tell_watchers, server.client.troubled
     ).run()
 
 

@@ -12,6 +12,8 @@ from typing import Any
 from component_base.program import logs
 from component_base.program.deadlines import Alarm
 from component_base.transport import tls_layer
+from control_plane.apiserver.acceptor import Acceptor
+from control_plane.apiserver.balancer import Balancer, Peers
 from control_plane.apiserver.http1.connection import Handler, HttpConnection, Serving
 
 KEEPALIVE_TIMEOUT_S = 180.0  # the longest wait for a complete request head
@@ -32,21 +34,29 @@ class HTTPServer:
         sockets: Sequence[socket.socket],
         context: ssl.SSLContext,
         bind_own: Callable[[], socket.socket] | None = None,
+        siblings: Peers | None = None,
     ) -> None:
         """Set up an HTTPS server that passes the requests on these listening sockets to `handler`.
 
         `bind_own` makes a socket that no other server shares, and that exists only while this one accepts clients.
+        With `siblings`, the other servers on `sockets`, the load is spread evenly among them.
         """
         self._bind_own = bind_own
         self._serving = Serving(handler)
         self._sockets = sockets
-        self._context = context
         self._listeners: list[asyncio.Server] = []
         self._is_ending = self._has_parted = False
         self._sweep = Alarm(self._close_forgotten)
+        self._accept = tls_layer.accepting(partial(HttpConnection, self._serving), context)
+        self._acceptor: Acceptor | None = None
+        if siblings is not None:
+            balancer = Balancer(siblings, self._serving.connections)
+            self._serving.on_active = balancer.wake
+            self._acceptor = Acceptor(sockets, self._accept, balancer)
 
     async def start(self) -> None:
-        await self._listen([*self._duplicate_sockets(), *self._bind_own_address()])
+        await self._listen_on_shared()
+        await self._listen(self._bind_own_address())
         self._sweep.set(asyncio.get_running_loop().time() + KEEPALIVE_TIMEOUT_S)
 
     async def stand_back(self, until: asyncio.Future[Any]) -> None:
@@ -63,14 +73,17 @@ class HTTPServer:
             await asyncio.wait([until], timeout=STAND_BACK_S)
             if self._has_parted:
                 return
-            await self._listen(self._duplicate_sockets())
+            await self._listen_on_shared()
             await asyncio.sleep(ACCEPT_S)
         self._serving.draining = self._is_ending
         if not self._has_parted:
             await self._listen(self._bind_own_address())
 
-    def _duplicate_sockets(self) -> list[socket.socket]:
-        return [each.dup() for each in self._sockets]
+    async def _listen_on_shared(self) -> None:
+        if self._acceptor is None:
+            await self._listen([each.dup() for each in self._sockets])
+        else:
+            self._acceptor.start()
 
     def _bind_own_address(self) -> list[socket.socket]:
         try:
@@ -81,11 +94,12 @@ class HTTPServer:
 
     async def _listen(self, sockets: Sequence[socket.socket]) -> None:
         loop = asyncio.get_running_loop()
-        accept = tls_layer.accepting(partial(HttpConnection, self._serving), self._context)
         for sock in sockets:
-            self._listeners.append(await loop.create_server(accept, sock=sock, backlog=BACKLOG))
+            self._listeners.append(await loop.create_server(self._accept, sock=sock, backlog=BACKLOG))
 
     def _stop_listening(self) -> None:
+        if self._acceptor is not None:
+            self._acceptor.stop()
         while self._listeners:
             self._listeners.pop().close()
 

@@ -1,9 +1,9 @@
-"""Lets an API server that has lost the store leave new clients to another server on the same listening socket.
+"""Lets the API servers on one listening socket see each other, so that one without the store stands back.
 
 A load balancer would take a server that is not ready out of rotation, but a shared socket does not. A server that
-reaches the store shows this by a POSIX lock on the socket, on the byte at its own PID. The kernel releases the lock
-when the process ends. A server stands back only for one that holds such a lock, so a lone server never does, and
-neither do all of them when the store is slow for all.
+reaches the store shows this by a POSIX lock on the socket. The lock's offset follows from the server's PID, and its
+length is the server's load. The kernel releases it when the process ends. A server stands back only for one that
+holds such a lock, so a lone server never does, and neither do all of them when the store is slow for all.
 """
 
 from __future__ import annotations
@@ -13,10 +13,12 @@ import contextlib
 import fcntl
 import os
 import socket
+import struct
 from collections.abc import Awaitable, Callable
 
 from component_base.program import logs, overload
 from component_base.program.ticks import tick, until_tick
+from control_plane.apiserver.balancing import Load
 from control_plane.apiserver.server import HTTPServer
 from store.client.errors import StoreError
 
@@ -24,6 +26,9 @@ STORE_PROBES, STORE_PROBE_INTERVAL_S, STORE_PROBE_TIMEOUT_S = 2, 1.0, 2.5
 QUIET_PROBE_INTERVAL_S = 4.0
 LONGEST_STORE_PROBE_S = 30.0
 SIBLING_POLL_INTERVAL_S = 0.25
+_CPU_STEPS, _MOST_CPU, _MOST_CONNECTIONS = 1000, 4000, 1 << 17
+_SLOT_BYTES, _MOST_PIDS = 1 << 30, 1 << 23
+_FLOCK = struct.Struct("hhqqi4x")  # Linux's struct flock: type, whence, start, length, PID
 
 log = logs.get("apiserver")
 
@@ -33,13 +38,43 @@ class Siblings:
 
     def __init__(self, shared: socket.socket) -> None:
         self._shared = shared
+        self._has_store = False
+        self._load = Load(0.0, 0)
 
     def tell(self, has_store: bool) -> None:
-        """Tell the other API servers on this socket whether this one reaches the store, by holding or releasing a
-        file lock. Call this repeatedly, since closing any duplicate of the socket drops the lock."""
-        operation = fcntl.LOCK_EX | fcntl.LOCK_NB if has_store else fcntl.LOCK_UN
+        """Tell the other API servers whether this one reaches the store. Call this repeatedly, since closing any
+        duplicate of the socket drops the lock."""
+        self._has_store = has_store
+        self.publish(self._load)
+
+    def publish(self, load: Load) -> bool:
+        """Show the others this server's load if it reaches the store, and return whether it does."""
+        self._load, start = load, os.getpid() * _SLOT_BYTES
+        cpu = min(round(load.cpu * _CPU_STEPS), _MOST_CPU)
+        size = (
+            1 + cpu * _MOST_CONNECTIONS + min(load.connections, _MOST_CONNECTIONS - 1)
+            if self._has_store
+            else 0
+        )
         with contextlib.suppress(OSError, ValueError):  # closed, since this server is leaving
-            fcntl.lockf(self._shared, operation, 1, os.getpid())
+            if size:
+                fcntl.lockf(self._shared, fcntl.LOCK_EX | fcntl.LOCK_NB, size, start)
+            fcntl.lockf(self._shared, fcntl.LOCK_UN, _SLOT_BYTES - size, start + size)
+        return self._has_store
+
+    def loads(self) -> dict[int, Load]:
+        """Return the load of each other server that reaches the store, by its PID."""
+        found, unsearched = {}, [(1, _MOST_PIDS)]
+        with contextlib.suppress(OSError, ValueError):
+            while unsearched:  # the kernel names any one lock of a range
+                first, end = unsearched.pop()
+                wanted = _FLOCK.pack(fcntl.F_WRLCK, 0, first * _SLOT_BYTES, (end - first) * _SLOT_BYTES, 0)
+                kind, _, start, size, _ = _FLOCK.unpack(fcntl.fcntl(self._shared, fcntl.F_GETLK, wanted))
+                if kind != fcntl.F_UNLCK and first <= (pid := start // _SLOT_BYTES) < end:
+                    cpu, connections = divmod(size - 1, _MOST_CONNECTIONS)
+                    found[pid] = Load(cpu / _CPU_STEPS, connections)
+                    unsearched += [each for each in ((first, pid), (pid + 1, end)) if each[0] < each[1]]
+        return found
 
     def any_has_store(self) -> bool:
         try:

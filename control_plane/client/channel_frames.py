@@ -10,6 +10,7 @@ that filters requests or vouches for users. Then both sides send `component_base
     PIECE     server   a piece of a long body
     RESPONSE  server   msgpack of [status, headers, the last piece of the body]
     GOODBYE   server   nothing: the client sends no more, and closes once it has its responses
+    MOVE      server   nothing: it is busier than others, so the client replaces this channel
 
 Responses come in any order. Each request is authenticated, authorized, admitted and audited by itself.
 """
@@ -21,7 +22,7 @@ from typing import Literal
 import msgspec
 
 PREFACE = b"BALSA CHANNEL 1\r\n\r\n"
-REQUEST, CANCEL, PIECE, RESPONSE, GOODBYE = range(5)
+REQUEST, CANCEL, PIECE, RESPONSE, GOODBYE, MOVE = range(6)
 MAX_REQUEST_BYTES = 64 * 1024  # larger ones would hold up the others, and go by HTTP
 MAX_REQUESTS = 256  # the most requests in flight on one channel
 

@@ -1,7 +1,8 @@
 """The client's end of channels (see `channel_frames`), and the choice among them.
 
-A channel is opened in the background once several requests are under way, and another one when all are busy, which
-may reach another API server. No request waits for that. The writes of a server that refuses channels go by HTTP.
+A channel is opened in the background once several requests are under way, and another one when all are busy or a
+server asks for that. It reaches the least busy API server, and no request waits for it. The writes of a server that
+refuses channels go by HTTP.
 """
 
 from __future__ import annotations
@@ -21,9 +22,9 @@ from control_plane.client import channel_frames as wire
 from control_plane.client.errors import NotSent
 from control_plane.client.types import Response
 
-MAX_CHANNELS = 4  # per address
-BUSY_REQUESTS = 96  # with this many on one channel, further requests take the next
-RETRY_S, REFUSED_RETRY_S = 1.0, 600.0  # the pauses between attempts to open a channel
+MAX_CHANNELS = 8  # per address
+BUSY_REQUESTS = 48  # with this many on one channel, further requests take the next
+RETRY_S, REFUSED_RETRY_S = 1.0, 600.0  # the pauses after a channel could not be opened
 _PREFACE_TIMEOUT_S = 30.0
 _METHODS = frozenset(get_args(wire.Method))
 
@@ -42,6 +43,7 @@ class Channel(asyncio.Protocol):
         # The greeting is empty if the connection ends first.
         self.greeting: asyncio.Future[bytes] = self._loop.create_future()
         self.is_retired = False  # it takes no further requests, and closes when the last one has ended
+        self.should_move = False  # it is retired as soon as another one has been opened
         self.waiting: dict[int, asyncio.Future[Response]] = {}
         self.silent_since = 0.0  # when the silence began, while requests wait
         self._pieces: dict[int, bytearray] = {}
@@ -107,6 +109,8 @@ class Channel(asyncio.Protocol):
     def _on_frame(self, number: int, kind: int, payload: bytes) -> None:
         if kind == wire.GOODBYE:
             self.retire()
+        elif kind == wire.MOVE:
+            self.should_move = True
         elif (answer := self.waiting.get(number)) is None or answer.done():
             return  # it was cancelled
         elif kind == wire.PIECE:
@@ -140,15 +144,21 @@ class Channels:
             if channel.waiting and now - channel.silent_since >= silence_s:
                 channel.retire()
             if not channel.is_retired:
+                if channel.should_move:
+                    self._begin_opening(now, channel)
                 if len(channel.waiting) < BUSY_REQUESTS:
                     return channel
                 usable += 1
-        if (usable or is_worth_opening) and usable < MAX_CHANNELS and now >= self._retry_at:
-            self._retry_at = float("inf")
-            self._opening = asyncio.create_task(self._open_one(), name="channel")
+        if (usable or is_worth_opening) and usable < MAX_CHANNELS:
+            self._begin_opening(now, None)
         return None
 
-    async def _open_one(self) -> None:
+    def _begin_opening(self, now: float, replaced: Channel | None) -> None:
+        if now >= self._retry_at:
+            self._retry_at = float("inf")
+            self._opening = asyncio.create_task(self._open_one(replaced), name="channel")
+
+    async def _open_one(self, replaced: Channel | None) -> None:
         channel, retry_s = Channel(), RETRY_S
         with suppress(NotSent, TimeoutError):
             await self._connect(channel)
@@ -159,6 +169,9 @@ class Channels:
                 channel.abort()
                 raise
             if greeting == wire.PREFACE:
+                retry_s = 0.0
+                if replaced is not None:
+                    replaced.retire()
                 self._open = [*(each for each in self._open if each.waiting or not each.is_retired), channel]
             else:
                 channel.abort()

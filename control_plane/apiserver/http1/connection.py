@@ -19,6 +19,7 @@ from component_base.program import logs
 from component_base.transport import tls_layer
 from component_base.transport.http_syntax import LAST_CHUNK
 from control_plane.api import errors
+from control_plane.apiserver.balancing import BURST_REQUESTS
 from control_plane.apiserver.channel import ChannelConnection
 from control_plane.apiserver.compression import pieces
 from control_plane.apiserver.http1 import responses
@@ -45,13 +46,17 @@ class Serving:
     connections: set[HttpConnection | ChannelConnection] = field(default_factory=set)
     draining: bool = False
     ends_unannounced: bool = True  # while draining, close even after a stream whose head did not say so
+    on_active: Callable[[], None] = lambda: None  # called when a connection has made BURST_REQUESTS
 
 
 class HttpConnection(asyncio.Protocol):
+    is_multiplexed = False
+
     def __init__(self, serving: Serving) -> None:
         self._serving = serving
         self._loop = asyncio.get_running_loop()
-        self._has_answered = self._has_received = self._is_tunnel = False
+        self._has_answered = self._has_received = self._is_tunnel = self._is_moved = False
+        self.requests = 0
         self.task: asyncio.Task[None] | None = None
         self.idle_since = self._loop.time()
 
@@ -61,6 +66,10 @@ class HttpConnection(asyncio.Protocol):
 
     def close(self) -> None:
         self.wire.close()
+
+    def move(self) -> None:
+        """Close the connection after its next response, which says so."""
+        self._is_moved = True
 
     # -- asyncio.Protocol --
 
@@ -101,7 +110,12 @@ class HttpConnection(asyncio.Protocol):
     def _become_channel(self) -> None:
         serving, connections = self._serving, self._serving.connections
         channel = ChannelConnection(
-            self.wire.transport, self._client, serving.handler, lambda: serving.draining, connections.discard
+            self.wire.transport,
+            self._client,
+            serving.handler,
+            lambda: serving.draining,
+            connections.discard,
+            serving.on_active,
         )
         connections.discard(self)
         connections.add(channel)
@@ -113,6 +127,9 @@ class HttpConnection(asyncio.Protocol):
         waiting = self.wire.requests.waiting
         if self.task is None and waiting:
             self.task = self._loop.create_task(self._serve(waiting.popleft()))
+            self.requests += 1
+            if self.requests == BURST_REQUESTS:
+                self._serving.on_active()
         self.wire.regulate()
 
     async def _serve(self, incoming: Incoming) -> None:
@@ -202,7 +219,7 @@ class HttpConnection(asyncio.Protocol):
 
     def _head(self, incoming: Incoming, response: Response) -> bytes:
         may_skip_body = not incoming.is_complete and "Expect" in incoming.headers  # no 100 Continue was sent
-        if self._serving.draining or may_skip_body or not incoming.keep_alive:
+        if self._serving.draining or self._is_moved or may_skip_body or not incoming.keep_alive:
             incoming.keep_alive, response.headers["Connection"] = False, "close"
         elif incoming.is_http_10:
             response.headers["Connection"] = "keep-alive"

@@ -103,6 +103,18 @@ async def test_a_number_is_free_again_once_its_request_is_answered():
     assert end.kinds() == [wire.RESPONSE] * 2
 
 
+async def test_other_clients_get_turns_during_a_burst_of_requests():
+    async def note(asked):
+        order.append(int(asked.path[1:]))
+        asyncio.get_running_loop().call_soon(order.append, "another client")
+        return Response(200, b"")
+
+    order = []
+    await server(note).receive(b"".join(request(number, f"/{number}") for number in range(100)))
+    assert [each for each in order if each != "another client"] == list(range(100))
+    assert order.index("another client") <= 16
+
+
 async def test_a_cancellation_ends_only_its_own_request():
     await (end := server()).receive(request(1, "/?wait=1"), request(2, "/?wait=1"))
     await end.receive(cancel(1), cancel(3))
@@ -277,6 +289,17 @@ async def test_a_channel_that_fell_idle_while_another_was_opened_is_kept(monkeyp
     await server.ends[0].receive(response())
     await asyncio.sleep(1)
     assert (len(server.ends), server.pick()) == (2, first)
+
+
+async def test_a_channel_that_should_move_is_used_until_another_is_open_and_loses_no_answer():
+    [asked] = await ask(first := await (server := Server()).open())
+    server.connect_s = 0.5
+    await server.ends[0].receive(frames.pack(0, wire.MOVE, b""))
+    assert server.pick() is first
+    await asyncio.sleep(1)
+    assert server.pick() not in (first, None)
+    await server.ends[0].receive(response())
+    assert (asked.result().status, [each.is_aborted for each in server.ends]) == (200, [True, False])
 
 
 async def test_a_closed_channel_is_forgotten():
