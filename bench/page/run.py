@@ -29,6 +29,7 @@ _MEASURED_FILES = ("--", ".", ":!*.md", ":!bench/page/tables.py")
 # part → the driver that measures it, and that driver's variables
 _DRIVERS: dict[str, tuple[str, dict[str, str]]] = {
     "start": ("start", {"BENCH_BASELINE": tables.BASELINE}),
+    "cores": ("cores", {}),
     "real-pods": ("pods", {}),
     "faults": ("failover", {"BENCH_TRIES": "3", "BENCH_FAULTS": ""}),
     "store": ("store", {}),

@@ -34,6 +34,7 @@ def blocks(saved: Saved) -> dict[str, str]:
         "pods": _phases(pods),
         "pods-detail": _detail(pods),
         "pods-processes": _processes(pods),
+        "cores": _cores(drivers.get("cores", {})),
         "others": _phases(others),
         "requests": _requests(requests),
         "store": _store(drivers.get("store", {})),
@@ -150,6 +151,51 @@ def _processes(rows: Sequence[Row]) -> str:
         for component in dict.fromkeys(name.rstrip("-0123456789") for name in rows[0]["sides"][side]["cpu_s"])
     )
     return _table(("processes", *(f"CPU s: {row['title']}" for row in rows), "MiB with the pods"), cells)
+
+
+def _cores(figures: Figures) -> str:
+    """Show the busiest processes of each round, and the projection for more cores."""
+
+    def share(cpu_s: Figures, prefix: str) -> str:
+        busiest = max(value for name, value in cpu_s.items() if name.startswith(prefix))
+        return f"{100 * busiest / sum(cpu_s.values()):.1f}"
+
+    if not figures:
+        return MISSING
+    prefixes = {
+        "API server": "apiserver",
+        "controller manager": "controller-manager",
+        "store member": "store",
+    }
+    measured = (
+        (
+            servers,
+            ", ".join(_number(sum(each.values())) for each in figures["cpu_s"][servers]),
+            *(
+                ", ".join(share(each, prefix) for each in figures["cpu_s"][servers])
+                for prefix in prefixes.values()
+            ),
+        )
+        for servers in ("2", "4")
+    )
+    projected = (
+        (
+            cores,
+            str(each["servers"]),
+            f"{_number(each['balsa_s'])} / {_number(each['kubernetes_s'])}",
+            _gain(each["kubernetes_s"] / each["balsa_s"]),
+        )
+        for cores, each in figures["projected"].items()
+    )
+    return "\n\n".join(
+        (
+            _table(
+                ("API servers", "CPU time by round, s", *(f"busiest {each}, %" for each in prefixes)),
+                measured,
+            ),
+            _table(("cores", "API servers", "projected time, s", "× as fast, projected"), projected),
+        )
+    )
 
 
 def _pair(row: Row, figure: str) -> str:

@@ -110,3 +110,14 @@ def test_a_run_goes_on_where_it_stopped() -> None:
     fresh, begun = {"rounds": {}, "drivers": {}}, {"rounds": {"pods": [{}, {}]}, "drivers": {"start": {}}}
     assert run.steps(parts, fresh, 2) == ["pods", "others", "start", "pods", "others", "dns"]
     assert run.steps(parts, begun, 3) == ["others", "others", "pods", "others", "dns"]
+
+
+def test_the_projection_ends_at_the_busiest_process() -> None:
+    ours = [
+        {"apiserver-1": 4, "controller-manager-1": 5, "store-1": 3, "others": 4} | dict.fromkeys("abcd", 4)
+    ]
+    taken = {"2": ours, "4": ours, "kubernetes": [{"kube-apiserver": 64}]}
+    figures = {"cpu_s": taken, "projected": {str(each): cores.projected(taken, each) for each in (4, 16)}}
+    shown = tables.blocks({"stamp": STAMP, "rounds": {}, "drivers": {"cores": figures}})["cores"]
+    assert "| 4 | 32.0 | 12.5 | 15.6 | 9.4 |" in shown
+    assert "| 4 | 2 | 8.0 / 16.0 | 2.00 |\n| 16 | 4 | 5.0 / 4.0 | **0.80** |" in shown
