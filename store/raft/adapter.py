@@ -150,6 +150,8 @@ class Core:
     applied: int = _of_stock("raftLastApplied")
     election_at: float = _of_stock("raftElectionDeadline")
     heartbeat_at: float = _of_stock("newAppendEntriesTime")
+    _leader_node: Node | None = _of_stock("raftLeader")
+    _is_asked_to_lead: bool = _of_stock("transferInProgress")
 
     @property
     def role(self) -> Role:
@@ -164,7 +166,7 @@ class Core:
     @property
     def leader(self) -> int:
         """Return the leader's id, or 0 if no leader is known."""
-        node = self._raft._SyncObj__raftLeader
+        node = self._leader_node
         return 0 if node is None else node.id
 
     @property
@@ -184,7 +186,7 @@ class Core:
         """Tell whether the leader has sent TimeoutNow, so that this member must campaign at once, without a
         pre-vote.
         """
-        return bool(self._raft._SyncObj__transferInProgress) and not self.is_leader
+        return self._is_asked_to_lead and not self.is_leader
 
     def match(self, peer: int) -> int:
         """Return the last index that is known to be replicated on a peer."""
@@ -240,6 +242,8 @@ class Core:
         kind, term = message["type"], message["term"]
         if kind == "next_node_idx":
             self._receive_acknowledgement(peer, message)
+        elif kind == "append_entries" and self.is_heartbeat(peer, message):
+            self._receive_heartbeat(peer, message)
         elif kind == "append_entries":
             self._receive_append(peer, message)
         elif kind == "response_vote":
@@ -252,6 +256,27 @@ class Core:
         else:
             assert kind in ("request_vote", "timeout_now"), kind
             self._deliver(peer, message)
+
+    def is_heartbeat(self, peer: int, message: Message) -> bool:
+        """Tell whether an append is from the known leader, has no entries, and matches the log's end."""
+        return (
+            not message["entries"]
+            and (message["prevLogIdx"], message["prevLogTerm"]) == self.log.entries[-1][1:]
+            and message["term"] == self.term
+            and peer == self._leader_node
+            and not self._is_asked_to_lead
+        )
+
+    def _receive_heartbeat(self, peer: int, message: Message) -> None:
+        """Do what pysyncobj would do for an append that `is_heartbeat`, at a third of the cost."""
+        self.last_heard_at = self._clock()
+        self.postpone_election()
+        end, commit = self.log.last_index, message["commit_index"]
+        self._hears_of_commit = self.commit < commit <= end
+        if commit > self.commit:
+            self.learn_commit(min(commit, end))
+        self._acknowledge_up_to(peer, end, message["round"])
+        self._hears_of_commit = False
 
     def _receive_append(self, peer: int, message: Message) -> None:
         if message["term"] < self.term:  # tell a deposed leader of the new term
@@ -312,8 +337,11 @@ class Core:
     def tick(self, may_campaign: bool) -> None:
         """Run the election timer, the commit rule, check-quorum and heartbeats. Campaign only if `may_campaign`."""
         raft = self._raft
-        if may_campaign or self.is_leader:
+        if may_campaign:
             self._run(raft.doTick, 0.0)
+        elif self.is_leader:  # with all entries committed, it has nothing to decide before its next heartbeat
+            if self.commit < self.log.last_index or self.heartbeat_at < self._clock():
+                self._run(raft.doTick, 0.0)
         elif self.election_at < self._clock():  # a follower's only timer is that of the election
             self.postpone_election()
         self._transfer = False
@@ -367,7 +395,7 @@ class Core:
         self._raft._SyncObj__raftLeader = None
 
     def learn_commit(self, index: int) -> None:
-        """Advance the commit index to an entry that the log itself proves to be committed."""
+        """Advance the commit index to an entry that is known to be committed."""
         self._raft._SyncObj__raftCommitIndex = index
         self.log.set_commit(index)
 
@@ -381,7 +409,10 @@ class Core:
         """Send the leader a successful append reply for all entries up to `index`, as after installing a snapshot
         or finding it unnecessary.
         """
-        self._round = 0
+        self._acknowledge_up_to(peer, index, read_round=0)
+
+    def _acknowledge_up_to(self, peer: int, index: int, read_round: int) -> None:
+        self._round = read_round
         self._outgoing(
             self._nodes[peer],
             {"type": "next_node_idx", "next_node_idx": index + 1, "reset": False, "success": True},

@@ -71,8 +71,8 @@ class Candidacy:
     @property
     def wake_at(self) -> float:
         """Return when the next election or round of pre-votes is due."""
-        asking = self._elections.ask_at if self._may_stand else None
-        return self._core.election_at if asking is None else min(asking, self._core.election_at)
+        asking, election_at = self._elections.ask_at, self._core.election_at
+        return min(asking, election_at) if asking is not None and self._may_stand else election_at
 
     @property
     def _may_stand(self) -> bool:

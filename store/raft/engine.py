@@ -160,6 +160,7 @@ class RaftNode:
             self._clock,
             self._rng,
             lambda: self._turns.wake(),
+            lambda: self._turns.wake_for_reads(),
         )
         replica.leadership.callbacks = self._leadership
         self._storage.log.block_files = self._block_files
@@ -241,7 +242,7 @@ class RaftNode:
         self._check_running()
         future = self._loop.create_future()
         self._replica.requests.reads.submit(self._clock() + timeout_s, partial(_resolve_future, future))
-        self._turns.wake()
+        self._turns.wake_for_reads()
         index: int = await future
         return index
 

@@ -39,7 +39,9 @@ class Rounds:
 
     def __init__(self) -> None:
         self.number = 0
+        self.is_local = True  # the latest round serves no follower's read
         self._waiting: list[Confirmed] = []
+        self._are_waiting_local = True
         self._open: deque[_Round] = deque()
         self._acknowledged: dict[int, int] = {}
 
@@ -48,9 +50,11 @@ class Rounds:
         """Tell whether no linearizable read waits for the leader to confirm its leadership."""
         return not self._open and not self._waiting
 
-    def request(self, confirmed: Confirmed) -> None:
-        """Have a callback called when the next round of heartbeats confirms the leadership."""
+    def request(self, confirmed: Confirmed, is_local: bool = False) -> None:
+        """Have a callback called when the next round of heartbeats confirms the leadership. `is_local` says that it
+        is for the leader's own reads."""
         self._waiting.append(confirmed)
+        self._are_waiting_local &= is_local
 
     def begin(self, commit_index: int) -> bool:
         """Start a read-index round, which confirms leadership for the waiting reads, and return whether one was
@@ -60,7 +64,7 @@ class Rounds:
             return False
         self.number += 1
         self._open.append(_Round(self.number, commit_index, self._waiting))
-        self._waiting = []
+        self.is_local, self._waiting, self._are_waiting_local = self._are_waiting_local, [], True
         return True
 
     def acknowledge(self, peer: int, number: int) -> None:
@@ -74,7 +78,7 @@ class Rounds:
         # The leader has seen every round, so a quorum needs `quorum - 1` other voters. In descending order, the
         # number at index `quorum - 2` is the latest round that so many have acknowledged. With five voters and
         # [9, 7, 4, 4], the quorum is three, and round 7 is confirmed.
-        numbers = sorted((self._acknowledged.get(peer, 0) for peer in other_voters), reverse=True)
+        numbers = sorted([self._acknowledged.get(peer, 0) for peer in other_voters], reverse=True)
         agreed = self.number if quorum <= 1 else numbers[quorum - 2]
         while self._open and self._open[0].number <= agreed:
             done = self._open.popleft()
@@ -106,6 +110,7 @@ class Reads:
     leader may still answer one of those."""
 
     def __init__(self, retry_s: float, first_number: int) -> None:
+        self.are_many = False  # the last request for a read index served several reads
         self._retry_s = retry_s
         self._number = first_number
         self._waiting: list[Read] = []
@@ -129,6 +134,7 @@ class Reads:
         if not self._waiting:
             return None
         self._number += 1
+        self.are_many = len(self._waiting) > 1
         self._asked = _Asked(self._number, now, self._waiting)
         self._waiting = []
         return self._number

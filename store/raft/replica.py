@@ -14,10 +14,14 @@ counts only what is synced.
 
 A leader's appends leave before its own sync (they promise nothing of its own), so that the disks of all members
 work at the same time; everything else waits for it.
+
+A read changes neither the log nor the term. So between two turns that are close together, `serve_reads` takes the
+inputs that concern only reads, and leaves out the rest of a turn.
 """
 
 from __future__ import annotations
 
+import math
 import random
 from collections import deque
 from collections.abc import Callable
@@ -52,6 +56,7 @@ STALL_HEARTBEATS = 2
 """A turn that is this many heartbeats late shows that this process stalled, so the others' silence proves nothing.
 """
 SESSION_BITS = 63
+_OF_READS = frozenset({"read_request", "read_reply"})
 
 _log = logs.get("store.raft")
 
@@ -69,6 +74,7 @@ class Replica:
         clock: Clock,
         rng: random.Random,
         wake: Callable[[], None],
+        wake_for_reads: Callable[[], None] | None = None,
     ) -> None:
         self.membership = storage.membership
         self.on_members: Callable[[Membership], None] = lambda _: None
@@ -78,6 +84,7 @@ class Replica:
         self.outbox = Outbox(send)
         self._clock = clock
         self._wake = wake
+        self._wake_for_reads = wake_for_reads or wake
         self._log = storage.log
         self._events = Events(clock)
         self._log.on_truncate = self._events.overwritten
@@ -168,11 +175,21 @@ class Replica:
 
     def on_message(self, peer: int, message: Message) -> None:
         self._inbox.append((peer, message))
-        if message["type"] != "next_node_idx" or not self._changes_nothing(message):
+        kind = message["type"]
+        if kind == "next_node_idx" and self._changes_nothing(message):
+            if not self.requests.rounds.idle:
+                self._wake_for_reads()
+        elif kind in _OF_READS or (kind == "append_entries" and self._asks_only_for_round(peer, message)):
+            self._wake_for_reads()
+        else:
             self._wake()
 
+    def _asks_only_for_round(self, peer: int, message: Message) -> bool:
+        """Tell whether an append brings no entry, commit, term or leader, and only needs an answer."""
+        return message["commit_index"] <= self.core.commit and self.core.is_heartbeat(peer, message)
+
     def _changes_nothing(self, message: Message) -> bool:
-        """Tell whether a follower's acknowledgement need not wake the Raft loop, because all that it covers
+        """Tell whether a follower's acknowledgement can at most confirm a read round, because all that it covers
         is committed."""
         end = message["next_node_idx"] - 1
         return (
@@ -181,7 +198,6 @@ class Replica:
             and self.core.is_leader
             and end <= self.core.commit
             and end == self._log.last_index
-            and self.requests.rounds.idle
             and not self.leadership.transferring
         )
 
@@ -211,9 +227,31 @@ class Replica:
         self.requests.propose(leader_connected, self.membership, self._connected)
         begun = self.requests.read(now, leader_connected, self._replication.vouched)
         if self.core.is_leader:
-            self._broadcast_appends(begun)
+            # A follower that reads needs the commit index too, which the round's message tells it.
+            self._broadcast_appends(to_everyone=begun and not self.requests.rounds.is_local)
             if not self._log.promised:
                 self.outbox.flush_early()
+
+    def serve_reads(self) -> bool:
+        """Take the inputs of reads without a turn, and return True; or return False if it is time for a turn.
+
+        Call this only after `wake_for_reads`, and only while no turn is due or under way: the log is then synced,
+        and no other input waits. `held_until` may be earlier afterwards.
+        """
+        now, requests = self._clock(), self.requests
+        if now >= self._sweep_at or requests.reads.are_many:  # a turn gathers many into one round
+            return False
+        self._process_inbox()
+        if requests.read(now, self.core.leader in self._connected, self._replication.vouched):
+            self._broadcast_appends(to_everyone=not requests.rounds.is_local)
+        self.outbox.flush()
+        requests.reads.applied(self.core.applied)
+        return not self._inbox
+
+    @property
+    def held_until(self) -> float:
+        """Return when a turn must send what this leader holds back from a follower, or infinity."""
+        return self._replication.due_at if self.core.is_leader else math.inf
 
     def heartbeat(self) -> None:
         """Send the followers a heartbeat and the entries that they lack, if this member leads.
@@ -221,7 +259,7 @@ class Replica:
         This is the only call allowed while a sync runs. It promises nothing of this member that is not synced.
         """
         if self.core.is_leader and not self._log.promised:
-            self._broadcast_appends(round_begun=True)
+            self._broadcast_appends(to_everyone=True)
             self.outbox.flush_early()
 
     @property
@@ -410,8 +448,8 @@ class Replica:
             self._applier.apply(last, self._clock() + self._config.limits.apply_s)
         self.requests.reads.applied(self.core.applied)
 
-    def _broadcast_appends(self, round_begun: bool) -> None:
-        everyone = self.core.broadcast_due or round_begun
+    def _broadcast_appends(self, to_everyone: bool) -> None:
+        everyone = self.core.broadcast_due or to_everyone
         self._replication.broadcast(
             self._connected, self.requests.rounds.number, everyone, self._log.synced_index, self._clock()
         )
@@ -432,7 +470,7 @@ class Replica:
         quorum = self._electorate.quorum
         if quorum == 1:
             self.core.tick(may_campaign=False)
-            self._broadcast_appends(round_begun=False)
+            self._broadcast_appends(to_everyone=False)
         elif quorum == 2 and self.requests.has_settled_members:
             self._replication.vouch(self.requests.rounds.number, self._log.synced_index)
 

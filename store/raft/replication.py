@@ -9,7 +9,8 @@ In a burst of writes, a message that nobody waits for costs as much as one that 
 messages once in `HOLD_S` only: the news of a commit, which otherwise travels with the next entries; and, if it is
 beyond the majority, the entries themselves. Those that are furthest make up the majority, so a follower that slows
 down is replaced in it within that time. Outside a burst nothing is held back, nor ever from a follower that waits
-for an entry which it handed to the leader.
+for an entry which it handed to the leader. In a burst of the leader's own reads, their rounds are held back from a
+follower beyond the majority in the same way.
 
 Where two voters are a majority, such a follower need not even wait for its acknowledgement to go there and back. As
 soon as the leader has synced the entry, it vouches: it names the entry as committed to that follower alone. A
@@ -35,7 +36,7 @@ SNAPSHOT_RETRY_S = 2.0
 """A snapshot whose pieces nobody acknowledges for so long begins again."""
 
 BURST_S = 0.2
-"""`Limits.burst_turns` turns with new entries within this time are a burst."""
+"""`Limits.burst_turns` turns with new entries, or with a new read round, within this time are a burst."""
 HOLD_S = 0.015
 _NEVER = math.inf
 
@@ -63,6 +64,9 @@ class _Progress:
     window_bytes: int = 0
     commit_sent: int = 0
     held_until: float = -_NEVER
+    round_sent: int = 0
+    round_acknowledged: int = 0
+    round_held_until: float = -_NEVER
     snapshot: _Outgoing | None = None
 
     def sent(self, last_index: int, size: int) -> None:
@@ -76,6 +80,21 @@ class _Progress:
     def clear(self) -> None:
         self.window.clear()
         self.window_bytes = self.commit_sent = 0
+
+
+class _Burst:
+    """Tells whether a counter has lately changed often."""
+
+    def __init__(self, changes: int) -> None:
+        self._counter = 0
+        self._changed_at = deque([-_NEVER], maxlen=changes)
+
+    def hold_s(self, counter: int, now: float) -> float:
+        """Note the counter's value, and return how long a message that nobody waits for is held back."""
+        if counter != self._counter:
+            self._counter = counter
+            self._changed_at.append(now)
+        return HOLD_S if now - self._changed_at[0] < BURST_S else 0.0
 
 
 class Replication:
@@ -99,8 +118,7 @@ class Replication:
         self._limits = limits
         self._send = send
         self._progress: dict[int, _Progress] = {}
-        self._last_index = 0
-        self._grown_at = deque([-_NEVER], maxlen=limits.burst_turns)
+        self._writes, self._reads = _Burst(limits.burst_turns), _Burst(limits.burst_turns)
 
     def reset(self, peer: int | None = None) -> None:
         """Drop the replication progress and any snapshot transfer of one follower, whose connection has closed, or
@@ -119,6 +137,7 @@ class Replication:
         progress = self._progress.get(peer)
         if progress is None:
             return
+        progress.round_acknowledged = message["round"]
         if message["reset"]:
             progress.clear()
         else:
@@ -127,28 +146,31 @@ class Replication:
     def broadcast(
         self, connected: Container[int], read_round: int, everyone: bool, synced: int, now: float
     ) -> None:
-        """Send each connected follower the log entries and the commit index that it lacks. With `everyone`, send
-        each of them a message in any case, as a heartbeat.
+        """Send each connected follower the log entries, the commit index and the read round that it lacks. With
+        `everyone`, send each of them a message in any case, as a heartbeat.
         """
         core = self._core
         commit = min(core.commit, synced)
         shared: Message | None = None
         last_index = core.log.last_index
-        hold_s = HOLD_S if self._is_burst(last_index, now) else 0.0
+        hold_s = self._writes.hold_s(last_index, now)
         self.due_at = _NEVER
         for peer in core.peers:
             if peer not in connected:
                 continue
             progress = self._progress.get(peer) or self._progress.setdefault(peer, _Progress())
             first = min(max(core.next(peer), 1), last_index + 1)
+            must_send = everyone
+            if read_round > progress.round_sent:
+                must_send = self._offer_round(peer, progress, read_round, now) or everyone
             if first <= core.log.base_index:
-                self._offer_snapshot(peer, progress, everyone, read_round)
+                self._offer_snapshot(peer, progress, must_send, read_round)
                 continue
             has_entries = first <= last_index and progress.window_bytes < self._limits.window_bytes
             has_news = has_entries or commit > progress.commit_sent
-            if not (has_news or everyone):
+            if not (has_news or must_send):
                 continue
-            may_wait = not everyone and now < progress.held_until and not self._awaits_commit(peer)
+            may_wait = not must_send and now < progress.held_until and not self._awaits_commit(peer)
             if may_wait and (not has_entries or self._is_spare(peer, connected)):
                 self.due_at = min(self.due_at, progress.held_until)
                 continue
@@ -182,11 +204,23 @@ class Replication:
         index, progress = max(self._core.commit, self.vouched), self._progress.get(peer)
         return index if progress is not None and progress.commit_sent >= index else None
 
-    def _is_burst(self, last_index: int, now: float) -> bool:
-        if last_index != self._last_index:
-            self._last_index = last_index
-            self._grown_at.append(now)
-        return now - self._grown_at[0] < BURST_S
+    def _offer_round(self, peer: int, progress: _Progress, read_round: int, now: float) -> bool:
+        """Return whether a follower must be sent a new read round now. Otherwise note when it is due."""
+        if now < progress.round_held_until and self._is_spare_for_rounds(peer):
+            self.due_at = min(self.due_at, progress.round_held_until)
+            return False
+        progress.round_sent = read_round
+        progress.round_held_until = now + self._reads.hold_s(read_round, now)
+        return True
+
+    def _is_spare_for_rounds(self, peer: int) -> bool:
+        """Tell whether a majority can be reached from voters that have acknowledged a later read round than this
+        follower, or the same one and have a lower id."""
+        own, better = (self._progress[peer].round_acknowledged, -peer), 0
+        for each in self._electorate.others:
+            progress = self._progress.get(each)
+            better += progress is not None and (progress.round_acknowledged, -each) > own
+        return better + 1 >= self._electorate.quorum
 
     def _is_spare(self, peer: int, connected: Container[int]) -> bool:
         """Tell whether a majority can be reached without this follower, from connected voters that rank higher.

@@ -247,7 +247,7 @@ class Requests:
         return False
 
     def _confirm_with_round(self, number: int) -> None:
-        self.rounds.request(lambda index: self.reads.confirm(number, index))
+        self.rounds.request(lambda index: self.reads.confirm(number, index), is_local=True)
 
     def on_read_request(self, peer: int, message: Message, known_index: int | None = None) -> None:
         """Answer a follower's read-index request once this member's leadership is confirmed.

@@ -85,6 +85,13 @@ class Turns:
             if not self._busy:
                 self._loop.call_soon(self._gather_then_step)
 
+    def wake_for_reads(self) -> None:
+        """Serve an input that concerns only reads: at once if the Raft loop is idle, else in its next pass."""
+        if self._due or self._busy:
+            self.wake()
+        else:
+            self._run(self._serve_reads)
+
     async def next(self) -> None:
         """Wait until the current or next pass of the Raft loop ends, which is within an election timeout (see
         `pace`). Raises Stopped if the loop has ended."""
@@ -142,6 +149,12 @@ class Turns:
     def _soon(self, phase: Callable[[], None]) -> None:
         """Schedule the next phase of the Raft loop after the callbacks that the event loop has queued."""
         self._loop.call_soon(self._run, phase)
+
+    def _serve_reads(self) -> None:
+        if not self._replica.serve_reads():
+            self.wake()
+        elif self._replica.held_until < self._turn_at:
+            self._set_timer()
 
     def _step(self) -> None:
         self._due, self._busy = False, True
@@ -220,10 +233,11 @@ class Turns:
 
     def _set_timer(self) -> None:
         """Set the timer for the Raft loop's next pass.
-        One that would fire slightly early is kept, and is set again then."""
+        One that would fire slightly early, or soon, is kept, and is set again then."""
         at = self._turn_at = self._replica.wake_at
         if self._timer is not None:
-            if self._timer_at <= at < self._timer_at + EARLY_RING_S:
+            is_near = at < self._timer_at + EARLY_RING_S or self._timer_at < self._clock() + EARLY_RING_S
+            if self._timer_at <= at and is_near:
                 return
             self._timer.cancel()
         self._schedule_timer(at)

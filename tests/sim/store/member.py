@@ -114,13 +114,14 @@ class SimMember:
             self.clock,
             random.Random(self.world.rng.getrandbits(64)),
             self._wake,
+            self._wake_for_reads,
         )
         self.replica.leadership.callbacks.append(
             lambda on: self.keeper.on_leadership(self.machine.leases, on)
         )
         self.alive, self.paused = True, False
         self._syncing = self._turn_due = False
-        self._timer = 0
+        self._timer, self._turn_at = 0, 0.0
         self._lease_at = self.clock() + LEASE_LOOK_S
         self._loading: Iterator[None] | None = None
         self._writing: tuple[SnapshotMeta, SnapshotWriter, Iterator[bytes]] | None = None
@@ -222,6 +223,18 @@ class SimMember:
             self._turn_due = True
             self.world.after(self.world.rng.uniform(0.00005, 0.0005), self._turn, self.boots)
 
+    def _wake_for_reads(self) -> None:
+        if self._turn_due or self._syncing or self.paused:
+            self._wake()
+        else:
+            self._guard(self._serve_reads)
+
+    def _serve_reads(self) -> None:
+        if not self.replica.serve_reads():
+            self._wake()
+        elif self.replica.held_until < self._turn_at:
+            self._set_timer()
+
     def _turn(self, boot: int) -> None:
         if boot != self.boots or not self.alive or self.paused or self._syncing:
             self._turn_due = False
@@ -274,9 +287,13 @@ class SimMember:
         self.machine.store.release_some(RELEASE_CHANGES)
         if replica.has_more:
             self._wake()
-            return
+        else:
+            self._set_timer()
+
+    def _set_timer(self) -> None:
         self._timer += 1
-        wait_s = max(0.0, (replica.wake_at - self.clock()) / self.clock_rate) + 0.0005
+        self._turn_at = self.replica.wake_at
+        wait_s = max(0.0, (self._turn_at - self.clock()) / self.clock_rate) + 0.0005
         self.world.after(wait_s, self._timer_fired, self.boots, self._timer)
 
     def _timer_fired(self, boot: int, timer: int) -> None:
@@ -427,7 +444,12 @@ class SimMember:
             answer(index, error)
 
         self.replica.requests.reads.submit(self.clock() + REQUEST_TIMEOUT_S, done)
-        self._wake()
+        self.world.after(0.0, self._read_asked, boot)
+
+    def _read_asked(self, boot: int) -> None:
+        """Act on a read in an event of its own, since a simulated client may ask in the middle of a turn."""
+        if boot == self.boots and self.alive:
+            self._wake_for_reads()
 
     def change(self, change: Change, answer: Answer) -> None:
         self.submit(b"", change, answer)

@@ -163,7 +163,7 @@ def test_a_read_wakes_the_leader_with_its_last_acknowledgement() -> None:
     cluster.deliver()
     cluster.members["B"].turn()
     wakes: list[None] = []
-    a.replica._wake = lambda: wakes.append(None)
+    a.replica._wake_for_reads = lambda: wakes.append(None)
     cluster.deliver([("B", "A")])
     assert wakes
 

@@ -84,7 +84,7 @@ WAKING = {
 def test_which_acknowledgements_wake_a_leader(leader, prepare, given, wakes):
     prepare(leader)
     woken = []
-    leader.replica._wake = lambda: woken.append(True)
+    leader.replica._wake = leader.replica._wake_for_reads = lambda: woken.append(True)
     leader.receive("B", "next_node_idx", **{"next_node_idx": 3, "success": True} | given)
     assert (woken, leader.replica.has_more) == ([True] * wakes, True)
 

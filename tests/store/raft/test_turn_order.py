@@ -182,3 +182,44 @@ async def test_a_member_has_one_timer_however_many_turns_it_takes(member):
         await member.turn()
     timers = [each.when() for each in asyncio.get_running_loop()._scheduled if not each.cancelled()]
     assert timers == [pytest.approx(member.wake_at, abs=0.01)]
+
+
+@pytest.mark.parametrize(("is_served", "phases"), [(True, ["reads"]), (False, ["reads", "step"])])
+async def test_an_idle_member_serves_reads_at_once(member, is_served, phases):
+    member.held_until, member.serve_reads = now() + 1, lambda: member.phases.append("reads") or is_served
+    member.turns.wake_for_reads()
+    assert member.phases == ["reads"]
+    await asyncio.sleep(0.01)
+    assert member.phases[:2] == phases
+
+
+async def test_reads_join_the_turn_that_is_due(member):
+    member.turns.wake()
+    member.turns.wake_for_reads()
+    assert not member.phases
+
+
+async def test_reads_wait_for_a_sync(syncing):
+    syncing.turns.wake_for_reads()
+    assert "serve_reads" not in syncing.phases
+    await asyncio.sleep(0.25)
+    assert "step" in syncing.phases
+
+
+@pytest.mark.parametrize(("held_s", "steps"), [(0.5, 2), (2000, 1)])
+async def test_only_what_reads_hold_back_brings_the_next_turn_forward(member, held_s, steps):
+    await member.turn()
+    member.held_until, member.wake_at, member.serve_reads = now() + held_s, now() + 0.5, lambda: True
+    member.turns.wake_for_reads()
+    member.wake_at += 1000
+    await asyncio.sleep(1)
+    assert member.phases.count("step") == steps
+
+
+@pytest.mark.parametrize(("first_s", "then_s"), [(0.125, 0.625), (1.0, 1.125)])
+async def test_a_timer_that_is_near_is_kept(member, first_s, then_s):
+    for due_s in (first_s, then_s):
+        member.wake_at = now() + due_s
+        await member.turn()
+    timers = [each.when() for each in asyncio.get_running_loop()._scheduled if not each.cancelled()]
+    assert timers == [pytest.approx(now() + first_s, abs=0.01)]
