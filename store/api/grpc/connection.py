@@ -27,6 +27,8 @@ from store.api.grpc.header_block import MAX_BLOCK_BYTES, HeaderDecoder, Malforme
 
 MAX_STREAMS = 4096  # calls on one connection, those included whose client has given up
 STREAM_WINDOW_BYTES = 2560 * 1024  # holds any request (1.5 MiB and its overhead), so none waits half sent
+_MEASURING_PING = bytes([2, 4, 16, 16, 9, 14, 7, 7])
+"""Go's gRPC sends this ping after each answer, to size its window, unless the last one is still unanswered."""
 
 
 class Connection(Http2Endpoint):
@@ -38,6 +40,7 @@ class Connection(Http2Endpoint):
         }
         super().__init__(True, MAX_BLOCK_BYTES, settings, refill_bytes=STREAM_WINDOW_BYTES // 2)
         self.running = 0  # calls that the application still works on, reset ones too
+        self.held_pong = b""  # it is sent by `release_pong`
         self._decoder = HeaderDecoder()
         self._max_streams = max_streams
         self._events: list[Event] = []
@@ -103,7 +106,11 @@ class Connection(Http2Endpoint):
         self._events.append(StreamReset(stream_id))
 
     def _on_ping(self, answer: bytes) -> None:
-        self._write(answer)
+        """Answer a ping. A measuring one waits, unless data waits for the larger window that it may bring."""
+        if answer.endswith(_MEASURING_PING) and not (self.held_pong or self.sender.queued_bytes):
+            self.held_pong = answer
+        else:
+            self._write(answer)
         self._events.append(PingReceived())
 
     def _on_pong(self) -> None:
@@ -145,6 +152,10 @@ class Connection(Http2Endpoint):
     def end(self, stream_id: int, trailers: bytes) -> None:
         self.sender.end(stream_id, trailers)
         self._settle()
+
+    def release_pong(self) -> None:
+        self._write(self.held_pong)
+        self.held_pong = b""
 
     def ping(self) -> None:
         self._write(f.frame(f.PING, 0, 0, b"balsa\0\0\0"))

@@ -42,6 +42,7 @@ _EXPANDED_BYTES_PER_S = (
 )  # for one connection, since flow control counts only compressed bytes
 PING_AFTER_S = 60.0  # a connection that is silent this long gets a ping
 PONG_TIMEOUT_S = 20.0
+_PONG_DELAY_S = 0.02  # for a ping that only measures; its client sends no other meanwhile
 
 log = logs.get("grpc")
 
@@ -76,6 +77,7 @@ class GrpcConnection(asyncio.Protocol):
         self._flushing = False
         self._last_heard = 0.0
         self._pinged_at: float | None = None
+        self._is_pong_due = False
         self._buffered_bytes = 0
         self._expanded_bytes, self._expanded_since = 0, 0.0
         self._unread_bytes = 0  # bytes written since the socket filled up; answers wait in the sender
@@ -135,10 +137,21 @@ class GrpcConnection(asyncio.Protocol):
                 case ConnectionFailed():
                     log.debug("a connection failed", reason=event.why)
                 case PingReceived():
-                    if not self._pings.allows(self._last_heard, self._http.running):
-                        self._http.refuse(ErrorCode.ENHANCE_YOUR_CALM, "too_many_pings")
+                    self._on_ping()
                 case PongReceived():
                     pass
+
+    def _on_ping(self) -> None:
+        if not self._pings.allows(self._last_heard, self._http.running):
+            self._http.refuse(ErrorCode.ENHANCE_YOUR_CALM, "too_many_pings")
+        if self._http.held_pong and not self._is_pong_due:
+            self._is_pong_due = True
+            self._loop.call_later(_PONG_DELAY_S, self._send_pong)
+
+    def _send_pong(self) -> None:
+        self._is_pong_due = False
+        self._http.release_pong()
+        self._flush()
 
     def _on_request(self, event: RequestStarted) -> None:
         head, body = event.head, event.body

@@ -168,6 +168,19 @@ async def test_a_silent_client_is_pinged_after_a_minute_and_has_20_s_to_answer(p
     assert await after(9) == (2, True)
 
 
+async def test_only_a_ping_that_measures_waits_for_its_answer(peer) -> None:
+    measuring = bytes([2, 4, 16, 16, 9, 14, 7, 7])
+    for _ in range(2):
+        await peer.call("Status")
+        before = len(peer.seen(h2.events.PingAckReceived))
+        for data in (measuring, b"is alive"):
+            peer.http.ping(data)
+        peer.flush()
+        for wait_s, answers in ((0.005, [b"is alive"]), (0.1, [b"is alive", measuring])):
+            await asyncio.sleep(wait_s)
+            assert [each.ping_data for each in peer.seen(h2.events.PingAckReceived)[before:]] == answers
+
+
 async def test_a_client_that_pings_too_often_is_sent_away(peer) -> None:
     async def ping(count: int) -> None:
         for _ in range(count):
