@@ -199,8 +199,11 @@ class _PackedWatch(JsonWatch):
 
     def encode(self, response: WatchResponse) -> Iterable[bytes]:
         batch = response.batch
-        events = [packed_watch.encode_event(each, batch.prev_kv) for each in batch.events] if batch else []
-        return packed_watch.frame(response, events)
+        if batch is None:
+            return packed_watch.frame(response, [])
+        if batch.encoded_msgpack is None:
+            batch.encoded_msgpack = [packed_watch.encode_event(each, batch.prev_kv) for each in batch.events]
+        return packed_watch.frame(response, batch.encoded_msgpack)
 
     def encoding(self, response: WatchResponse, batch: Batch) -> Steps[Iterable[bytes]]:
         groups = yield from self._grouping(response, batch, packed_watch.encode_event, b"")

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable
+from functools import partial
 
 from store.api import leader_check
 from store.api import messages as m
@@ -33,7 +34,9 @@ class WatchSession(ABC):
         self._service = service
         self._wake = wake
         self._hub = service.machine.hub
-        self._watch: WatchStream = self._hub.open_stream(wake.set)
+        # The events of a write leave a round of the loop later than its answer, for which a client is waiting.
+        on_ready = partial(asyncio.get_running_loop().call_soon, wake.set)
+        self._watch: WatchStream = self._hub.open_stream(on_ready)
         self._wants_leader = wants_leader
 
     # -- the transport's part --

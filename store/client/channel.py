@@ -21,6 +21,7 @@ from store.client.errors import OutcomeUnknown, from_status
 
 MAX_CALLS = 512  # the most calls in flight on one channel
 SLOW_S = 0.5  # an endpoint that is silent this long is avoided by new requests
+_BUSY_S = 0.02  # calls that follow each other so closely share one timer
 
 _Call = tuple[asyncio.Future[Any], float, float, float]  # its answer; when it is overdue, slow, and given up
 
@@ -48,6 +49,7 @@ class Channel(asyncio.Protocol):
         self._alarm = Alarm(self._check_deadlines)
         self._calls: dict[int, _Call] = {}
         self._number = 0
+        self._sent_at = self._sent_before_at = -math.inf  # the times of the last two calls
         transport.set_protocol(self)
 
     @property
@@ -67,6 +69,7 @@ class Channel(asyncio.Protocol):
         self._number = (self._number + 1) & 0xFFFFFFFF
         self._calls[self._number] = (answer, overdue_at, now + SLOW_S, deadline)
         self._writer.send(self._number, kind, request)
+        self._sent_before_at, self._sent_at = self._sent_at, now
         self._alarm.set(min(overdue_at, now + SLOW_S, deadline))
         return answer
 
@@ -87,7 +90,7 @@ class Channel(asyncio.Protocol):
                 self._on_frame(*frame)
         except (frames.FrameTooLarge, msgspec.DecodeError):
             self.abort()
-        if not self._calls:
+        if not self._calls and self._sent_at - self._sent_before_at > _BUSY_S:
             self._alarm.cancel()  # otherwise the timer would wake an idle process
         if self.retired:
             self.retire()

@@ -49,6 +49,7 @@ class Batch(msgspec.Struct, gc=False):
     encoded_protobuf: bytes | None = None
     # These are the slices of a long batch that are encoded so far, by transport.
     slices: dict[type, list[list[bytes]]] | None = None
+    encoded_msgpack: list[bytes] | None = None
 
 
 class WatchResponse(msgspec.Struct):
@@ -108,7 +109,7 @@ class WatchStream:
     """The watchers and the outbox of one connection. `on_ready` is called when an empty outbox gets a
     response."""
 
-    def __init__(self, on_ready: Callable[[], None]) -> None:
+    def __init__(self, on_ready: Callable[[], object]) -> None:
         self.watchers: dict[int, Watcher] = {}
         self.unsynced: dict[Watcher, None] = {}  # in the order of their turns
         self._outbox: deque[WatchResponse] = deque()

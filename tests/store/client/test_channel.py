@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from component_base.transport.tls_layer import TlsLayer
 from store.client import Compare, InvalidArgument, Op, OutcomeUnknown, StoreError, channel_codec
 from store.client import channel_frames as frames
 from store.mvcc import messages as kv
@@ -118,6 +119,29 @@ async def test_a_write_without_an_answer_has_an_unknown_outcome(as_process):
         with pytest.raises(OutcomeUnknown):
             await waiting
         assert all(each.retired for each in channels)
+
+
+async def test_a_write_is_answered_before_its_event_leaves(store, monkeypatch):
+    written, write = [], TlsLayer.write
+    async with store.client() as client:
+        await channel_of(client)
+        watch = client.watch(b"key")
+        await anext(watch)
+        monkeypatch.setattr(TlsLayer, "write", lambda self, data: written.append(data) or write(self, data))
+        await client.put(b"key", b"value")
+        await anext(watch)
+    assert [b"value" in each for each in written[:3]] == [True, False, True]
+
+
+async def test_calls_that_arrive_together_are_answered_in_one_write(store, monkeypatch):
+    written, write = [], TlsLayer.write
+    async with store.client() as client:
+        await channel_of(client)
+        monkeypatch.setattr(TlsLayer, "write", lambda self, data: written.append(data) or write(self, data))
+        await asyncio.gather(*(client.range(b"key", serializable=True) for _ in range(3)))
+        assert len(written) == 2
+        await asyncio.gather(*(client.put(b"key", b"value") for _ in range(3)))
+        assert len(written) == 4
 
 
 async def test_what_is_no_call_is_refused_alone(store):
