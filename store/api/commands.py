@@ -132,6 +132,7 @@ KINDS: dict[int, type[Command]] = {
     28: Named,
 }
 
+_VIEW_BYTES = 4096  # a view of a shorter command costs more than a copy
 _prefixes = {kind: bytes((number,)) for number, kind in KINDS.items()}
 _encoder = msgspec.msgpack.Encoder()
 _decoders: dict[int, msgspec.msgpack.Decoder[Any]] = {
@@ -152,7 +153,7 @@ def decode(data: bytes) -> Command:
     if decoder is None:
         raise UnknownCommand(f"command kind {data[:1]!r}: this member is older than the one that proposed it")
     try:
-        command: Command = decoder.decode(data[1:])  # a view would cost more than the copy
+        command: Command = decoder.decode(data[1:] if len(data) < _VIEW_BYTES else memoryview(data)[1:])
     except msgspec.MsgspecError as error:
         raise UnknownCommand(f"a command cannot be read: {error}") from error
     return command

@@ -18,7 +18,7 @@ from pathlib import Path
 from component_base.program import durability
 
 BLOCK_BYTES = 4096
-BUFFER_BYTES = 256 * 1024
+BUFFER_BYTES = 2 * 1024 * 1024  # only the part in use takes memory; a larger batch gets a buffer of its own
 ZEROS_BYTES = 256 * 1024
 SMALL_WRITE_BYTES = 32 * 1024
 
@@ -32,7 +32,7 @@ class SegmentFile:
         try:
             size_bytes = os.fstat(self._descriptor).st_size
             self._position = self._zeros_end = size_bytes - size_bytes % BLOCK_BYTES
-            self._pending = os.pread(self._descriptor, BLOCK_BYTES, self._position)  # bytes from `_position`
+            self._pending = [os.pread(self._descriptor, BLOCK_BYTES, self._position)]  # from `_position` on
             self._reserved_bytes = self._reserve(reserve_bytes, may_do_without=size_bytes > 0)
         except OSError:
             os.close(self._descriptor)
@@ -42,7 +42,7 @@ class SegmentFile:
         self._is_direct = hasattr(os, "O_DIRECT") and self._set_flags(os.O_DIRECT)
 
     def write(self, data: bytes) -> None:
-        self._pending += data
+        self._pending.append(data)
         self._is_dirty = True
 
     def sync(self) -> None:
@@ -54,17 +54,21 @@ class SegmentFile:
         os.close(self._descriptor)
 
     def _write_blocks(self) -> None:
-        data, size = self._pending, len(self._pending)
+        size = sum(map(len, self._pending))
         padded = size + -size % BLOCK_BYTES
         buffer = self._buffer if padded <= BUFFER_BYTES else _aligned(padded)
-        buffer[:size], buffer[size:padded] = data, bytes(padded - size)
+        start = 0
+        for piece in (*self._pending, bytes(padded - size)):
+            buffer[start : start + len(piece)] = piece
+            start += len(piece)
         self._write_at(self._position, buffer[:padded])
         end = self._position + padded
         if self._zeros_end < end <= self._reserved_bytes - ZEROS_BYTES and size < SMALL_WRITE_BYTES:
             self._write_at(end, _aligned(ZEROS_BYTES))
             self._zeros_end = end + ZEROS_BYTES
         whole = size - size % BLOCK_BYTES
-        self._position, self._pending, self._is_dirty = self._position + whole, data[whole:], False
+        self._position += whole
+        self._pending, self._is_dirty = [bytes(buffer[whole:size])], False
 
     def _write_at(self, position: int, blocks: memoryview) -> None:
         written = 0
