@@ -7,7 +7,6 @@ asked for before Python 3.13 made its default contexts strict.
 
 from __future__ import annotations
 
-import asyncio
 import os
 import re
 import ssl
@@ -133,6 +132,8 @@ class Reloader:
         self._seen = self._inode_and_mtime()
 
     async def run(self) -> None:
+        import asyncio  # commands need TLS too, and do without it
+
         while True:
             await asyncio.sleep(RELOAD_INTERVAL_S)
             self.check()

@@ -22,7 +22,8 @@ bottom, each layer imports only those below it:
     object_names.py     KIND/NAME, as kubectl reads it
     wording.py          numbers with their nouns, and short forms of long texts
     health/             why a cluster cannot answer, what its host has run out of, and the status of its machines
-    client/             HTTPS to the components and to other control-plane machines, and access to the store
+    client/             HTTPS to the components and to other control-plane machines
+    store_access.py     the endpoints and credentials of the store
     control.py, stop.py the supervisor's control socket
     home.py, cluster_spec.py, errors.py     the paths, the specification and the errors that all share
     role.py             the role of a machine in its cluster

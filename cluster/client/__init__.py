@@ -1,7 +1,6 @@
 """Blocking HTTPS clients for the processes of a cluster, as short-lived commands need them.
 
-`other_servers` sends requests to the agents of the control-plane machines. `store_access` has the endpoints and
-credentials of the store.
+`other_servers` sends requests to the agents of the control-plane machines.
 """
 
 from __future__ import annotations
@@ -16,10 +15,10 @@ import orjson
 
 from certs import tls
 from certs.kubeconfig import KubeConfig
-from cluster.client.store_access import StoreAccess
 from cluster.cluster_spec import ClusterSpec
 from cluster.errors import ClusterError
 from cluster.home import Home
+from cluster.store_access import StoreAccess
 from control_plane.client.blocking import connection
 from control_plane.client.blocking.connection import FAILURES as FAILURES
 from control_plane.client.blocking.connection import REQUEST_TIMEOUT_S as REQUEST_TIMEOUT_S
@@ -92,8 +91,8 @@ class ClusterClient:
 class PollingClient(ClusterClient):
     """A client that keeps its connections for a moment, since a TLS handshake costs ten times as much as a poll."""
 
-    def __init__(self, home: Home, spec: ClusterSpec) -> None:
-        super().__init__(home, spec)
+    def __init__(self, home: Home, spec: ClusterSpec, timeout_s: float = REQUEST_TIMEOUT_S) -> None:
+        super().__init__(home, spec, timeout_s)
         self._kept: connection.Kept = {}
         self._kept_until_s = 0.0
 

@@ -22,11 +22,14 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from cluster.past import moment
-
 if TYPE_CHECKING:
     from argparse import ArgumentParser, Namespace
 
+# The keys of `cluster.components.COMPONENTS`, for help and messages: that import takes longer than `--help` does.
+COMPONENT_NAMES = (
+    *("store", "apiserver", "node", "hollow-node", "controller-manager", "scheduler"),
+    *("cloud-controller-manager", "ingress-controller", "registry", "machine-agent"),
+)
 # These commands are refused under `balsa at`, where their answers would be mistaken for those of the past.
 OF_THE_PRESENT = ("bench", "cloud", "dashboard", "export", "revert", "save", "snapshot", "status")
 # These commands need an API, which a cluster of only a store lacks.
@@ -49,6 +52,8 @@ class Command(NamedTuple):
 
     def run(self, args: Namespace) -> int:
         if self.name in OF_THE_PRESENT:
+            from cluster.past import moment
+
             moment.require_present(self.name)
         if self.name in _OF_THE_API:
             from cluster.state import spec_file  # `balsa at` starts without it

@@ -9,14 +9,13 @@ from argparse import ArgumentParser, Namespace
 from contextlib import suppress
 from pathlib import Path
 
-from cluster.client.store_access import StoreAccess
 from cluster.cluster_spec import ClusterSpec
 from cluster.commands import selection
-from cluster.components import store
 from cluster.errors import ClusterError
 from cluster.home import NAME_VARIABLE, Home
 from cluster.role import Role
-from cluster.state import kubeconfigs, spec_file
+from cluster.state import spec_file
+from cluster.store_access import StoreAccess
 
 STORE_COMMANDS = ("status", "snapshot")
 OF_SOME_STORES = ("ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY", "ETCDCTL_USER")
@@ -72,6 +71,8 @@ def _member_flags(words: list[str]) -> list[str]:
     home = Home(directory.absolute().parent.parent)
     if directory.absolute().parent != home.stores or home.role() is not Role.STANDALONE:
         return []
+    from cluster.components import store
+
     spec = spec_file.load(home)
     return store.restore_flags(spec, directory.name) if spec and directory.name in spec.store_names() else []
 
@@ -80,7 +81,7 @@ def run(_: Namespace) -> int:
     if getattr(_, "kind", False):  # the parameter keeps this name, since it was released
         _print_for_kind()
         return 0
-    home, spec = spec_file.existing()
+    home, spec = spec_file.existing(for_clients=True)
     wanted = selection.variables(home) | variables(home, spec)
     if not spec.etcd_servers:
         _convert_key(Path(wanted["ETCDCTL_KEY"]))
@@ -104,6 +105,7 @@ def _print_for_kind() -> None:
     """Print shell commands that put Balsa's replacement for `kind` on the PATH, and that unset the variables
     that would tie the shell to another Balsa cluster."""
     from cluster.kind import program
+    from cluster.state import kubeconfigs
 
     print(f'export PATH={shlex.quote(str(program.directory()))}:"$PATH"')
     if kubeconfigs.is_of_a_cluster(Path(os.environ.get("KUBECONFIG", ""))):

@@ -13,24 +13,23 @@ import sys
 from functools import cache
 from pathlib import Path
 
-from cluster.commands import COMMANDS, selection
-from cluster.components import COMPONENTS
+from cluster.commands import COMMANDS, COMPONENT_NAMES, selection
 from cluster.home import HOME_VARIABLE, NAME_VARIABLE, Home
 from component_base.program import manual
 
-_NAMES = (*(command.name for command in COMMANDS), *COMPONENTS)
-_NAMED = re.compile(rf"(?<![\w/.-])balsa(?= ({'|'.join(_NAMES)})(?![\w-]))")
+_NAMES = (*(command.name for command in COMMANDS), *COMPONENT_NAMES)
+_NAMED = rf"(?<![\w/.-])balsa(?= ({'|'.join(_NAMES)})(?![\w-]))"  # compiled at its first use
 
 
 def as_typed(text: str) -> str:
     """Rewrite each `balsa COMMAND` in a message so that it works in the user's shell: with the program's path
     if it is not on the PATH, and with the flag that names the current cluster if that is needed. An installed
     Balsa also gives the full path of a page of its manual, since the user has no checkout."""
-    return _NAMED.sub(lambda found: program() + _name_flag(found[1]), manual.located(text))
+    return re.sub(_NAMED, lambda found: program() + _name_flag(found[1]), manual.located(text))
 
 
 def _name_flag(command: str) -> str:
-    is_about_one = command not in selection.ABOUT_ALL and command not in COMPONENTS
+    is_about_one = command not in selection.ABOUT_ALL and command not in COMPONENT_NAMES
     return f" --name {selection.typed_name}" if selection.typed_name and is_about_one else ""
 
 

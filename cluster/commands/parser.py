@@ -1,23 +1,23 @@
-"""Parses the command line of `balsa`: picks the subcommand, and reports usage errors."""
+"""Parses the command line of `balsa`: picks the subcommand, and reports usage errors.
+
+Every command waits for this module's imports, so what only some need is imported where it is used.
+"""
 
 from __future__ import annotations
 
 import argparse
 import sys
 import textwrap
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
 from certs.errors import CertsError
-from cluster import commands, control, source
-from cluster.commands import env, implied, other_tools, selection, suggestions
+from cluster import commands
+from cluster.commands import COMPONENT_NAMES, other_tools, selection, suggestions
 from cluster.commands.hints import as_typed
-from cluster.components import AT_FIRST_USE, COMPONENTS, load
 from cluster.errors import EXIT_INTERRUPTED, ClusterError, Interrupted, NotRunning
-from cluster.health import shortages
 from cluster.home import HOME_VARIABLE, NAME_VARIABLE, Home, checked_name
-from cluster.lifecycle.progress import error_line
-from cluster.state import catalog, git, project_link
+from cluster.state import git, project_link
 from component_base.program import shortage
 from component_base.program.flags import RedactingParser
 from component_base.program.redaction import redacted
@@ -36,6 +36,7 @@ _WITHOUT_WARNING = (
     "open",
     "env",
 )
+_BY_NAME = {each.name: each for each in commands.COMMANDS}
 
 
 def run(words: list[str]) -> int:
@@ -44,10 +45,26 @@ def run(words: list[str]) -> int:
     if advice := other_tools.advice(words):
         print(f"balsa: error: there is no such command; {as_typed(advice)}", file=sys.stderr)
         sys.exit(2)
-    if words and (words[0] in COMPONENTS or words[0] in AT_FIRST_USE):
+    if words and _is_component(words[0]):
+        from cluster.commands import env
+        from cluster.components import load
+
         env.lead_to_own_store(words)
         return load(words[0])(words[1:])
-    args = _parse(words)
+    return _run_command(_parse(words))
+
+
+def _is_component(word: str) -> bool:
+    if word in _BY_NAME or word == "help" or word.startswith("-"):
+        return False
+    from cluster.components import AT_FIRST_USE, COMPONENTS
+
+    return word in COMPONENTS or word in AT_FIRST_USE
+
+
+def _run_command(args: argparse.Namespace) -> int:
+    from cluster.commands import implied
+
     try:
         if name := getattr(args, "cluster_name", ""):
             selection.select(name)
@@ -83,6 +100,8 @@ def run(words: list[str]) -> int:
 
 def _fail(text: str, error: Exception) -> int:
     """Print why a command has failed, and what the host has run out of. Return the exit status."""
+    from cluster.health import shortages
+
     notes: list[str] = []
     with suppress(ClusterError):
         notes = [each for each in shortages.measure(Home.find()) if each.partition(";")[0] not in text]
@@ -115,6 +134,8 @@ def _hide_from_git(command: str) -> None:
 def _warn_of_other_code(command: str) -> None:
     if command in _WITHOUT_WARNING:
         return
+    from cluster import control, source
+
     try:
         status = control.call(Home.find(), {"op": "status"})
     except ClusterError:  # the command says so itself, if it needs the cluster
@@ -127,12 +148,16 @@ def _warn_of_other_code(command: str) -> None:
 
 def complain(text: str) -> None:
     """Print an error message to standard error, as the line `balsa: …`."""
+    from cluster.lifecycle.progress import error_line
+
     print(error_line(sys.stderr, as_typed(redacted(text))), file=sys.stderr)
 
 
 def _other_clusters() -> str:
     """Return a sentence to append to an error, which lists the user's named clusters if the one that the
     command addressed does not exist. Otherwise return ""."""
+    from cluster.state import catalog
+
     if Home.find().spec.exists() or not (names := [each.name for each in catalog.homes() if each.name]):
         return ""
     return f". With --name you can choose one of: {', '.join(names)}"
@@ -142,12 +167,12 @@ def _parse(words: list[str]) -> argparse.Namespace:
     """Parse the command line of `balsa`. On a usage error, print the usage of the subcommand and a
     suggestion, and exit with status 2."""
     words = suggestions.with_flags_for_words(words)
-    parser, by_name = _parsers(words)
+    parser, by_name = _parsers(words, _reachable(words))
     if not words:
         parser.print_help()
         parser.exit()
     if not words[0].startswith("-") and words[0] not in by_name:
-        advice = as_typed(suggestions.for_command(words, [*by_name, *COMPONENTS]))
+        advice = as_typed(suggestions.for_command(words, [*by_name, *COMPONENT_NAMES]))
         parser.exit(2, f"balsa: error: invalid choice: {words[0]!r}; {advice}\n")
     args, unknown = parser.parse_known_args(words)
     if unknown:
@@ -157,7 +182,16 @@ def _parse(words: list[str]) -> argparse.Namespace:
     return args
 
 
-def _parsers(words: list[str]) -> tuple[argparse.ArgumentParser, dict[str, argparse.ArgumentParser]]:
+def _reachable(words: list[str]) -> Sequence[commands.Command]:
+    """List the commands that parsing these words may need. To build all parsers takes several milliseconds."""
+    if not words or words[0] in ("-h", "--help"):
+        return ()
+    return (_BY_NAME[words[0]],) if words[0] in _BY_NAME else commands.COMMANDS
+
+
+def _parsers(
+    words: list[str], offered: Sequence[commands.Command] = commands.COMMANDS
+) -> tuple[argparse.ArgumentParser, dict[str, argparse.ArgumentParser]]:
     """Build the argument parser of `balsa`, and return it with its subcommands' parsers by name. Only the
     subcommand that `words` name gets its arguments."""
     meant = next((word for word in words if not word.startswith("-")), "")
@@ -166,7 +200,7 @@ def _parsers(words: list[str]) -> tuple[argparse.ArgumentParser, dict[str, argpa
         usage="balsa [--name NAME] COMMAND [flags]",
         description=_command_overview(),
         epilog="`balsa COMMAND --help` shows the flags of a command, and `balsa COMPONENT --help` those of a\n"
-        f"component:\n{textwrap.indent(textwrap.fill(', '.join(COMPONENTS)), '  ')}",
+        f"component:\n{textwrap.indent(textwrap.fill(', '.join(COMPONENT_NAMES)), '  ')}",
         formatter_class=argparse.RawDescriptionHelpFormatter,
         allow_abbrev=False,
     )
@@ -176,7 +210,7 @@ def _parsers(words: list[str]) -> tuple[argparse.ArgumentParser, dict[str, argpa
     _add_name(parser)
     subparsers = parser.add_subparsers(required=True, metavar="COMMAND", prog="balsa", help=argparse.SUPPRESS)
     by_name = {}
-    for command in commands.COMMANDS:
+    for command in offered:
         sub = subparsers.add_parser(
             command.name,
             help=command.help,

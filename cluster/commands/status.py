@@ -4,12 +4,15 @@ split in two."""
 from __future__ import annotations
 
 import sys
+import threading
 from argparse import ArgumentParser, Namespace
+from collections.abc import Callable
+from contextlib import closing
 from dataclasses import asdict, replace
 from typing import Any
 
 from cluster import control, health
-from cluster.client import ClusterClient
+from cluster.client import ANSWER_TIMEOUT_S, ClusterClient, PollingClient
 from cluster.cluster_spec import ClusterSpec, IpFamily, NetworkMode
 from cluster.commands import targets
 from cluster.commands.hints import as_typed
@@ -27,6 +30,7 @@ from component_base.program import output
 from control_plane.api import load_balancers, machines, meta
 from node.proxy import host_ports
 
+_MEASURED_EARLY = 32  # the supervisor also adopts the processes of pods, whose memory is not shown
 _NO_HOST = "balsa-status.localhost"  # no rule names it; any answer shows that the port is served
 
 
@@ -36,7 +40,8 @@ def arguments(parser: ArgumentParser) -> None:
 
 def run(args: Namespace) -> int:
     servers: list[Machine] = []
-    if (home := Home.find()).role() is Role.WORKER:
+    known_memory = _measure_memory_meanwhile(home := Home.find())
+    if home.role() is Role.WORKER:
         spec, leading, (displaced, problem) = ClusterSpec(), dict[str, str](), _membership(home)
     else:
         home, spec = spec_file.existing()
@@ -49,13 +54,15 @@ def run(args: Namespace) -> int:
             displaced += [] if problem else _machines(ClusterClient(home, spec))
     status = control.call(home, {"op": "status"})
     status["processes"] = health.with_signals(status["processes"])
-    memory, leaders = _memory_bytes(status), set(leading.values())
+    statuses = _store_statuses(home, status["processes"])
+    leaders = {*leading.values(), _store_leader(home, spec, status["processes"], statuses)}
+    memory = _memory_bytes(status, known_memory())
     taken = host_ports.taken(home.nodes / host_ports.LOCK)
     absent, mixture = instances.remarks(home), unfinished_restore.warning(home)
     members, of_etcd = _etcd(home, spec)
     recovery = _store_recovery(home)
     problem = problem or machine_status.second_cluster(servers)
-    problem = store_damage.alarm(home, status["processes"]) or problem
+    problem = store_damage.alarm_in(statuses) or problem
     problem = problem or next(
         (f"the etcd reports: {each['alarms']}" for each in members if "alarms" in each), ""
     )
@@ -107,25 +114,36 @@ def run(args: Namespace) -> int:
 
 
 def _ask(home: Home, spec: ClusterSpec) -> tuple[dict[str, str], list[str], str]:
-    """Return the leader of each component, remarks on load balancers and images, and why the API could not be asked
-    for them, or "". Raises NotRunning.
+    """Return the holders of the components' Leases, remarks on load balancers and images, and why the API could
+    not be asked for them, or "". Raises NotRunning.
     """
 
     def ask_api() -> tuple[dict[str, str], list[str]]:
         if spec.is_store_only:
             return {}, []
-        leased = targets.leaders(home, spec, COMPONENTS.keys() - {"store"})
-        client = ClusterClient(home, spec)
-        return leased, [
-            *_displaced_ports(client),
-            *filter(None, [images.standing_in(home, _own_pods(client))]),
-        ]
+        with closing(PollingClient(home, spec, ANSWER_TIMEOUT_S)) as client:
+            return targets.leaders_by(client, COMPONENTS.keys() - {"store"}), [
+                *_displaced_ports(client),
+                *filter(None, [images.standing_in(home, _own_pods(client))]),
+            ]
 
     try:
-        (leading, displaced), problem = health.guarded(home, ask_api), ""
+        return *health.guarded(home, ask_api), ""
     except Unavailable as error:
-        leading, displaced, problem = {}, [], str(error)
-    return leading | targets.leaders(home, spec, ["store"]), displaced, problem
+        return {}, [], str(error)
+
+
+def _store_statuses(home: Home, rows: list[health.Row]) -> dict[str, dict[str, Any]]:
+    return dict(health.store_statuses(home, rows)) if health.store_rows(rows) else {}
+
+
+def _store_leader(
+    home: Home, spec: ClusterSpec, rows: list[health.Row], statuses: dict[str, dict[str, Any]]
+) -> str:
+    """Name the store's leader, or return "". On a single machine, the members have told already."""
+    if spec.other_servers():
+        return targets.leaders(home, spec, ["store"]).get("store", "")
+    return "" if health.diagnose(rows, api=False) else health.store_leader(statuses.items())
 
 
 def _store_recovery(home: Home) -> list[str]:
@@ -213,9 +231,34 @@ def _ingress(status: control.Status, client: ClusterClient, *, asks_api: bool) -
     ]
 
 
-def _memory_bytes(status: control.Status) -> dict[str, int]:
+def _measure_memory_meanwhile(home: Home) -> Callable[[], dict[int, int]]:
+    """Begin to measure the memory of the supervisor's children in a thread, since each takes a millisecond. Return
+    a function that waits for the figures, by PID."""
+    found: dict[int, int] = {}
+
+    def measure() -> None:
+        supervisor = home.supervisor_pid()
+        pids = [supervisor, *process_table.children(supervisor)][:_MEASURED_EARLY]
+        found.update((pid, process_table.pss_bytes(pid)) for pid in pids)
+
+    def wait() -> dict[int, int]:
+        thread.join()
+        return found
+
+    thread = threading.Thread(target=measure, daemon=True)
+    try:
+        thread.start()
+    except RuntimeError:  # the host has no PID left for a thread
+        return dict
+    return wait
+
+
+def _memory_bytes(status: control.Status, known: dict[int, int]) -> dict[str, int]:
     """Return the memory (PSS) of each process, by name. The supervisor's figure includes its standby."""
-    pss = process_table.pss_bytes
+
+    def pss(pid: int) -> int:
+        return known.get(pid) or process_table.pss_bytes(pid)
+
     own = pss(status["supervisor_pid"]) + pss(status.get("standby_pid", 0))
     return {row["name"]: pss(row["pid"]) for row in status["processes"]} | {control.SUPERVISOR: own}
 

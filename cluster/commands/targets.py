@@ -51,9 +51,13 @@ def suspended(rows: Sequence[Row], component: str) -> list[str]:
 
 def leaders(home: Home, spec: ClusterSpec, only: Collection[str] = COMPONENTS) -> dict[str, str]:
     """Map each of these components to its leader; those that have none, or cannot be asked, are left out."""
-    client = ClusterClient(home, spec, ANSWER_TIMEOUT_S)
+    return leaders_by(ClusterClient(home, spec, ANSWER_TIMEOUT_S), only)
+
+
+def leaders_by(client: ClusterClient, only: Collection[str]) -> dict[str, str]:
+    """Ask for the leaders as `leaders` does, with a client that the caller has."""
     asked = [each for each in COMPONENTS.values() if each.name in only]
-    asked = [each for each in asked if each.name == "store" or not spec.is_store_only]
+    asked = [each for each in asked if each.name == "store" or not client.spec.is_store_only]
     found = {each.name: each.leader(client) for each in asked if each.leader}
     return {component: name for component, name in found.items() if name}
 

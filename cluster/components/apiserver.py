@@ -9,10 +9,10 @@ from dataclasses import replace
 
 from cluster import control
 from cluster.client import FAILURES, REQUEST_TIMEOUT_S, ClusterClient
-from cluster.client.store_access import StoreAccess
 from cluster.cluster_spec import ClusterSpec
 from cluster.components.component import LOCAL, Component, Count, Leaf, Place, Stage, StopPhase
 from cluster.role import Role
+from cluster.store_access import StoreAccess
 from component_base.program.overload import stretched
 from control_plane.api import machines
 from node.network import addresses

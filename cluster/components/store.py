@@ -115,11 +115,8 @@ def _leader(client: ClusterClient) -> str:
         return other_servers.store_leader(client)
     with suppress(ClusterError):
         rows = health.processes(client.home)
-        for name, status in (
-            () if health.diagnose(rows, api=False) else health.store_statuses(client.home, rows)
-        ):
-            if status.get("leader") == status.get("header", {}).get("member_id"):
-                return name
+        if not health.diagnose(rows, api=False):
+            return health.store_leader(health.store_statuses(client.home, rows))
     return ""
 
 

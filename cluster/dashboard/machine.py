@@ -16,7 +16,6 @@ from urllib.parse import urlsplit
 
 from cluster import control
 from cluster.client import ClusterClient
-from cluster.client.store_access import StoreAccess
 from cluster.cluster_spec import ClusterSpec, numbered
 from cluster.components import COMPONENTS
 from cluster.dashboard.board import Board, Row
@@ -27,6 +26,7 @@ from cluster.health import machine_status
 from cluster.home import Home
 from cluster.log_view import process_logs
 from cluster.state import spec_file
+from cluster.store_access import StoreAccess
 from cluster.supervisor import process_table
 from store.client import StoreClient, StoreError
 

@@ -13,11 +13,11 @@ import contextlib
 import time
 from collections.abc import Awaitable, Callable
 
-from cluster.client.store_access import StoreAccess
 from cluster.cluster_spec import ClusterSpec
 from cluster.dashboard.board import Board
 from cluster.dashboard.pulse import Pulse
 from cluster.home import Home
+from cluster.store_access import StoreAccess
 from store.client import DeleteRangeResponse, RangeResponse, StoreError
 
 KEY = b"/registry.balsa_probe"  # beside the cluster's own keys, where a user of an etcd may write

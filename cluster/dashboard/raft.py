@@ -16,12 +16,12 @@ from contextlib import AsyncExitStack
 from typing import Any
 
 from cluster import control
-from cluster.client.store_access import StoreAccess
 from cluster.cluster_spec import ClusterSpec
 from cluster.dashboard import probe
 from cluster.errors import ClusterError
 from cluster.faults.kinds import DIRECTIONS, Fault
 from cluster.home import Home
+from cluster.store_access import StoreAccess
 from store.client import StoreClient, StoreError
 
 CUT_S = 3600.0

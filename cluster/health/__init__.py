@@ -18,7 +18,7 @@ from __future__ import annotations
 import queue
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from http import HTTPStatus
 from itertools import takewhile
@@ -30,10 +30,10 @@ import orjson
 from certs.errors import CertsError
 from cluster import client, control
 from cluster.client import other_servers
-from cluster.client.store_access import StoreAccess
 from cluster.errors import ClusterError, NotRunning, Unavailable
 from cluster.health import shortages
 from cluster.home import Home
+from cluster.store_access import StoreAccess
 from component_base.program.overload import Deadline
 from component_base.program.shortage import Shortage
 
@@ -281,6 +281,14 @@ def leaderless(rows: Sequence[Row], statuses: Mapping[str, Mapping[str, Any]]) -
     return (
         f"The store has no leader: none is known to {_join_with_and(lost)}. `balsa logs store` may say why."
     )
+
+
+def store_leader(statuses: Iterable[tuple[str, Mapping[str, Any]]]) -> str:
+    """Return the name of the first member whose status says that it leads, or ""."""
+    leading = (
+        name for name, each in statuses if each.get("leader") == each.get("header", {}).get("member_id")
+    )
+    return next(leading, "")
 
 
 def store_rows(rows: Sequence[Row]) -> list[Row]:

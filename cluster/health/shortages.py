@@ -80,7 +80,7 @@ def _deleted_directory_message(home: Home) -> str:
 
 
 def _directory_problems(home: Home) -> Iterator[str]:
-    if stop.homeless(home):
+    if not home.is_running() and stop.homeless(home):  # a start ends those of an earlier directory first
         yield _deleted_directory_message(home)
 
 
@@ -115,7 +115,8 @@ def _is_out_of_descriptors(pid: str) -> bool:
         lines = (process / "limits").read_text().splitlines()
         limit = next(int(line.split()[3]) for line in lines if line.startswith("Max open files"))
         # The limit is on the number of a new descriptor, so those above it take no room.
-        return limit - sum(int(each.name) < limit for each in (process / "fd").iterdir()) < _FEW_DESCRIPTORS
+        used = sum(int(each) < limit for each in os.listdir(process / "fd"))  # noqa: PTH208 - this is quicker
+        return limit - used < _FEW_DESCRIPTORS
     return False
 
 

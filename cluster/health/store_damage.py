@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from typing import Any
 
 from cluster import health
 from cluster.home import Home
@@ -11,7 +12,11 @@ from store import alarms
 
 def alarm(home: Home, rows: Sequence[health.Row]) -> str:
     """Explain the CORRUPT alarm if a member on this machine reports it, or else return ""."""
-    statuses = dict(health.store_statuses(home, rows)) if health.store_rows(rows) else {}
+    return alarm_in(dict(health.store_statuses(home, rows)) if health.store_rows(rows) else {})
+
+
+def alarm_in(statuses: Mapping[str, Mapping[str, Any]]) -> str:
+    """Explain the CORRUPT alarm if one of these members' statuses has it, or else return ""."""
     names = {int(each.get("header", {}).get("member_id", 0)): name for name, each in statuses.items()}
     errors = sorted({error for each in statuses.values() for error in each.get("errors", ())})
     return " ".join(filter(None, (alarms.explained(each, names) for each in errors)))

@@ -19,13 +19,13 @@ from pathlib import Path
 
 from certs.errors import CertsError
 from cluster import control, stop
-from cluster.client.store_access import StoreAccess
 from cluster.cluster_spec import ClusterSpec, NetworkMode
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
 from cluster.state import intents, pki, ports, spec_file
+from cluster.store_access import StoreAccess
 from cluster.supervisor import fork, network, store_members
 from node import subordinate_ids
 from node.network import fabric

@@ -14,10 +14,10 @@ from dataclasses import replace
 from pathlib import PurePosixPath
 from typing import TypeVar
 
-from cluster.client.store_access import StoreAccess
 from cluster.cluster_spec import ETCD_PREFIX, ClusterSpec
 from cluster.errors import ClusterError
 from cluster.home import Home
+from cluster.store_access import StoreAccess
 from component_base.program.overload import stretched
 from control_plane.apiserver.storage import compactor, keys
 from control_plane.apiserver.storage.prefix import FORMAT_KEY

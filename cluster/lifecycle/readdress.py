@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from cluster.client.store_access import StoreAccess
 from cluster.cluster_spec import ClusterSpec
 from cluster.errors import ClusterError
 from cluster.lifecycle.store_move import PAGE, TIMEOUT_S
 from cluster.state import relocation
+from cluster.store_access import StoreAccess
 from store.client import StoreClient, StoreError, pages
 from store.client.types import prefix_end
 

@@ -19,7 +19,6 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 
 from cluster import stop
-from cluster.client.store_access import StoreAccess
 from cluster.cluster_spec import SHARED_MEMBER, STORE_PEERS, ClusterSpec
 from cluster.components import plan
 from cluster.errors import ClusterError
@@ -27,6 +26,7 @@ from cluster.home import Home
 from cluster.lifecycle import etcd
 from cluster.lifecycle.progress import Progress
 from cluster.state import pki, spec_file
+from cluster.store_access import StoreAccess
 from cluster.supervisor import fork, store_members
 from control_plane.apiserver.storage import keys, migration
 from store.api import etcd_restore, snapshot_command

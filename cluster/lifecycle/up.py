@@ -19,7 +19,6 @@ from collections.abc import Callable, Iterator
 from certs.errors import CertsError
 from cluster import control, health, settings, stop
 from cluster.client import ClusterClient
-from cluster.client.store_access import StoreAccess
 from cluster.cluster_spec import ClusterSpec, IpFamily
 from cluster.components import plan
 from cluster.errors import (
@@ -64,6 +63,7 @@ from cluster.state import (
     spec_file,
     unfinished_restore,
 )
+from cluster.store_access import StoreAccess
 from cluster.supervisor import network
 from node.runtime import inherited
 

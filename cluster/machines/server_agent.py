@@ -17,7 +17,6 @@ from pathlib import Path
 from certs.errors import CertsError
 from cluster import control
 from cluster.client import ClusterClient
-from cluster.client.store_access import StoreAccess
 from cluster.cluster_spec import STORE_PEERS, ClusterSpec, member_name
 from cluster.errors import REMOVED_SERVER, ClusterError
 from cluster.home import Home
@@ -32,6 +31,7 @@ from cluster.state import intents, pki, roster, shared_settings, spec_file, stor
 from cluster.state.roster import Roster
 from cluster.state.shared_settings import Shared
 from cluster.state.store_record import Record
+from cluster.store_access import StoreAccess
 from cluster.supervisor import network
 from component_base.program import logs
 from component_base.program.blocking import in_thread

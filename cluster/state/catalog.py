@@ -8,7 +8,6 @@ in `.places` leads from a working directory to the named cluster that a file or 
 from __future__ import annotations
 
 import contextlib
-import hashlib
 import os
 from pathlib import Path
 
@@ -53,6 +52,8 @@ def started_here() -> Home | None:
 
 
 def _link_path_for(folder: str, directory: Path) -> Path:
+    import hashlib  # it loads OpenSSL, which `balsa env` does without
+
     return clusters_directory() / folder / hashlib.sha256(os.fsencode(directory)).hexdigest()[:16]
 
 

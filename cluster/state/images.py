@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from functools import cache
 from typing import Any
 
 from cluster import control
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.wording import some
-from node.images.store import Store, directory
 from node.offline import is_offline
-from node.runtime.interface import ImageError
-from node.runtime.process import decisions, set_images
-from node.runtime.process.set_images import normalise
+from node.runtime.process import decisions
 
 _OWN_RUNTIME = "process://"  # begins the id of a container; simulated nodes run nothing
 
@@ -33,12 +31,16 @@ def decided_for_host(home: Home) -> dict[str, str]:
 def host_files_check(home: Home) -> Callable[[str], bool]:
     """Return a function that tells, for an image name, whether its containers run the host's own programs
     because the cluster has no files of that image."""
+    from node.images.store import Store, directory  # these are slow to import
+    from node.runtime.interface import ImageError
+    from node.runtime.process import set_images
+
     store = Store(directory(), home.images)
     on_host = decided_for_host(home)
 
     def check(image: str) -> bool:
         try:
-            reference = normalise(image)
+            reference = set_images.normalise(image)
             own = set_images.find(home.images, reference)
         except ImageError:
             return False
@@ -52,7 +54,8 @@ def host_files_check(home: Home) -> Callable[[str], bool]:
 def standing_in(home: Home, pods: Iterable[dict[str, Any]]) -> str:
     """Return a remark that names those images of the pods whose containers run the host's own programs
     instead of the image's files, or "" if there are none."""
-    return remark(pods, host_files_check(home))
+    check = cache(lambda: host_files_check(home))  # it is made only if a container runs
+    return remark(pods, lambda image: check()(image))
 
 
 def remark(pods: Iterable[dict[str, Any]], runs_host_files: Callable[[str], bool]) -> str:

@@ -15,8 +15,6 @@ from __future__ import annotations
 
 import os
 import re
-import secrets
-import tempfile
 from contextlib import suppress
 from pathlib import Path
 
@@ -32,7 +30,7 @@ def provide(home: Home) -> None:
     Where that is impossible or worse, nothing is made, and the cluster gets a directory in the project."""
     with suppress(OSError):
         if not os.path.lexists(home.root) and _is_suitable(_project_states_directory(), home.root.parent):
-            home.root.symlink_to(_project_states_directory() / secrets.token_hex(6))
+            home.root.symlink_to(_project_states_directory() / os.urandom(6).hex())
     if (target := _target(home.root)) is None or not _is_own(target):
         return
     try:
@@ -159,6 +157,8 @@ def _project_states_directory() -> Path:
 def _is_suitable(directory: Path, project: Path) -> bool:
     """Tell whether a cluster is as well off in `directory` as in its project. The stand-in for a home that cannot
     be written is gone after a reboot, and on a `noexec` file system no program in a volume runs."""
+    import tempfile  # only `balsa up` needs it
+
     if any(each.match(f"{tempfile.gettempdir()}/balsa-{os.geteuid()}-*") for each in directory.parents):
         return False
     return not is_noexec(directory) or is_noexec(project)

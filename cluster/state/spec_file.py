@@ -20,7 +20,6 @@ from __future__ import annotations
 
 import dataclasses
 import re
-import secrets
 import shlex
 from collections.abc import Callable
 from pathlib import Path
@@ -30,13 +29,11 @@ import msgspec
 import orjson
 
 from certs.files import write_atomic
-from cluster import settings
 from cluster.cluster_spec import ClusterSpec
-from cluster.components import COMPONENTS
 from cluster.errors import NO_API, ClusterError, NotRunning, StateDamaged, StateNewer
 from cluster.home import Home
 from cluster.role import Role
-from cluster.state import intents, ports, roster
+from cluster.state import intents, roster
 
 T = TypeVar("T")
 
@@ -62,6 +59,10 @@ _LATER_FIELDS = tuple(
 def create(**chosen: Any) -> ClusterSpec:
     """Return the specification of a new cluster, with ports that are free now. `chosen` may have settings by
     their keys, `flags`, and address ranges."""
+    import secrets
+
+    from cluster import settings  # commands that only read a specification do without it
+
     known = {"flags", *settings.by_key()}
     ranges = {name: chosen.pop(name) for name in list(chosen) if name not in known}
     newest = settings.KUBERNETES_VERSION.put(ClusterSpec(token=secrets.token_hex(8), **ranges), None)
@@ -170,6 +171,10 @@ def load(home: Home) -> ClusterSpec | None:
     """Read the cluster's specification from the state directory, or return None if there is no cluster yet. A
     process that has no port yet gets a free one, which it keeps once the specification is written. Raises
     StateDamaged, StateNewer."""
+    return None if (spec := _stored(home)) is None else completed(spec)
+
+
+def _stored(home: Home) -> ClusterSpec | None:
     data, later = _contents(home)
     if data is None:
         return None
@@ -183,7 +188,7 @@ def load(home: Home) -> ClusterSpec | None:
         raise StateDamaged(
             f"{home.spec} is damaged ({_describe_parse_error(error)}); {_way_back(home)}"
         ) from error
-    return completed(_with_later_components(home, spec, later))
+    return _with_later_components(home, spec, later)
 
 
 def _with_later_components(home: Home, spec: ClusterSpec, data: bytes | None) -> ClusterSpec:
@@ -230,18 +235,23 @@ def _read_if_present(path: Path) -> bytes | None:
         raise StateDamaged(f"cannot read {path}: {error.strerror}") from error
 
 
-def existing() -> tuple[Home, ClusterSpec]:
+def existing(*, for_clients: bool = False) -> tuple[Home, ClusterSpec]:
     """Return the state directory and the specification of the cluster that the current command addresses.
-    Raises NotRunning, StateDamaged, StateNewer."""
+    With `for_clients`, only the addresses of the API and the store are sure to be in it, which spares the import
+    of the components. Raises NotRunning, StateDamaged, StateNewer."""
     home = Home.find()
-    spec = load(home)
+    spec = _stored(home) if for_clients else load(home)
     if spec is None and home.role().has_joined:
         raise NotRunning(
             "this machine has joined a cluster elsewhere; type this command on a control-plane machine"
         )
     if spec is None:
         raise NotRunning(f"there is no cluster in {home.root}; `balsa up` starts one")
-    return home, spec
+    return home, completed(spec) if for_clients and not _has_store_ports(spec) else spec
+
+
+def _has_store_ports(spec: ClusterSpec) -> bool:
+    return "stores" in spec.counts and all(f"{each}/client" in spec.ports for each in spec.store_names())
 
 
 def is_store_only(home: Home) -> bool:
@@ -308,6 +318,9 @@ def _copy_back(copy: Path, path: Path) -> str:
 def completed(spec: ClusterSpec) -> ClusterSpec:
     """Return the specification with the default number of processes for each component that has no count, and
     a free port for each listener that has none."""
+    from cluster.components import COMPONENTS
+    from cluster.state import ports
+
     defaults = {each.count.setting: each.count.default for each in COMPONENTS.values()}
     spec = dataclasses.replace(spec, counts={**defaults, **spec.counts})
     wanted = {"apiserver": None} | {
@@ -317,5 +330,5 @@ def completed(spec: ClusterSpec) -> ClusterSpec:
         for listener in component.ports(process)
     }
     missing = [name for name in wanted if name not in spec.ports]
-    free = ports.free_ports(len(missing), besides=spec.ports.values())
+    free = ports.free_ports(len(missing), besides=spec.ports.values()) if missing else []
     return dataclasses.replace(spec, ports={**spec.ports, **dict(zip(missing, free, strict=True))})

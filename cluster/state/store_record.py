@@ -13,13 +13,13 @@ from typing import TypeVar
 
 import msgspec
 
-from cluster.client.store_access import StoreAccess
 from cluster.cluster_spec import ETCD_PREFIX, ClusterSpec
 from cluster.errors import ClusterError, StateNewer, Unavailable
 from cluster.home import Home
 from cluster.state import roster
 from cluster.state.roster import Roster
 from cluster.state.shared_settings import Shared
+from cluster.store_access import StoreAccess
 from component_base.program.overload import stretched
 from control_plane.journal.sealing import NoKey, Seal
 from store.client import Compare, Op, StoreClient, StoreError

@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Any
 
 from certs.files import write_atomic
-from cluster.client.store_access import StoreAccess
 from cluster.cluster_spec import ClusterSpec, NetworkMode
 from cluster.components import ingress_controller, plan
 from cluster.components.child import Child
@@ -21,6 +20,7 @@ from cluster.health import shortages
 from cluster.home import Home
 from cluster.role import Role
 from cluster.state import instances, joined, ports, spec_file
+from cluster.store_access import StoreAccess
 from cluster.supervisor import fork, scope, store_members
 from cluster.supervisor.autoscale import Numbers
 from cluster.supervisor.network import ClusterNetwork

@@ -10,15 +10,13 @@ from pathlib import Path
 from component_base.program.overload import Deadline
 
 KILL_TIMEOUT_S = 20.0
+_FILE_BYTES = 4096  # /proc/PID/stat and smaps_rollup are shorter
 
 
 def pss_bytes(pid: int) -> int:
     """Return the proportional set size: private memory and a share of what is shared; 0 if it cannot be read."""
-    try:
-        lines = Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines()
-    except OSError:
-        return 0
-    return next((int(line.split()[1]) * 1024 for line in lines if line.startswith("Pss:")), 0)
+    lines = _read(pid, "smaps_rollup").splitlines()
+    return next((int(line.split()[1]) * 1024 for line in lines if line.startswith(b"Pss:")), 0)
 
 
 def cpu_s(pid: int) -> float:
@@ -36,6 +34,11 @@ def exit_status(pid: int) -> int | None:
     """Return the wait status of somebody else's child, unless its parent has reaped it already."""
     fields = _fields(pid)
     return int(fields[49]) if fields[:1] == ["Z"] and len(fields) > 49 else None
+
+
+def children(pid: int) -> list[int]:
+    """List the children of a process that has one thread, or the first several hundred of them."""
+    return list(map(int, _read(pid, f"task/{pid}/children").split(b" ")[:-1]))
 
 
 def descendants(root: int, *others: int) -> list[int]:
@@ -75,7 +78,16 @@ def _parent_pid(pid: int) -> int:
 
 def _fields(pid: int) -> list[str]:
     """Return the fields of /proc/PID/stat that follow the name; none if the process is gone."""
+    return _read(pid, "stat").rpartition(b")")[2].decode().split()
+
+
+def _read(pid: int, name: str) -> bytes:
+    """Read a small file of a process with three system calls, or return nothing if that fails."""
     try:
-        return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].decode().split()
+        descriptor = os.open(f"/proc/{pid}/{name}", os.O_RDONLY)
+        try:
+            return os.read(descriptor, _FILE_BYTES)
+        finally:
+            os.close(descriptor)
     except OSError:
-        return []
+        return b""

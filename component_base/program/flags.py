@@ -6,14 +6,10 @@ from __future__ import annotations
 
 import argparse
 import contextlib
-import json
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NoReturn
 
-import yaml
-
-from component_base.encodings import durations, yaml_text
 from component_base.program.redaction import redacted
 
 
@@ -80,6 +76,10 @@ class Parser(RedactingParser):
         return self.parse_args([*from_file, *argv])
 
     def _read(self, name: str) -> list[str]:
+        import yaml  # every command imports this module, and few read a file
+
+        from component_base.encodings import yaml_text
+
         try:
             document = yaml_text.load_settings(Path(name).read_bytes()) or {}
         except (OSError, yaml.YAMLError) as error:
@@ -110,6 +110,8 @@ def parse_bool(text: str) -> bool:
 
 def parse_duration(text: str) -> float:
     """Parse a Go duration ("1m30s", ".5s") that is not negative, into seconds. Raises ArgumentTypeError."""
+    from component_base.encodings import durations
+
     with contextlib.suppress(ValueError):
         if (ns := durations.parse_ns(text)) >= 0:
             return ns / 1e9
@@ -120,6 +122,10 @@ def _text(action: argparse.Action, typed: str) -> str:
     """Return the text to pass to a flag for a value of the configuration file. That is the value as typed, or its
     YAML meaning (`false` for `no`, `16` for `0x10`) if the flag accepts only that.
     """
+    import json
+
+    from component_base.encodings import yaml_text
+
     meant = yaml_text.resolve(typed)
     if isinstance(meant, str | None) or _accepts_value(action, typed):
         return typed

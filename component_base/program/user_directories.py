@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import tempfile
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -43,6 +42,8 @@ def _temporary(variable: str) -> Path:
 
     Users in different user namespaces may have the same UID, so names are tried until one belongs to this user.
     """
+    import tempfile  # every command imports this module, and few get here
+
     for number in range(MAX_NAMES):
         own = Path(tempfile.gettempdir(), f"balsa-{os.geteuid()}-{number}")
         with contextlib.suppress(FileExistsError):

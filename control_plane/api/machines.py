@@ -7,8 +7,7 @@ whoever deletes the Node locks the machine out.
 
 from __future__ import annotations
 
-import hashlib
-import secrets
+import os
 from dataclasses import dataclass
 from ipaddress import IPv4Network
 
@@ -69,7 +68,7 @@ def node_ip(pod_cidr: str, cluster_cidr: str) -> str:
 
 
 def new_token(name: str) -> str:
-    return f"{TOKEN_PREFIX}{name}:{secrets.token_hex(32)}"
+    return f"{TOKEN_PREFIX}{name}:{os.urandom(32).hex()}"
 
 
 def name_in(token: str) -> str:
@@ -78,6 +77,8 @@ def name_in(token: str) -> str:
 
 
 def hash_of(token: str) -> str:
+    import hashlib  # every command imports this module, and few need OpenSSL
+
     return hashlib.sha256(token.encode(errors="replace")).hexdigest()
 
 

@@ -11,9 +11,12 @@ from __future__ import annotations
 import argparse
 import re
 from collections.abc import Mapping
+from typing import TYPE_CHECKING
 
 from control_plane.api import version
-from control_plane.api.registry import Registry, Resource
+
+if TYPE_CHECKING:
+    from control_plane.api.registry import Registry, Resource
 
 NEWEST = version.MINOR
 OLDEST = 30
@@ -64,7 +67,7 @@ def known_to(minor: int, registry: Registry) -> Registry:
     """Return a copy of the registry without the resources that are newer than Kubernetes 1.`minor`."""
     if minor == NEWEST:
         return registry
-    return Registry([each for each in registry if _first_stable_minor(each) <= minor])
+    return type(registry)([each for each in registry if _first_stable_minor(each) <= minor])
 
 
 def _first_stable_minor(resource: Resource) -> int:

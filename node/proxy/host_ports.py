@@ -9,7 +9,6 @@ this is never older than the holder.
 
 from __future__ import annotations
 
-import asyncio
 import errno
 import fcntl
 import os
@@ -63,6 +62,8 @@ class HostOwner:
         """Acquire the file lock that entitles one agent to serve ports on the host, call `on_owned`, and hold the
         lock until cancelled.
         """
+        import asyncio  # `balsa status` calls `taken`, and does without it
+
         try:
             while not self._try_lock():
                 await _until_free(self._path)
@@ -101,6 +102,8 @@ async def _until_free(lock: Path) -> None:
     """Wait until the file lock is free. This uses a daemon thread, because the process would wait for a pool's
     thread when it exits.
     """
+    import asyncio
+
     loop, free = asyncio.get_running_loop(), asyncio.Event()
 
     def wait() -> None:

@@ -19,9 +19,9 @@ from typing import Any
 
 import pytest
 
-from cluster.client.store_access import StoreAccess
 from cluster.home import Home
 from cluster.state import spec_file
+from cluster.store_access import StoreAccess
 from tests import leftovers
 from tests.waiting import until
 

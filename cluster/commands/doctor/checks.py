@@ -12,7 +12,6 @@ import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
-from cluster.client.store_access import StoreAccess
 from cluster.commands.doctor import cgroups
 from cluster.commands.doctor.finding import AS_ROOT, Finding, remedy
 from cluster.commands.doctor.kubectl_version import kubectl
@@ -21,6 +20,7 @@ from cluster.home import Home
 from cluster.host import description, obstacles
 from cluster.lifecycle import etcd
 from cluster.state import spec_file
+from cluster.store_access import StoreAccess
 from cluster.supervisor import fork
 from cluster.supervisor.network import HOW
 from control_plane.api import native

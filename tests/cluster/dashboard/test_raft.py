@@ -12,13 +12,13 @@ from typing import Any
 import pytest
 
 from cluster import control
-from cluster.client.store_access import StoreAccess
 from cluster.components.child import Child, State
 from cluster.components.plan import Process
 from cluster.dashboard import probe
 from cluster.dashboard.raft import Raft
 from cluster.errors import ClusterError
 from cluster.home import Home
+from cluster.store_access import StoreAccess
 from cluster.supervisor.loop import Supervisor
 from store.client import StoreClient, Unavailable
 from tests.waiting import eventually

@@ -7,11 +7,11 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from cluster.client.store_access import StoreAccess
 from cluster.cluster_spec import ClusterSpec
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import etcd
+from cluster.store_access import StoreAccess
 from store.client import PermissionDenied, StoreClient, StoreError, Unavailable
 from store.client.errors import FutureRevision
 from tests.store.in_memory import MemoryStore, status

@@ -6,10 +6,10 @@ from types import SimpleNamespace
 import pytest
 
 from cluster import health
-from cluster.client.store_access import StoreAccess
 from cluster.commands.doctor import checks
 from cluster.lifecycle import store_move
 from cluster.state import spec_file
+from cluster.store_access import StoreAccess
 from cluster.supervisor import fork
 from store.client import StoreClient
 from store.client.errors import StoreError

@@ -11,13 +11,13 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from cluster import stop
-from cluster.client.store_access import StoreAccess
 from cluster.cluster_spec import Identity
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import etcd, store_move
 from cluster.lifecycle.progress import Progress
 from cluster.state import pki, spec_file
+from cluster.store_access import StoreAccess
 from cluster.supervisor import fork
 from store.api import snapshot_command
 from tests.store.in_memory import MemoryStore

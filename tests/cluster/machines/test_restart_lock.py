@@ -14,11 +14,11 @@ from unittest.mock import AsyncMock
 import pytest
 
 from cluster.client import ClusterClient, other_servers
-from cluster.client.store_access import StoreAccess
 from cluster.cluster_spec import SHARED_MEMBER, Identity
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.state import spec_file
+from cluster.store_access import StoreAccess
 from cluster.supervisor import restart_lock
 from control_plane.api.machines import Server
 from store.client import StoreClient

@@ -16,7 +16,6 @@ import pytest
 from certs.kubeconfig import KubeConfig
 from cluster import control
 from cluster.client import ClusterClient, store_context
-from cluster.client.store_access import StoreAccess
 from cluster.commands import status
 from cluster.errors import ClusterError
 from cluster.health import machine_status
@@ -31,6 +30,7 @@ from cluster.machines.server_agent import ServerAgent
 from cluster.state import intents, joined, pki, ports, roster, shared_settings, spec_file, store_record
 from cluster.state.roster import Roster
 from cluster.state.store_record import Record
+from cluster.store_access import StoreAccess
 from cluster.supervisor import rolling
 from cluster.why import machines as why
 from component_base.program.process import FatalError

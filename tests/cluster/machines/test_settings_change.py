@@ -22,7 +22,6 @@ from aiohttp.test_utils import TestClient, TestServer
 
 from cluster import control
 from cluster.client import other_servers
-from cluster.client.store_access import StoreAccess
 from cluster.cluster_spec import Identity
 from cluster.errors import ClusterError, NoSuchProcess, Unavailable
 from cluster.home import Home
@@ -36,6 +35,7 @@ from cluster.state import pki, roster, shared_settings, spec_file, store_record,
 from cluster.state.intents import Trial
 from cluster.state.roster import Roster
 from cluster.state.store_record import Record
+from cluster.store_access import StoreAccess
 from control_plane.api.machines import Server
 from store.client import StoreClient, errors
 from tests.cluster.simulated import shortcuts

@@ -12,13 +12,13 @@ import pytest
 
 from cluster import control, health
 from cluster.client import other_servers
-from cluster.client.store_access import StoreAccess
 from cluster.cluster_spec import ClusterSpec, Identity
 from cluster.errors import ClusterError, NoSuchProcess
 from cluster.home import Home
 from cluster.snapshots import restore
 from cluster.snapshots.restore import States
 from cluster.state import spec_file, unfinished_restore
+from cluster.store_access import StoreAccess
 from control_plane.api.lost_volumes import GONE
 from control_plane.api.machines import Server
 from store.lease.table import LeaseTable

@@ -8,13 +8,13 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from cluster.client.store_access import StoreAccess
 from cluster.cluster_spec import Identity
 from cluster.errors import StateDamaged
 from cluster.home import Home
 from cluster.state import shared_settings, spec_file, store_record, trial
 from cluster.state.roster import Roster
 from cluster.state.store_record import Record
+from cluster.store_access import StoreAccess
 from tests.store.in_memory import MemoryStore
 
 

@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
-import ssl
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
-from certs import tls
 from certs.errors import CertsError
 from cluster.cluster_spec import ETCD_PREFIX, ClusterSpec
 from cluster.errors import ClusterError
 from cluster.home import Home
 
 if TYPE_CHECKING:
+    import ssl
+
     from store.client import StoreClient
     from store.client.login import Login
 
@@ -61,6 +61,10 @@ class StoreAccess:
 
     def context(self) -> ssl.SSLContext:
         """Build the store client's TLS context. Raises certs.errors.Unreadable."""
+        import ssl  # `balsa env` does without TLS
+
+        from certs import tls
+
         if not self.cafile:  # the store's URLs have no TLS
             return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         return tls.client_context(self.cafile, self.certfile or None, self.keyfile or None)
