@@ -135,12 +135,14 @@ class Pool:
     def give_back(self, connection: ServerConnection) -> None:
         connection.taker = None
         idle = self._idle[connection.backend]
-        if not connection.is_open or len(idle) >= MAX_IDLE:
+        if not connection.is_open:
             connection.close()
             return
         connection.used = True
         connection.idle_since_s = self._loop.time()
         idle.append(connection)
+        if len(idle) > MAX_IDLE:  # the oldest goes, since only a fresh one serves every request
+            idle.pop(0).close()
 
     def forget(self, connection: ServerConnection) -> None:
         idle = self._idle.get(connection.backend)

@@ -180,7 +180,20 @@ async def test_idle_connections_have_a_bound_and_may_not_speak(
     for each in wires.servers:
         await each.send(OK)
     await wires.servers[1].send(OK)
-    assert [each.state for each in wires.servers] == ["open", "aborted", "closed"]
+    assert [each.state for each in wires.servers] == ["closed", "aborted", "open"]
+
+
+async def test_a_pool_full_of_old_connections_keeps_a_new_one(
+    wires: Wires, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(server_side, "MAX_IDLE", 1)
+    client = await begin(wires)
+    await wires.servers[0].send(OK)
+    await asyncio.sleep(2 * server_side.FRESH_S)
+    for _ in range(3):
+        await client.send(request("POST /"))
+        await wires.servers[-1].send(OK)
+    assert [each.state for each in wires.servers] == ["closed", "open"]
 
 
 async def test_four_servers_are_tried(wires: Wires) -> None:
