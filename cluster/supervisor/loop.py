@@ -32,7 +32,7 @@ from node.runtime.process import decisions
 HOUSEKEEPING_S = 30.0
 _ERROR_DELAY_S = 0.5  # the loop pauses this long after a failed iteration
 _SPARE_PROCESSES = 32  # standbys and helpers, beyond the planned processes
-_STARTED_FIRST = ("store", "apiserver", "node")
+_STARTED_FIRST = ("store", "apiserver", "node", "controller-manager")
 
 log = logs.get("supervisor")
 
@@ -157,7 +157,7 @@ class Supervisor(StoppingSupervisor):
 
 def _wave(child: Child) -> int:
     """Return the number of the start-up group that a child process belongs to; lower numbers start first. The
-    store elects a leader, the API servers fill it and the nodes set up, each while the code of the next group
-    is imported."""
+    store elects a leader, the API servers fill it, the nodes set up and the controllers list, each while the
+    code of the next group is imported."""
     component = child.process.component
     return _STARTED_FIRST.index(component) if component in _STARTED_FIRST else len(_STARTED_FIRST)
