@@ -58,6 +58,13 @@ class Deadlines:
         self._alarm.set(due)
         return self
 
+    def shorten(self, timeout_s: float) -> None:
+        """Let the waits that are under way end after `timeout_s` at the latest."""
+        if self._alarm is not None:
+            latest = asyncio.get_running_loop().time() + timeout_s
+            self._due = {task: min(due, latest) for task, due in self._due.items()}
+            self._alarm.set(latest)
+
     def __enter__(self) -> None:
         pass
 

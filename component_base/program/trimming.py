@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import gc
+import math
 import sys
 import time
 from collections.abc import Callable
@@ -15,6 +16,7 @@ from component_base.program.ticks import tick
 _BUSY_SHARE = 0.3  # of one core; a process that uses more will need its memory again
 # Work counts as a load after this much CPU time, and is over once it uses less than this share of a core.
 _LOAD_CPU_S, _QUIET_SHARE = 1.0, 0.02
+_WORTH_A_TRIM_CPU_S = 0.25  # a process that has done less since its last trim has freed next to nothing
 _IDLE_POLL_S, _LOAD_POLL_S = 4.0, 1.0  # an idle process wakes for its watchdog every 4 s anyway
 
 _malloc_trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
@@ -27,12 +29,15 @@ class Trimmer:
         self._freezer = Freezer(sys.getallocatedblocks)
 
     async def run(self, settled_s: float, interval_s: float) -> None:
-        """Return free memory after `settled_s`, then after each load, and at least every `interval_s`."""
+        """Return free memory after `settled_s`, then after each load, and every `interval_s` unless idle."""
         gc.callbacks.append(self._freezer.on_collection)
         try:
             await asyncio.sleep(settled_s)
+            trimmed_at_cpu_s = -math.inf
             while True:
-                self._trim()
+                if time.process_time() - trimmed_at_cpu_s >= _WORTH_A_TRIM_CPU_S:
+                    self._trim()
+                    trimmed_at_cpu_s = time.process_time()
                 if await _has_come_to_rest(interval_s):
                     for forget in before_release:
                         forget()

@@ -175,10 +175,20 @@ class LeaderElector:
         watcher = asyncio.ensure_future(self._watch_for_release(vacated))
         try:
             while not await self._try_acquire_or_renew():
-                await self._either(vacated.wait(), self._next_try_s())
+                await self._until_next_try(vacated)
                 vacated.clear()
         finally:
             await _ended(watcher)
+
+    async def _until_next_try(self, vacated: asyncio.Event) -> None:
+        """Wait until an attempt may succeed. A renewal that the watch brings says as much as an attempt would."""
+        waited_s = 0.0
+        while True:
+            before = self._observed
+            await self._either(vacated.wait(), max(0.0, self._next_try_s() - waited_s))
+            if vacated.is_set() or self._observed is before or self._observed.holder == self.identity:
+                return
+            waited_s = self._clock.monotonic() - self._looked_at_s
 
     def _next_try_s(self) -> float:
         """Return the seconds until the next attempt to acquire the lease.

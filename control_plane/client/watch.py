@@ -29,8 +29,8 @@ from control_plane.client.types import ERROR, Response, WatchEvent
 
 MIN_TIMEOUT_S = 300  # the server is asked to end the stream after a random 5 to 10 minutes, as in client-go
 IDLE_TIMEOUT_S = 150.0  # apiservers send a bookmark about every minute
-BOOKMARKS_S = 10
-MISSED_BOOKMARKS = 3  # after so many, the server counts as frozen
+BOOKMARKS_S = 20
+MISSED_BOOKMARKS = 1.5  # after a silence of so many intervals, the server counts as frozen
 PREFERENCE = f"bookmarks={BOOKMARKS_S}"
 FIRST_DELAY_S = 0.02
 MAX_DELAY_S = 10.0

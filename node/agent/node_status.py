@@ -131,7 +131,10 @@ class NodeStatus:
 
     async def _update_status_forever(self) -> None:
         while True:
-            timer = self._client.clock.call_later(self._update_interval_s, self._changed.set)
+            clock = self._client.clock
+            timer = clock.call_later(
+                until_tick(self._update_interval_s, clock.monotonic()), self._changed.set
+            )
             await self._changed.wait()
             timer.cancel()
             self._changed.clear()

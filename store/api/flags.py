@@ -183,7 +183,7 @@ def _tuning_flags(parser: Parser) -> None:
         type=int,
         default=100,
         metavar="MS",
-        help="time between two heartbeats of the leader; an idle one waits 0.4 election timeouts",
+        help="time between two heartbeats of the leader; an idle one waits half an election timeout",
     )
     add(
         "--election-timeout",

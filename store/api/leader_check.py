@@ -13,7 +13,7 @@ from component_base.program.ticks import until_tick
 from store.api.errors import NoLeader
 from store.api.service import StoreService
 
-LEADER_CHECK_S = 0.8
+LEADER_CHECK_S = 1.0  # at every other heartbeat of an idle store
 LEADERLESS_S = 3.0
 
 
@@ -36,7 +36,7 @@ def checking_leader(
             leaderless_since = None
         elif leaderless_since is None:
             leaderless_since = loop.time()
-        elif loop.time() - leaderless_since >= LEADERLESS_S:
+        elif loop.time() - leaderless_since > LEADERLESS_S - LEADER_CHECK_S / 2:  # checks are not exact
             has_failed = True
             wake.set()
 

@@ -22,6 +22,7 @@ from collections.abc import Callable
 import msgspec
 
 from component_base.program.deadlines import Deadlines
+from component_base.program.ticks import EARLY_S
 from component_base.transport.http_connection import Connection, ConnectionClosed, LineStream, Response
 from store.client import codec
 from store.client.channel_frames import WATCH_TYPE
@@ -40,6 +41,7 @@ from store.client.types import Event, WatchResponse
 
 _FOLLOW_S = 0.2  # a stream that has delivered within this time stays at its member
 _CHECK_S = 1.0
+_TICK_S = 0.5  # checks fall on the heartbeats of an idle store, for which its members wake anyway
 SILENCE_S = 2.0
 _PROGRESS_S = 5.0
 CREATE_TIMEOUT_S = 5.0
@@ -79,7 +81,7 @@ class Watch:
         self._failures = 0
         self._deadlines = Deadlines()
         self.on_close: Callable[[Watch], None] = lambda watch: None
-        transport.endpoints.on_moved.append(self._follow_calls)
+        transport.endpoints.on_moved.append(self._on_moved)
 
     def __aiter__(self) -> Watch:
         return self
@@ -115,7 +117,7 @@ class Watch:
 
     async def close(self) -> None:
         if not self._closed:
-            self._transport.endpoints.on_moved.remove(self._follow_calls)
+            self._transport.endpoints.on_moved.remove(self._on_moved)
         self._closed = True
         self._drop_stream()
         self.on_close(self)
@@ -193,20 +195,23 @@ class Watch:
 
     async def _read_line(self, stream: LineStream) -> bytes | None:
         loop = asyncio.get_running_loop()
+        is_checking = False
         while True:
             is_apart = self._endpoint is not self._transport.endpoints.preferred
+            left_s = self._check_at(stream) + (_CHECK_S if is_checking else 0.0) - loop.time()
             try:
-                with self._deadlines.within(
-                    _FOLLOW_S if is_apart else self._until_check_s(stream, loop.time())
-                ):
+                with self._deadlines.within(_FOLLOW_S if is_apart or left_s <= 0 else left_s):
                     return await stream.read()
             except TimeoutError:
-                await self._on_silence(stream, loop.time())
+                is_checking = await self._on_silence(stream, loop.time())
 
-    def _until_check_s(self, stream: LineStream, now: float) -> float:
-        return max(_FOLLOW_S, max(stream.last_heard, self._last_heard()) + _CHECK_S - now)
+    def _check_at(self, stream: LineStream) -> float:
+        """Return the last tick within `_CHECK_S` of the member's last sign of life."""
+        latest = max(stream.last_heard, self._last_heard()) + _CHECK_S + EARLY_S
+        return latest - latest % _TICK_S
 
-    async def _on_silence(self, stream: LineStream, now: float) -> None:
+    async def _on_silence(self, stream: LineStream, now: float) -> bool:
+        """Do what is due after a silence, and return whether that was to begin a check of the member."""
         self._follow_calls()
         silent_s = now - max(stream.last_heard, self._last_heard())
         if self._stream is None:
@@ -215,8 +220,10 @@ class Watch:
             await self.request_progress()
         if silent_s >= SILENCE_S:
             await self._probe()
-        elif silent_s >= _CHECK_S:
+        elif now >= self._check_at(stream) - EARLY_S:
             self._transport.check_member(self._key)
+            return True
+        return False
 
     def _last_heard(self) -> float:
         return self._endpoint.last_heard if self._endpoint is not None else 0.0
@@ -281,6 +288,10 @@ class Watch:
         return events
 
     # -- fail-over --
+
+    def _on_moved(self) -> None:
+        self._follow_calls()
+        self._deadlines.shorten(_FOLLOW_S)  # a stream that has stayed looks again soon
 
     def _follow_calls(self) -> None:
         """Drop the watch's stream if the client's other calls have failed over to another member and the

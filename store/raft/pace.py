@@ -1,7 +1,7 @@
 """Decides how long a member may sleep, so that an idle cluster sends fewer heartbeats. Pure.
 
 While every follower has all entries and answers every heartbeat, heartbeats only have to keep elections away, and
-five in two election timeouts do that. One without an answer brings the usual interval back, and so does a turn that
+two in an election timeout do that. One without an answer brings the usual interval back, and so does a turn that
 comes late, since a busy machine needs the margin. Only liveness depends on this.
 """
 
@@ -11,7 +11,7 @@ import math
 
 from component_base.program.ticks import until_tick
 
-IDLE_HEARTBEATS_PER_ELECTION = 2.5
+IDLE_HEARTBEATS_PER_ELECTION = 2.0
 # A follower sleeps this many idle intervals, so the next heartbeat comes before its timer.
 FOLLOWER_SLACK = 1.5
 ALERT_S = 20.0  # how long the usual interval applies after a late turn

@@ -39,6 +39,8 @@ class KubernetesService:
         self._port = port
         self._lease = 0
         self._repair = Repair(client)
+        self._reconciled: tuple[int, ...] = ()  # the revisions from which the endpoints were last written
+        self._was_renewed = False  # in the previous round
 
     async def hook(self, core: Core) -> None:
         """Create the `kubernetes` Service, the default ServiceCIDR and the Service's endpoints.
@@ -70,11 +72,20 @@ class KubernetesService:
                 await self._write_endpoints(core)
 
     async def _reconcile(self, core: Core) -> None:
-        await self._hold_lease()
-        await self._write_endpoints(core)
+        """Renew the lease and write the endpoints. While none of their keys change, it is enough to renew the lease
+        in every other round."""
+        caches = (core.feed.cache("", "endpoints"), core.feed.cache("discovery.k8s.io", "endpointslices"))
+        revisions = (core.feed.others_changed_at, *(each.changed_at for each in caches))
+        has_changed = revisions != self._reconciled
+        was_renewed, self._was_renewed = self._was_renewed, False
+        if has_changed or not was_renewed:
+            await self._hold_lease()
+            self._was_renewed = True
+        if has_changed and await self._write_endpoints(core):
+            self._reconciled = revisions
 
-    async def _write_endpoints(self, core: Core) -> None:
-        """Write the addresses of the running API servers as the service's endpoints.
+    async def _write_endpoints(self, core: Core) -> bool:
+        """Write the addresses of the running API servers as the service's endpoints; return False on conflicts.
 
         The last server's address stays, for its successor.
         """
@@ -83,7 +94,8 @@ class KubernetesService:
             addresses = sorted({kv.key[len(LEASES) :].decode().partition("/")[0] for kv in found.kvs})
             wanted = (endpoints(addresses, self._port), endpoint_slice(addresses, self._port))
             if not addresses or all([await _write(core, each) for each in wanted]):
-                return
+                return True
+        return False
 
     async def _hold_lease(self) -> None:
         if self._lease:

@@ -44,6 +44,7 @@ class Feed:
 
     def __init__(self, client: StoreClient) -> None:
         self.revision = 0
+        self.others_changed_at = 0  # the last revision that may have changed a key which holds no object
         self.synced = asyncio.Event()
         self._client = client
         self._pages = PageSize()
@@ -168,7 +169,7 @@ class Feed:
 
     async def _load(self) -> None:
         found, revision = await self._read(0) if self.revision else await self._read_backlog()
-        self._floor = revision
+        self._floor = self.others_changed_at = revision
         for prefix in self._caches.keys() | found.keys():
             self._cache(prefix).reset(found.get(prefix, {}), revision)
         self._advance(revision)
@@ -242,6 +243,8 @@ class Feed:
     def _apply_event(self, event: Event) -> ResourceCache | None:
         kv = event.kv
         place = keys.split(kv.key)
+        if place is None:
+            self.others_changed_at = kv.mod_revision
         if place is None or kv.mod_revision <= self._floor:
             return None
         deleted = event.type == "DELETE"

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from component_base.program import logs
+from component_base.program.ticks import until_tick
 from node.agent import metrics, pod_spec
 from node.agent.eviction import ranking, usage
 from node.agent.eviction.pressure import Observations, Pressure, Verdict, is_met
@@ -106,7 +107,8 @@ class EvictionManager:
             if evicted:
                 await self._wait_until_released(evicted)
             else:
-                await self._parts.clock.sleep(self._settings.interval_s)
+                clock = self._parts.clock
+                await clock.sleep(until_tick(self._settings.interval_s, clock.monotonic()))
 
     async def round(self) -> list[PodWorker]:
         """Check storage limits and eviction thresholds once, and return the workers of the pods that were

@@ -50,3 +50,20 @@ async def test_caches_are_dropped_when_there_is_time(monkeypatch, has_ended, cpu
     with pytest.raises(asyncio.CancelledError):
         await trimming.Trimmer().run(0, 60)
     assert bool(tidied) is is_tidied
+
+
+@pytest.mark.parametrize(("cpu_s", "trims"), [(0.01, 1), (1.0, 3)], ids=["idle", "at work"])
+async def test_a_process_that_has_done_nothing_is_not_trimmed_again(monkeypatch, cpu_s, trims):
+    async def has_come_to_rest(_):
+        if len(intervals) == 2:
+            raise asyncio.CancelledError
+        intervals.append(cpu_s)
+        return False
+
+    intervals = []
+    monkeypatch.setattr(trimming, "time", SimpleNamespace(process_time=lambda: sum(intervals)))
+    monkeypatch.setattr(trimming, "_has_come_to_rest", has_come_to_rest)
+    monkeypatch.setattr(trimming, "_malloc_trim", trim := Mock())
+    with pytest.raises(asyncio.CancelledError):
+        await trimming.Trimmer().run(0, 60)
+    assert trim.call_count == trims

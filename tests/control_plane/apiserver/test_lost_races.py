@@ -106,7 +106,7 @@ async def test_a_server_that_the_winner_has_left_out_adds_its_endpoint_at_once(
 
     monkeypatch.setattr(kubernetes_service, "SystemStorage", lambda _: storage)
     client = SimpleNamespace(range=answer, lease_grant=answer, put=answer)
-    await kubernetes_service.KubernetesService(client, addresses[1], 443, "x")._reconcile(None)
+    await kubernetes_service.KubernetesService(client, addresses[1], 443, "x")._write_endpoints(None)
     assert [each["ip"] for each in storage.stored["subsets"][0]["addresses"]] == addresses
 
 

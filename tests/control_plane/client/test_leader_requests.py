@@ -100,7 +100,9 @@ async def test_a_holder_that_renews_wakes_no_candidate(a):
     for second in range(1, 6):
         await asyncio.sleep(0.9)
         a.write("b", renewTime=f"2030-01-01T00:00:0{second}.000000Z")
-    assert a.times("GET") == [0, 2, 4]
+    assert a.times("GET") == [0]
+    await asyncio.sleep(15.5)
+    assert a.times("PUT")[0] == 19.5, "the duration counts from the last renewal that the watch has brought"
 
 
 async def test_a_deleted_lease_is_taken_at_once(a):

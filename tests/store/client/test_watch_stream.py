@@ -247,6 +247,14 @@ async def test_an_answer_to_another_call_puts_off_the_check_of_a_silent_member()
     assert first.times_s(RANGE) == [0.5, 1.5]
 
 
+async def test_the_checks_of_a_silent_member_fall_on_ticks_and_are_never_late() -> None:
+    async with watching(first := Member(), Member()) as it:
+        await asyncio.sleep(0.3)
+        await it.client.range(b"k")
+        await asyncio.sleep(2.9)
+    assert first.times_s(RANGE) == [0.3, 1, 2, 3]
+
+
 async def test_a_watch_leaves_a_member_that_answers_nothing() -> None:
     async with watching(member := Member()):
         await asyncio.sleep(0.1)
@@ -257,8 +265,8 @@ async def test_a_watch_leaves_a_member_that_answers_nothing() -> None:
 
 @pytest.mark.parametrize(
     ("moved_s", "delivers", "followed_s"),
-    [(0.5, False, 0.5), (0.1, False, 1), (0.1, True, 0.3)],
-    ids=["at once if it is silent", "at its next check if it was not", "when it falls silent"],
+    [(0.5, False, 0.5), (0.1, False, 0.3), (0.1, True, 0.3)],
+    ids=["at once if it is silent", "a moment later if it was not", "when it falls silent"],
 )
 async def test_a_watch_follows_the_clients_calls(moved_s: float, delivers: bool, followed_s: float) -> None:
     async with watching(first := Member(), second := Member()) as it:

@@ -60,7 +60,7 @@ def test_the_last_commit_of_a_burst_is_told_a_moment_later() -> None:
     cluster.now += HOLD_S
     turns(cluster, "ABC")
     assert needed.core.applied == spare.core.applied == a.core.commit
-    assert a.replica.wake_at > cluster.now + HOLD_S
+    assert a.replica.wake_at == a.core.heartbeat_at
 
 
 def test_a_burst_ends() -> None:
@@ -281,7 +281,7 @@ def test_an_idle_leader_sends_few_heartbeats_and_stays() -> None:
     cluster, a = three()
     cluster.run(ALERT_S)
     term = a.core.term
-    assert 24 <= heartbeats(cluster, "B", 10) <= 27
+    assert 19 <= heartbeats(cluster, "B", 10) <= 22
     assert (a.core.is_leader, a.core.term) == (True, term)
 
 

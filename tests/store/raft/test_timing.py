@@ -140,7 +140,7 @@ def test_a_quorum_is_more_than_half() -> None:
 def test_an_idle_member_sleeps_longer_unless_a_turn_came_late(
     late_s: float, after_s: float, is_idle: bool, is_slow: bool
 ) -> None:
-    pace, now = Pace(0.25, 5.0), NOW + after_s
+    pace, now = Pace(0.25, 4.0), NOW + after_s
     pace.note_turn(NOW, late_s)
     assert pace.longest_sleep_s(now, is_idle) == (3 if is_slow else 0.25)
     assert pace.until_heartbeat_s(now + 0.25, is_idle) == pytest.approx(1.75 if is_slow else 0.25)
