@@ -26,7 +26,11 @@ DRIVERS = {  # name: module or module:function, and what it measures
         "150,000 pods on 5,000 simulated nodes, and a killed leader among them; BENCH_PODS changes the size",
     ),
     "writes": ("bench.apiserver.writes:run", "the CPU time of checking one write, for many kinds of them"),
-    "start": ("bench.cluster.start", "the time of `balsa up`, and a short look at the idle cluster"),
+    "start": ("bench.cluster.start", "the time of `balsa up`, and a minute of the idle cluster"),
+    "commands": (
+        "bench.cluster.commands",
+        "`balsa --help`, `env` and `status`, in turns with `kubectl --help`",
+    ),
     "idle": ("bench.cluster.start:run_idle", "CPU time and memory of a cluster that idles for five minutes"),
     "envtest": (
         "bench.cluster.envtest",

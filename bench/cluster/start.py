@@ -19,16 +19,17 @@ from cluster.supervisor import process_table
 
 ROUNDS = 5
 IDLE_S = float(os.environ.get("BENCH_IDLE_S", 300))
-_BRIEF_IDLE_S = 20.0
+_BRIEF_IDLE_S = 60.0  # all periods of the frequent timers divide this
 SETTLE_S = 20.0  # the figures of Kubernetes are taken 20 s after its start
 
 
 def run() -> dict[str, Any]:
-    """Time the starts in turns, and then let today's cluster idle alone."""
+    """Time the starts in turns, and then let the clusters idle for a minute."""
     with versions.chosen() as codes:
         compare(codes, _start, 1)  # the very first start compiles the API's schemas
         starts = compare(codes, _start, ROUNDS)
-        return starts | {"idle": _idle({TODAY: codes[TODAY]}, _BRIEF_IDLE_S)[TODAY]}
+        idle = _idle(codes, _BRIEF_IDLE_S)
+        return starts | {"idle" if name == TODAY else f"idle {name}": each for name, each in idle.items()}
 
 
 def run_idle() -> dict[str, Any]:

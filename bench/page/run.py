@@ -30,6 +30,7 @@ _MEASURED_FILES = ("--", ".", ":!*.md", ":!bench/page/tables.py")
 _DRIVERS: dict[str, tuple[str, dict[str, str]]] = {
     "start": ("start", {"BENCH_BASELINE": tables.BASELINE}),
     "cores": ("cores", {}),
+    "commands": ("commands", {}),
     "real-pods": ("pods", {}),
     "faults": ("failover", {"BENCH_TRIES": "3", "BENCH_FAULTS": ""}),
     "store": ("store", {}),

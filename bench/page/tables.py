@@ -11,7 +11,7 @@ from typing import Any
 from bench.loads import medians
 from bench.loads.medians import OURS, Row
 
-BASELINE = "02a28cc3"
+BASELINE = "9714a298"
 MISSING = "This has not been measured at this commit."
 _SIDES = (OURS, "kubernetes")
 _GROUPS = ("pods", "others", "requests")
@@ -39,7 +39,9 @@ def blocks(saved: Saved) -> dict[str, str]:
         "requests": _requests(requests),
         "store": _store(drivers.get("store", {})),
         "faults": _faults(drivers.get("faults", {})),
-        "cluster": _listed(drivers, {"start": _start, "real-pods": _real_pods, "envtest": _envtest}),
+        "cluster": _listed(
+            drivers, {"start": _start, "commands": _commands, "real-pods": _real_pods, "envtest": _envtest}
+        ),
         "network": _listed(
             drivers, {"dns": _dns, "services": _services, "egress": _egress, "ingress": _ingress}
         ),
@@ -274,11 +276,22 @@ def _listed(drivers: Figures, parts: Mapping[str, Callable[[Figures], Iterator[C
 
 
 def _start(figures: Figures) -> Iterator[Cells]:
-    up, idle = figures["balsa up (s)"], figures["idle"]
+    up, idle, before = figures["balsa up (s)"], figures["idle"], figures["idle baseline"]
     beside = f"{_cost(up['today / baseline'])} × the {up['baseline']:.1f} s of {BASELINE}"
     yield "`balsa up` until three nodes are ready", f"{up['today']:.1f} s, {beside}"
     yield "Memory of all processes together, idle", f"{idle['memory before and after (PSS, MiB)'][0]:.0f} MiB"
-    yield "CPU time of all processes together, idle", f"{idle['CPU time (ms per s)']:.0f} ms per s"
+    used, used_before = idle["CPU time (ms per s)"], before["CPU time (ms per s)"]
+    beside = f"{_cost(used / used_before)} × the {used_before:.0f} ms of {BASELINE}"
+    yield "CPU time of all processes together, idle", f"{used:.0f} ms per s, {beside}"
+
+
+def _commands(figures: Figures) -> Iterator[Cells]:
+    for command in ("balsa --help", "balsa env", "balsa status"):
+        ms = figures[f"{command} (ms)"]
+        beside = (
+            f"{_cost(ms['today / kubectl --help'])} × the {ms['kubectl --help']:.0f} ms of `kubectl --help`"
+        )
+        yield f"`{command}`", f"{ms['today']:.0f} ms, {beside}"
 
 
 def _real_pods(figures: Figures) -> Iterator[Cells]:
