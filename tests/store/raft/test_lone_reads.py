@@ -8,7 +8,7 @@ import pytest
 
 from store.raft.adapter import Core
 from store.raft.config import Limits
-from store.raft.replica import SWEEP_S
+from store.raft.replica import SWEEP_S, Replica
 from store.raft.replication import BURST_S, HOLD_S
 from tests.store.raft.scripted import Scripted, commands, fields, to
 from tests.store.raft.simulated import ident
@@ -77,7 +77,7 @@ def test_a_round_for_a_follower_goes_to_everyone(has_own_read):
     if has_own_read:
         leader.member.read()
     assert to(leader.turn(), "append_entries") == "BCDE"
-    leader.acknowledge("BCDE", round=leader.replica.requests.rounds.number)
+    assert leader.acknowledge("BCDE", round=leader.replica.requests.rounds.number)[1:] == []  # only the reply
     assert len(read(leader, "")) == 2
 
 
@@ -96,6 +96,41 @@ def test_a_round_for_a_follower_goes_to_everyone_without_a_turn_too():
     leader.receive("B", "read_request", number=1)
     assert leader.replica.serve_reads()
     assert to(leader.sent(), "append_entries") == "BCDE"
+
+
+def test_a_follower_without_a_round_broadcasts_nothing():
+    member = follower()
+    member.receive("B", "append_entries", **HEARTBEAT)
+    assert member.replica.serve_reads()
+    assert [(name, each["type"], each["round"]) for name, each in member.sent()] == [
+        ("B", "next_node_idx", 7)
+    ]
+
+
+def test_a_burst_without_turns_asks_only_a_majority_too():
+    leader = in_a_burst()
+    leader.member.read()
+    assert leader.replica.serve_reads()
+    assert len(leader.sent()) == 1
+
+
+@pytest.mark.parametrize("is_connected", [True, False])
+def test_a_follower_asks_a_connected_leader_without_a_turn(is_connected):
+    member = follower()
+    if not is_connected:
+        member.replica._connected.clear()
+    member.member.read()
+    assert member.replica.serve_reads()
+    assert to(member.sent(), "read_request") == "B" * is_connected
+
+
+def test_a_driver_can_be_woken_for_reads_apart():
+    member, woken = follower(), []
+    it = member.member
+    parts = it.replica._config, it.storage, it.machine, print, lambda: member.now, member.cluster.rng
+    replica = Replica(*parts, lambda: woken.append("turn"), lambda: woken.append("reads"))
+    replica.on_message(ident("B"), {"type": "read_reply"})
+    assert woken == ["reads"]
 
 
 def test_a_turn_is_needed_after_a_while():
