@@ -352,7 +352,7 @@ def _dry_run(home: Home, request: ChangeRequest, of_file: list[str]) -> int:
             print(f"# {line}")
     for line in of_file:
         print(f"# {line}")
-    for name in spec.at_most:
+    for name in (name for name, most in spec.at_most.items() if most > spec.counts[name]):
         print(f"# {name.replace('_', ' ')}: {spec.bounds(name)}, as the load needs; the fewest are shown")
     print(f"# in short: {_summarize_spec(spec)}")
     if sys.stdout.isatty():  # the flags would push all this off the screen

@@ -86,7 +86,7 @@ def _store_flags(place: Place) -> list[str]:
 
 
 def _leaf_certificates(spec: ClusterSpec) -> list[Leaf]:
-    own = (addresses.of_api_server(number) for number in range(1, spec.bounds("apiservers").most + 1))
+    own = (addresses.of_api_server(number) for number in range(1, COMPONENT.count.bounds(spec).most + 1))
     outside = filter(None, (spec.outside()[0], *spec.tls_san.split(",")))
     names = (
         *LOCAL,

@@ -3,16 +3,18 @@ flags."""
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import IntEnum
 
 from cluster.client import ClusterClient
-from cluster.cluster_spec import ClusterSpec, numbered
+from cluster.cluster_spec import Bounds, ClusterSpec, numbered
 from cluster.home import Home
 
 MAX_PROCESSES = 100
 LOCAL = ("127.0.0.1", "localhost")
+_MOST_BY_DEFAULT = 8  # each further API server also receives every change
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +31,21 @@ class Count:
     help: str = ""
     by_load: bool = False
     is_implied: bool = False
+
+    def bounds(self, spec: ClusterSpec) -> Bounds:
+        """Return between which numbers of processes the supervisor chooses on this machine.
+
+        A number that follows the load and that the user has not set may rise to half of the cores, since the API
+        servers do about half of a cluster's work.
+        """
+        stored = spec.bounds(self.setting)
+        if not self.by_load or self.setting in spec.at_most or stored.fewest != self.default:
+            return stored
+        return Bounds(self.default, max(self.default, min(usable_cores() // 2, _MOST_BY_DEFAULT)))
+
+
+def usable_cores() -> int:
+    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else 1
 
 
 class StopPhase(IntEnum):

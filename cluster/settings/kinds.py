@@ -239,7 +239,11 @@ class Processes(Setting):
         return spec.bounds(self.key)
 
     def put(self, spec: ClusterSpec, value: int | Bounds | None) -> ClusterSpec:
-        return spec.with_numbers({self.key: self.count.default if value is None else value})
+        spec = spec.with_numbers({self.key: self.count.default if value is None else value})
+        if self.count.by_load and value is not None and self.get(spec).most == self.count.default:
+            # Without an upper bound, the default would follow the machine.
+            return replace(spec, at_most={**spec.at_most, self.key: self.count.default})
+        return spec
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -1,4 +1,4 @@
-"""Scales the number of a component's processes with their load, between the bounds that the user gave.
+"""Scales the number of a component's processes with their load, between the bounds of `Count.bounds`.
 
 What counts is the CPU time that they use. Each computes in one thread: one that uses most of a CPU lets
 requests wait. Where the machine has no more to give, they get less than that, and another process would only take
@@ -92,16 +92,14 @@ class Numbers:
             for name, each in COMPONENTS.items()
             if each.at_first_use and name not in self._used
         }
-        by_load = {name: each.count.setting for name, each in COMPONENTS.items() if each.count.by_load}
-        self._bounds = {
-            name: spec.bounds(setting) for name, setting in by_load.items() if setting in spec.at_most
-        }
+        bounds_of = {name: each.count.bounds(spec) for name, each in COMPONENTS.items()}
+        self._bounds = {name: each for name, each in bounds_of.items() if each.most > each.fewest}
         self._followed = {
             name: self._followed.get(name, _Followed(bounds.fewest)) for name, bounds in self._bounds.items()
         }
         for name, bounds in self._bounds.items():
             self._followed[name].number = bounds.nearest(self._followed[name].number)
-        numbers = {by_load[name]: each.number for name, each in self._followed.items()}
+        numbers = {COMPONENTS[name].count.setting: each.number for name, each in self._followed.items()}
         return spec.with_counts({**numbers, **unused})
 
     def look(self, component: str, now: float, pids: Sequence[int]) -> bool:

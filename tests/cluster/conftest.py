@@ -21,6 +21,13 @@ def without_fsync() -> Iterator[None]:
         yield
 
 
+@pytest.fixture(autouse=True)
+def two_cores() -> Iterator[None]:
+    """On a larger machine the number of API servers would follow the load."""
+    with mock.patch("cluster.components.component.usable_cores", return_value=2):
+        yield
+
+
 @pytest.fixture
 def home(tmp_path: Path) -> Home:
     made = Home(tmp_path / "home")

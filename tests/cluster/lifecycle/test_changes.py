@@ -36,7 +36,11 @@ def stored(**chosen: object) -> ClusterSpec:
         pytest.param(ChangeRequest({"nodes": 4}), ["nodes: 2 → 4"], id="more nodes"),
         pytest.param(ChangeRequest({"schedulers": 0}), ["schedulers: 2 → 0"], id="room for the real one"),
         pytest.param(ChangeRequest({"apiservers": Bounds(2, 6)}), ["apiservers: 2 → 2..6"], id="by load"),
-        pytest.param(ChangeRequest({"apiservers": Bounds(2, 2)}), [], id="bounds that are one number"),
+        pytest.param(
+            ChangeRequest({"apiservers": Bounds(3, 3)}),
+            ["apiservers: 2 → 3"],
+            id="bounds that are one number",
+        ),
         pytest.param(ChangeRequest({"ip_family": "ipv4"}), [], id="the same IP family"),
         pytest.param(
             ChangeRequest({"ip_family": "dual"}), ["ip-family: ipv4 → dual"], id="a second IP family"

@@ -259,6 +259,26 @@ def test_the_number_of_api_servers_follows_the_load(sim):
     assert sim.processes.names() == ["apiserver-1", "store-1"]
 
 
+@pytest.mark.parametrize(
+    ("cores", "flags", "bounds"),
+    [
+        (4, [""], []),
+        (8, [""], [(2, 4)]),
+        (64, [""], [(2, 8)]),
+        (8, ["--apiservers 2"], []),
+        (8, ["--apiservers 2", ""], []),
+        (8, ["", "--apiservers 2"], []),
+        (8, ["--apiservers 3"], []),
+        (8, ["--apiservers 1..2"], [(1, 2)]),
+    ],
+)
+def test_api_servers_follow_the_machine_unless_their_number_is_given(sim, monkeypatch, cores, flags, bounds):
+    monkeypatch.setattr("cluster.components.component.usable_cores", lambda: cores)
+    for each in flags:
+        sim.up(f"--stores 1 --nodes 0 {each}")
+    assert [(each["fewest"], each["most"]) for each in sim.ask("status")["by_load"]] == bounds
+
+
 # The standby
 
 
