@@ -58,7 +58,7 @@ class IngressServer:
         policy = Policy(settings.egress, settings.ranges or EVERYWHERE, offline=is_offline())
         certificates = Certificates(settings.authority, router.has_host)
         pool = Pool(Dialer(self._inside, policy, offline=is_offline()).dial)
-        self._proxy = Proxy(router.decide, pool, certificates.verify)
+        self._proxy = Proxy(router.decide, pool, certificates.verify, router.decide_plain)
         fixed = {HTTP: settings.http_port, HTTPS: settings.https_port}
         held = HeldSockets.of_supervisor()
         self._listeners = Listeners(

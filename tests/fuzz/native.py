@@ -18,7 +18,7 @@ from control_plane.api import native
 
 BINARY = "BALSA_TEST_SANITIZED_EXTENSION"
 TESTS = [f"tests/control_plane/api/test_{each}.py" for each in ("varint_boundaries", "native", "sharing")]
-TESTS += ["tests/node/ingress/test_native.py"]
+TESTS += [f"tests/node/ingress/test_{each}.py" for each in ("native", "shortcut")]
 # These count Python's own allocator, which is off here, or build and load the extension themselves.
 LEFT_OUT = "not nothing_leaks and not is_bounded and not it_compiles and not it_is_left_out"
 

@@ -1,4 +1,4 @@
-/* The header lines of an HTTP/1.1 message as the ingress forwards them. Only the plainest syntax is usual here:
+/* The head of an HTTP/1.1 message as the ingress forwards it. Only the plainest syntax is usual here:
  * whatever two readers could understand differently is left to Python and llhttp.
  */
 #pragma once
@@ -7,6 +7,8 @@
 #define CHUNKED (-1) /* as in http_syntax.py */
 #define NO_LENGTH (-2)
 #define MAX_LENGTH_DIGITS 18 /* so many fit a long long */
+#define MAX_HOST_BYTES 255
+#define MAX_PORT_DIGITS 5
 
 typedef struct {
     const char *start;
@@ -141,4 +143,71 @@ static inline Fate next_line(const char **position, const char *end, Span *line,
     *position = at;
     *line = (Span){start, at - start};
     return note_header(fields, name, (Span){value, at - value}, is_request);
+}
+
+/* Write the name in an authority in lower case and without the port, and return its size, or 0. */
+static inline Py_ssize_t host_of(Span authority, char host[MAX_HOST_BYTES])
+{
+    if (!authority.start || authority.size > MAX_HOST_BYTES)
+        return 0;
+    Py_ssize_t size = 0;
+    for (; size < authority.size && authority.start[size] != ':'; size++) {
+        char c = host[size] = lowered(authority.start[size]);
+        if (!is_alphanumeric(c) && c != '.' && c != '-')
+            return 0;
+    }
+    for (Py_ssize_t i = size + 1; i < authority.size; i++)
+        if (!is_digit(authority.start[i]) || i > size + MAX_PORT_DIGITS)
+            return 0;
+    return size;
+}
+
+/* Read a request line, and return the minor version of HTTP, or -1. */
+static inline int request_line(const char **position, const char *end, Span *method, Span *target)
+{
+    const char *start = *position, *at = start;
+    while (at < end && is_token(*at))
+        at++;
+    if (at == start || !begins_with(at, end, " /"))
+        return -1;
+    *method = (Span){start, at - start};
+    start = ++at;
+    while (at < end && is_visible(*at))
+        at++;
+    *target = (Span){start, at - start};
+    int minor = begins_with(at, end, " HTTP/1.1");
+    if (!minor && !begins_with(at, end, " HTTP/1.0"))
+        return -1;
+    *position = at + strlen(" HTTP/1.1");
+    return minor;
+}
+
+/* Tell whether a client with these headers may wait for 100 Continue. */
+static inline int may_wait(const char *at, const char *end)
+{
+    return memmem(at, end - at, "100-continue", strlen("100-continue")) != NULL;
+}
+
+/* Read the status line of a final response, and return the status, or 0. */
+static inline int status_of(const char **position, const char *end)
+{
+    const char *at = *position;
+    if (end - at < (Py_ssize_t)strlen("HTTP/1.1 200 ") || !begins_with(at, end, "HTTP/1.1 "))
+        return 0;
+    at += strlen("HTTP/1.1 ");
+    if (at[0] < '2' || at[0] > '5' || !is_digit(at[1]) || !is_digit(at[2]) || at[3] != ' ')
+        return 0;
+    int status = 100 * (at[0] - '0') + 10 * (at[1] - '0') + (at[2] - '0');
+    at += strlen("200 ");
+    if (begins_with(at, end, " "))
+        return 0;
+    while (at < end && (is_visible(*at) || *at == ' '))
+        at++;
+    *position = at;
+    return status;
+}
+
+static inline long long body_length(int status, const Fields *fields)
+{
+    return status == 204 || status == 304 ? 0 : fields->length;
 }

@@ -19,6 +19,7 @@ static PyMethodDef functions[] = {
     {"forget_unused", forget_unused, METH_NOARGS, "Free the parts that `share` alone still holds."},
     {"request_fields", request_fields, METH_O, "Return the fields of what message.read_request returns."},
     {"response_fields", response_fields, METH_O, "Return the fields of what message.read_response returns for a GET."},
+    {"whole_request", whole_request, METH_VARARGS, "Read one complete request, and rewrite it for a Shortcut."},
     {"whole_response", whole_response, METH_VARARGS, "Return what an Exchange forwards of one complete response."},
     {NULL, NULL, 0, NULL},
 };

@@ -30,6 +30,7 @@ PyObject *share(PyObject *module, PyObject *value);
 PyObject *forget_unused(PyObject *module, PyObject *unused);
 PyObject *request_fields(PyObject *module, PyObject *head);
 PyObject *response_fields(PyObject *module, PyObject *head);
+PyObject *whole_request(PyObject *module, PyObject *args);
 PyObject *whole_response(PyObject *module, PyObject *args);
 int intern_node_names(void);
 int is_base64(const char *text, Py_ssize_t size);

@@ -140,6 +140,17 @@ class Exchange:
         self._find_server()
         return data[taken:]
 
+    def take_over(self, body: bytes, backend: Backend | None, server: ServerConnection | None) -> None:
+        """Start where a Shortcut stopped. It has the whole `body`, has picked `backend`, and has sent the request
+        if there is a `server`."""
+        self._body.feed(body)
+        if server is not None:
+            self._server = server
+            return
+        if body:
+            self._waiting.append(body)
+        self._use(backend)
+
     def from_client(self, data: bytes) -> bytes:
         """Forward more of the request body, and return the bytes that belong to the next request."""
         if self.is_tunnel:
@@ -203,7 +214,9 @@ class Exchange:
     # ---- the request
 
     def _find_server(self) -> None:
-        backend = self._plan.balancer.pick(self._client.address, self._failed)
+        self._use(self._plan.balancer.pick(self._client.address, self._failed))
+
+    def _use(self, backend: Backend | None) -> None:
         if backend is None or self._attempts >= MAX_ATTEMPTS:
             self._no_server()
             return

@@ -8,6 +8,7 @@ from typing import Protocol
 
 from node.ingress.proxy.exchange import Forward
 from node.ingress.proxy.message import Request
+from node.proxy.balancer import Balancer
 
 ListenerKey = int | tuple[str, int]
 """The port that routes name; with the address before it, if a Gateway has that for itself."""
@@ -45,6 +46,10 @@ class Entrance:
 
 
 Decide = Callable[[Request, Entrance, bytes], Forward | Answer]  # the bytes are the forwarding headers
+PlainPlan = tuple[
+    Balancer, float, str
+]  # the `balancer`, `timeout_s` and `about` of a Forward that has no more
+DecidePlain = Callable[[Entrance, str, str, str, str], PlainPlan | None]  # by host, path, method and query
 
 
 class Connection(Protocol):

@@ -27,8 +27,8 @@ class Rig:
 
     def __init__(self) -> None:
         self.allowed = True
-        self.proxy = Proxy(self._decide, Pool(Inside("").dial))
         self.router = Router(lambda destination: self.balancers[destination.name], lambda: 0.5)
+        self.proxy = Proxy(self._decide, Pool(Inside("").dial), decide_plain=self.router.decide_plain)
         self.balancers: dict[str, Balancer] = {}
         self.accepted = 0
         self.reached = asyncio.Event()

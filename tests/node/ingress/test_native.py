@@ -16,7 +16,10 @@ from component_base.transport.http_syntax import BadMessage
 from control_plane.api import native
 from node.ingress.proxy import message
 from node.ingress.proxy.exchange import Exchange, Forward
+from node.ingress.proxy.interface import Entrance
 from node.ingress.proxy.message import MAX_HEAD_BYTES, read_request, read_response
+from node.ingress.router import Router
+from node.ingress.routes import Destination, Route, Table
 
 pytestmark = pytest.mark.skipif(native.extension is None, reason=native.why_not)
 
@@ -26,6 +29,12 @@ REQUESTS = (
     b"GET /a HTTP/1.0\r\nConnection: keep-alive\r\nHost: a",
     b"PUT / HTTP/1.1\r\nTransfer-Encoding: chunked\r\nExpect: 100-continue\r\nHost: a:12345",
 )
+WHOLE_REQUESTS = (
+    b"GET /a?b HTTP/1.1\r\nX: y\r\nHost: A.b:80\r\nConnection: keep-alive\r\n\r\n",
+    b"PUT / HTTP/1.1\r\nHost: a\r\nContent-Length:02\r\n\r\nab",
+)
+TOLD = b"X-Real-IP: 192.0.2.7\r\n"
+TABLE = Table({"": [Route("web", destinations=(Destination("default", "web", 80),))]})
 RESPONSES = (
     b"HTTP/1.1 200 OK\r\nX: y\r\nConnection: keep-alive\r\nContent-Length:2\r\n\r\nab",
     b"HTTP/1.1 200 \r\nTransfer-Encoding:chunked\r\n\r\nA\r\n0123456789\r\n0\r\n\r\n",
@@ -100,6 +109,32 @@ def forwarded(request: bytes, *pieces: bytes, answer_lines: Any = None) -> list[
     return ends.calls
 
 
+def check_whole_request(data: bytes) -> bool:
+    """Return whether the extension takes `data` as a whole request. If so, Python has to make the same of it."""
+    found = native.extension.whole_request(data, TOLD, MAX_HEAD_BYTES)
+    if found is NotImplemented:
+        return False
+    head, _, body = data.partition(b"\r\n\r\n")
+    with patch.object(native, "extension", None):
+        request, ends = read_request(head), Ends()
+    assert (request.keep_alive, request.minor, request.waits, request.length) == (
+        True,
+        1,
+        False,
+        len(body),
+    ), data
+    assert request.method != b"HEAD"
+    router = Router(lambda _: ends, lambda: 0.5)
+    router.tables = {80: TABLE}
+    plan = router.decide(request, Entrance("http", 80, 80), TOLD)
+    Exchange(ends, request, plan, ends).start(body)
+    calls = {name: args for name, *args in ends.calls}
+    path, _, query = request.target.decode("utf-8", "surrogateescape").partition("?")
+    routed = (request.host, path, request.method.decode(), query)
+    assert found == (*routed, *calls["write"], len(plan.head), *calls["take"]), data
+    return True
+
+
 def neighbours(text: bytes) -> set[bytes]:
     """Return each beginning of a text, and the text with one byte left out, replaced or added."""
     parts = [(text[:at], text[at:]) for at in range(len(text) + 1)]
@@ -130,10 +165,29 @@ def test_responses_that_differ_by_one_byte(compared, response: bytes) -> None:
         compared(forwarded, GET, each)
 
 
+@pytest.mark.parametrize("data", WHOLE_REQUESTS)
+def test_whole_requests_that_differ_by_one_byte(data: bytes) -> None:
+    assert check_whole_request(data)
+    for each in neighbours(data):
+        check_whole_request(each)
+
+
+@pytest.mark.parametrize("method", b"GET get HEAD OPTIONS TRACE DELETE POST BREW".split())
+def test_whole_requests_of_each_method(method: bytes) -> None:
+    for rest in (b"\r\n\r\n", b"\r\nContent-Length: 0\r\n\r\n", b"\r\nContent-Length: 2\r\n\r\nab"):
+        assert check_whole_request(GET.replace(b"GET", method) + rest) == (method != b"HEAD")
+
+
+def test_a_request_with_a_long_head_is_left_to_python() -> None:
+    assert not check_whole_request((GET + b"\r\nX: ").ljust(MAX_HEAD_BYTES + 1, b"y") + b"\r\n\r\n")
+
+
 def test_each_header_with_each_value(compared) -> None:
     for line in (b"\r\n%b: %b" % (name, value) for name in NAMES for value in VALUES):
         for head in (*REQUESTS, GET, b"GET / HTTP/1.1", b"GET / HTTP/1.0\r\nHost: a"):
             compared(read_request, head + line)
+        for data in WHOLE_REQUESTS:
+            check_whole_request(data.replace(b"\r\n", line + b"\r\n", 1))
         for response in RESPONSES:
             compared(forwarded, GET, response.replace(b"\r\n", line + b"\r\n", 1))
 
@@ -157,6 +211,8 @@ def test_each_byte_in_each_part_of_a_head(compared) -> None:
 @given(st.sampled_from([GET, *REQUESTS]), blocks, framings)
 def test_drawn_requests(compared, head: bytes, block: bytes, framing: bytes) -> None:
     compared(read_request, head + block + framing)
+    for body in BODIES:
+        check_whole_request(head + block + framing + b"\r\n\r\n" + body)
 
 
 @pytest.mark.slow
@@ -196,6 +252,8 @@ def test_nothing_leaks() -> None:
         for _ in range(rounds):
             for head in (*REQUESTS, REQUESTS[0] + b"\r\n:", b"GET / HTTP/1.1\r\nX: y"):
                 native.extension.request_fields(head)
+            for data in (*WHOLE_REQUESTS, WHOLE_REQUESTS[0] + b"more"):
+                native.extension.whole_request(data, TOLD, MAX_HEAD_BYTES)
             for response in (*RESPONSES, RESPONSES[0] + b"c", b"HTTP/1.1 200 OK\r\nX: y\r\n\r\n"):
                 native.extension.response_fields(response.partition(b"\r\n\r\n")[0])
                 native.extension.whole_response(response, MAX_HEAD_BYTES)
