@@ -10,7 +10,7 @@ import pytest
 from balsa_compat import hook
 
 with mock.patch.dict(os.environ), mock.patch.object(hook, "leave_out"):  # the package sets up its own process
-    from bench.loads import medians, usage
+    from bench.loads import cores, medians, usage
     from bench.page import markers, run, tables
 
 STAMP = {
