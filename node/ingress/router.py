@@ -94,8 +94,10 @@ class Router:
         """Decide as `decide` would where a plain route takes the request, whatever its headers are. Return None in
         every other case."""
         table = self.tables.get(entrance.key)
+        if table is None:
+            return None
         try:
-            route = table and table.find(Asked(host, path_of(path), method, _unparsed_header, query))
+            route = table.find(Asked(host, path_of(path), method, _unparsed_header, query))
         except _NeedsHeaders:
             return None
         if route is None or not route.is_plain:
