@@ -8,13 +8,14 @@ from __future__ import annotations
 import ssl
 import time
 from collections.abc import Mapping
+from contextlib import suppress
 from functools import cached_property
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import orjson
 
 from certs import tls
-from certs.kubeconfig import KubeConfig
+from certs.errors import Unreadable
 from cluster.cluster_spec import ClusterSpec
 from cluster.errors import ClusterError
 from cluster.home import Home
@@ -23,6 +24,9 @@ from control_plane.client.blocking import connection
 from control_plane.client.blocking.connection import FAILURES as FAILURES
 from control_plane.client.blocking.connection import REQUEST_TIMEOUT_S as REQUEST_TIMEOUT_S
 from control_plane.client.blocking.connection import request as request
+
+if TYPE_CHECKING:
+    from certs.kubeconfig import KubeConfig
 
 # This applies where a user waits for the answer; `health.guarded` ends a hopeless wait.
 ANSWER_TIMEOUT_S = 30.0
@@ -47,6 +51,13 @@ class ClusterClient:
 
     @cached_property
     def api_context(self) -> ssl.SSLContext:
+        """Make the administrator's TLS context from the files that the kubeconfig is made of, which needs no YAML.
+        The kubeconfig serves while these are damaged, or half renewed."""
+        pki = self.home.pki
+        with suppress(Unreadable):
+            return tls.client_context(pki / "ca.crt", pki / "admin.crt", pki / "admin.key")
+        from certs.kubeconfig import KubeConfig
+
         return KubeConfig.load(self.home.admin).ssl_context()
 
     def api(self, path: str) -> tuple[Any, str]:

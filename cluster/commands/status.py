@@ -134,7 +134,13 @@ def _ask(home: Home, spec: ClusterSpec) -> tuple[dict[str, str], list[str], str]
 
 
 def _store_statuses(home: Home, rows: list[health.Row]) -> dict[str, dict[str, Any]]:
-    return dict(health.store_statuses(home, rows)) if health.store_rows(rows) else {}
+    """Ask the store's members in turn. A leader knows of every alarm, so if it has none, the others are spared."""
+    found = {}
+    for name, status in health.store_statuses(home, rows) if health.store_rows(rows) else ():
+        found[name] = status
+        if health.store_leader([(name, status)]) and not status.get("errors"):
+            break
+    return found
 
 
 def _store_leader(

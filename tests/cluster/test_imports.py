@@ -22,8 +22,16 @@ del sys.argv[0]
 from balsa_cluster.command import main
 main()
 """
-NEVER = {"asyncio", "aiohttp", "cryptography", "store.client", "cluster.settings", "node.runtime.interface"}
-WITHOUT_REQUESTS = {*NEVER, "ssl", "hashlib", "socket", "yaml", "cluster.components"}
+NEVER = {
+    "asyncio",
+    "aiohttp",
+    "cryptography",
+    "store.client",
+    "yaml",
+    "cluster.settings",
+    "node.runtime.interface",
+}
+WITHOUT_REQUESTS = {*NEVER, "ssl", "hashlib", "socket", "cluster.components"}
 
 
 @pytest.mark.parametrize(
