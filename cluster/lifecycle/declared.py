@@ -27,9 +27,9 @@ CONFLICT, NOT_FOUND = 409, 404
 TRIES = 10  # others write a node too, most of all just after its start
 
 
-def publish(home: Home, before: ClusterSpec | None, spec: ClusterSpec) -> None:
+def publish(home: Home, before: ClusterSpec | None, spec: ClusterSpec, *, has_begun: bool = False) -> None:
     """Write what the specification declares into a ready cluster: the nodes' labels and taints, the local
-    registry's announcement, and the placeholder for CoreDNS. Raises ClusterError.
+    registry's announcement, and the placeholder for CoreDNS unless `begin` has run. Raises ClusterError.
     """
     client, specs = ClusterClient(home, spec), (spec, before or spec)
     try:
@@ -40,8 +40,13 @@ def publish(home: Home, before: ClusterSpec | None, spec: ClusterSpec) -> None:
             _announce_local_registry(client, registry.port(spec))
     except FAILURES as error:
         raise ClusterError(f"the API server does not answer: {error}") from error
-    if not spec.is_store_only:
+    if not (spec.is_store_only or has_begun):
         _offer_coredns(client)
+
+
+def begin(home: Home, spec: ClusterSpec) -> None:
+    """Write what needs only the API, as soon as that is ready. Later, the starting controllers keep it busy."""
+    _offer_coredns(ClusterClient(home, spec))
 
 
 def _offer_coredns(client: ClusterClient) -> None:

@@ -73,6 +73,7 @@ POLL_INTERVAL_S = 1.0
 TIDY_TIMEOUT_S = 5.0  # what the supervisor was about to start may end a moment after it
 MIN_FREE_BYTES = 1024 * 1024
 STOPPED = "INFO supervisor stopped"  # a supervisor that was told to end logs this last, if it gets so far
+_API_STAGE = "apiserver ready"  # as `components.apiserver` names it
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT)
 NO_SPACE = os.strerror(errno.ENOSPC)  # a process that ran out of disk space has this in its last log lines
 
@@ -381,7 +382,7 @@ def _finish(
 
         if growth := etcd.compaction_warning(home, spec):
             progress.warn(growth)
-    declared.publish(home, stored, spec)
+    declared.publish(home, stored, spec, has_begun=True)
     if stored is not None:
         spec = unfinished.finish_resize(home, spec, request, began, progress)
         reconfigure.settle(home, stored, spec, request, began, progress)
@@ -485,6 +486,8 @@ def _wait_for_stages(
         for stage in readiness.stages(home, spec, timeout_s, waiting):
             reached[stage.name] = round(stage.reached_s + offset, 2)
             progress.reached(stage.name, reached[stage.name])
+            if stage.name == _API_STAGE:
+                declared.begin(home, spec)
     except (ConnectionError, TimeoutError) as error:
         if _is_full(home):
             raise _disk_full_error(home) from error
