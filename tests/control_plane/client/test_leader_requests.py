@@ -105,6 +105,15 @@ async def test_a_holder_that_renews_wakes_no_candidate(a):
     assert a.times("PUT")[0] == 19.5, "the duration counts from the last renewal that the watch has brought"
 
 
+async def test_an_own_write_that_only_the_watch_reports_puts_no_attempt_off(a):
+    a.write("b")
+    a.start()
+    await asyncio.sleep(1)
+    a.write("a")
+    await asyncio.sleep(1.1)
+    assert a.times("PUT") == [2]
+
+
 async def test_a_deleted_lease_is_taken_at_once(a):
     a.write("b")
     a.start()

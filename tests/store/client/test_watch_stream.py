@@ -255,6 +255,23 @@ async def test_the_checks_of_a_silent_member_fall_on_ticks_and_are_never_late() 
     assert first.times_s(RANGE) == [0.3, 1, 2, 3]
 
 
+@pytest.mark.parametrize("is_frozen", [False, True])
+async def test_a_silent_watch_wakes_only_for_its_checks(monkeypatch, is_frozen: bool) -> None:
+    """Not even a process that was frozen past its check has to spin."""
+    woken_s, on_silence = [], Watch._on_silence
+
+    async def note(watch: Watch, stream, now: float) -> bool:
+        woken_s.append(now)
+        return await on_silence(watch, stream, now)
+
+    monkeypatch.setattr(Watch, "_on_silence", note)
+    if is_frozen:
+        monkeypatch.setattr(Watch, "_check_at", lambda *_: float("-inf"))
+    async with watching(Member(), Member()):
+        await asyncio.sleep(1.9)
+    assert len(woken_s) == (9 if is_frozen else 1)
+
+
 async def test_a_watch_leaves_a_member_that_answers_nothing() -> None:
     async with watching(member := Member()):
         await asyncio.sleep(0.1)
