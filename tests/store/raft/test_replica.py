@@ -148,7 +148,7 @@ def test_a_member_that_did_not_run_does_not_blame_the_others(follower, late_s, i
 @pytest.mark.parametrize(
     ("prepare", "sleep_s"),
     [
-        pytest.param(lambda _: None, 0.6, id="idle"),
+        pytest.param(lambda _: None, 0.75, id="idle"),
         pytest.param(lambda a: a.member.propose(b"x"), 0.1, id="a proposal"),
         pytest.param(lambda a: a.member.read(), 0.1, id="a read"),
         pytest.param(lambda a: a.core.forget_leader(), 0.1, id="no leader"),
@@ -190,7 +190,7 @@ def test_a_follower_that_loads_a_snapshot_answers_heartbeats_with_its_offset(fol
 def test_a_leader_sends_heartbeats_during_a_sync_and_however_many_turns_it_takes(leader):
     leader.replica.heartbeat()
     assert to(leader.sent(), "append_entries") == "BC"
-    assert set(to(leader.run(0.5), "append_entries")) == {"B", "C"}
+    assert set(to(leader.run(0.625), "append_entries")) == {"B", "C"}
 
 
 def test_a_learner_of_a_lone_voter_says_so_and_only_answers(follower):
