@@ -148,7 +148,9 @@ class NamespaceController(Controller):
             if first.remaining_count and count < self._counted.get(namespace, {}).get(_name_of(served), 0):
                 remaining.counts[_name_of(served)] = count  # they are being deleted; skip the full list
                 return
-            objects = (await client.list(served.gvr, namespace)).items
+            objects = self._cached_pods(namespace, served)
+            if not objects or any(map(_needs_deleting, objects)):
+                objects = (await client.list(served.gvr, namespace)).items
             # An earlier deletecollection has timed out, and the next would visit all objects again.
             in_one_request = False
         if present := list(filter(_needs_deleting, objects)):
@@ -162,8 +164,17 @@ class NamespaceController(Controller):
             with self._turn() if takes_turn else nullcontext():
                 if not (in_one_request and await self._delete_collection(namespace, served)):
                     await self._delete_each(namespace, served, present)
-            objects = (await client.list(served.gvr, namespace)).items
+            objects = self._cached_pods(namespace, served) if first.continue_token else []
+            objects = objects or (await client.list(served.gvr, namespace)).items
         count_left(remaining, served, objects)
+
+    def _cached_pods(self, namespace: str, served: Served) -> list[Object]:
+        """Return a namespace's pods as other controllers have cached them, or nothing for any other kind.
+
+        That spares a list of thousands. Only the API can tell that none is left, since the cache may lag.
+        """
+        pods = self.context.informers.of_all(PODS) if served.gvr == PODS else None
+        return pods.list(namespace) if pods is not None else []
 
     @contextmanager
     def _turn(self) -> Iterator[None]:

@@ -374,3 +374,19 @@ async def test_a_namespace_that_was_finalized_by_hand_keeps_its_content() -> Non
         loop.add(SECRETS, object_named("a", "default"))
         loop.edit(NAMESPACES, "default", spec={"finalizers": []})
         assert (await loop.step("default"), loop.writes) == (None, [])
+
+
+async def test_many_pods_are_counted_in_the_cache_that_other_controllers_keep() -> None:
+    async def full_lists() -> int:
+        await loop.step("default")
+        return sum(each.method == "GET" and each.path.endswith("/pods") for each in loop.log) - 1
+
+    async with Stepper(NamespaceController) as loop:
+        ending(loop)
+        loop.controller.context.informers.informer(PODS)
+        loop.add(PODS, *(pod(f"a-{number}") for number in range(30)))
+        assert [await full_lists(), await full_lists()] == [0, 0]
+        assert complaints(loop) == ["Some resources are remaining: pods. has 30 resource instances"]
+        loop.add(PODS, pod("z"))
+        await loop.step("default")
+        assert loop.writes[0] == "DELETE pods z"
