@@ -149,12 +149,12 @@ def clients(shared, count):
 
 
 @pytest.fixture
-def patient(monkeypatch):
+def without_timers(monkeypatch):
     monkeypatch.setattr(balancer, "LONGEST_WAIT_S", 600)
     monkeypatch.setattr(balancer, "INTERVAL_S", 600)
 
 
-async def test_connections_that_come_one_by_one_are_spread(shared, patient):
+async def test_connections_that_come_one_by_one_are_spread(shared, without_timers):
     loads = {}
     with server(shared, Board(loads, 1)) as one, server(shared, Board(loads, 2)) as two, ExitStack() as stack:
         for count in range(1, 21):
@@ -164,7 +164,7 @@ async def test_connections_that_come_one_by_one_are_spread(shared, patient):
         assert one[0].get_extra_info("socket").getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
 
 
-async def test_a_server_that_is_still_loading_leaves_clients_to_the_others(shared, patient):
+async def test_a_server_that_is_still_loading_leaves_clients_to_the_others(shared, without_timers):
     loads = {}
     with server(shared, Board(loads, 1, False)) as loading, server(shared, Board(loads, 2)) as ready:
         with clients(shared, 10):

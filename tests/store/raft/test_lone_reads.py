@@ -121,7 +121,7 @@ def test_a_follower_asks_a_connected_leader_without_a_turn(is_connected):
         member.replica._connected.clear()
     member.member.read()
     assert member.replica.serve_reads()
-    assert to(member.sent(), "read_request") == "B" * is_connected
+    assert to(member.sent(), "read_request") == ("B" if is_connected else "")
 
 
 def test_a_driver_can_be_woken_for_reads_apart():
