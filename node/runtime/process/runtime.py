@@ -106,6 +106,7 @@ class ProcessRuntime:
     async def start(self) -> None:
         (self._root / "probe").mkdir(parents=True, exist_ok=True)
         isolation = Isolation(**await self._spawner.probe(self._root / "probe"))
+        await self._spawner.close()  # a node without pods needs no spawner
         self._images.obstacle = isolation.obstacle_to_images
         self._host = spec.Host(isolation, limits.detect(self._root), hidden_paths(self._hidden))
         await asyncio.gather(

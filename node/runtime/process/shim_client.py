@@ -4,20 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import gc
 import json
 import os
-import signal
 import socket
 import subprocess
 import sys
 from collections.abc import Callable, Sequence
-from functools import partial
 from pathlib import Path
 from typing import Any
 
 from component_base.program.overload import stretched
-from node import forks, linux
+from node import linux
 from node.runtime.interface import (
     BelowUsage,
     CreateError,
@@ -29,7 +26,6 @@ from node.runtime.interface import (
 )
 from node.runtime.process import pumps
 from node.runtime.process.shim.clients import IN_A_FILE, MAX_MESSAGE_BYTES
-from node.runtime.process.shim.probe import probe
 
 SOURCE_ROOT = Path(__file__).resolve().parents[3]
 SPAWN_TIMEOUT_S = 30.0
@@ -87,19 +83,7 @@ class Spawner:
             raise CreateError(f"the pod's shim cannot start: {answer or 'it has ended'}")
 
     async def probe(self, directory: Path) -> dict[str, Any]:
-        """Find out what the kernel allows, in a fork of this process: to start an interpreter for that would
-        cost as much as the rest of a node's start."""
-        reader, writer = os.pipe()
-        os.set_blocking(reader, False)
-        with contextlib.ExitStack() as stack:
-            stack.callback(os.close, reader)
-            try:
-                pid = forks.start(partial(_report_probe, str(directory), writer))
-            finally:
-                os.close(writer)
-            stack.callback(_end_child, pid)
-            async with asyncio.timeout(stretched(SPAWN_TIMEOUT_S)):
-                answer: dict[str, Any] = json.loads(await _read_all(reader))
+        answer: dict[str, Any] = json.loads(await self._call_spawner({"probe": str(directory)}, []))
         return answer
 
     async def _call_spawner(self, message: dict[str, Any], fds: Sequence[int]) -> str:
@@ -129,23 +113,6 @@ class Spawner:
             self._process.wait()
             self.start()
             socket.send_fds(self._socket, [data], fds)
-
-
-def _report_probe(directory: str, writer: int) -> None:
-    """Probe the kernel in a fork of the agent, without any effect on the agent's descriptors or event loop."""
-    gc.disable()  # a finalizer would close a descriptor whose number is in use again
-    signal.set_wakeup_fd(-1)
-    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-    os.closerange(3, writer)
-    os.closerange(writer + 1, os.sysconf("SC_OPEN_MAX"))
-    with contextlib.suppress(BrokenPipeError):  # nobody waits for it any more
-        os.write(writer, json.dumps(probe(directory)).encode())
-
-
-def _end_child(pid: int) -> None:
-    with contextlib.suppress(ProcessLookupError, ChildProcessError):
-        os.kill(pid, signal.SIGKILL)
-        os.waitpid(pid, 0)
 
 
 class ShimClient:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 from typing import Any
 
 from node import forks, linux
@@ -57,10 +56,16 @@ def _try_mounts(directory: str, user_namespace: bool) -> dict[str, Any]:
     answer = json.loads(os.read(reader, 1024))
     os.close(reader)
     os.waitpid(pid, 0)
-    shutil.rmtree(place, ignore_errors=True)
+    _remove(place)
     if isinstance(answer, list):
         raise OSError(*answer)
     return dict(answer)
+
+
+def _remove(place: str) -> None:
+    import shutil  # imported late, because the shims that fork from this process never need it
+
+    shutil.rmtree(place, ignore_errors=True)
 
 
 def _overlays(place: str, options: str) -> dict[str, Any]:

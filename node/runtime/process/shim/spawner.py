@@ -3,6 +3,7 @@
 Its standard input is a SOCK_SEQPACKET connection to the agent. A message is JSON with descriptors:
 
     {"shim": directory} + a pipe and the sandbox's bound socket; the shim writes `ready` or what went wrong
+    {"probe": directory} + a pipe, on which a child writes what the kernel allows (see probe.py)
 
 It ends when the agent does; the shims it forked go on.
 """
@@ -22,6 +23,7 @@ from typing import Any
 from node import forks, linux
 from node.runtime import inherited
 from node.runtime.process.shim import own_users, processes, server
+from node.runtime.process.shim.probe import probe
 
 MAX_MESSAGE_BYTES = 64 * 1024
 LISTEN_BACKLOG = 64
@@ -53,7 +55,11 @@ def _run_child(agent: socket.socket, message: bytes, fds: list[int]) -> int:
     agent.close()
     request = json.loads(message)
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-    return _shim(request["shim"], fds[1], fds[0])
+    if "shim" in request:
+        return _shim(request["shim"], fds[1], fds[0])
+    with contextlib.suppress(BrokenPipeError):  # nobody waits for it any more
+        os.write(fds[0], json.dumps(probe(request["probe"])).encode())
+    return 0
 
 
 def _shim(directory: str, listener: int, ready: int) -> int:
