@@ -61,13 +61,6 @@ class FrameWriter:
             self._loop.call_soon(self._flush)
         self._pieces.append(pack(call, kind, payload))
 
-    def send_alone(self, call: int, kind: int, payload: bytes) -> None:
-        """Send a frame at once, since none is about to follow. It does not overtake those that wait."""
-        if self._pieces:
-            self.send(call, kind, payload)
-        elif not self._transport.is_closing():
-            self._transport.write(pack(call, kind, payload))
-
     def send_long(self, call: int, kind: int, pieces: list[bytes]) -> None:
         """Send a large frame's pieces, a few in each iteration of the event loop. Later frames wait for it."""
         if not self._pieces:

@@ -44,7 +44,6 @@ class ChannelConnection(asyncio.Protocol):
         self._in_flight = 0
         self._last_heard = self._loop.time()
         self._is_parting = False
-        self._is_reading = False  # the answers to the calls of one read share a write
 
     # -- asyncio.Protocol --
 
@@ -66,13 +65,11 @@ class ChannelConnection(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         self._last_heard = self._loop.time()
         self._server.received_bytes += len(data)
-        self._is_reading = True
         try:
             for frame in self._reader.feed(data):
                 eager.run(self._serve(*frame))
         except frames.FrameTooLarge:
             self.abort()
-        self._is_reading = False
 
     # -- one call --
 
@@ -99,10 +96,7 @@ class ChannelConnection(asyncio.Protocol):
             kind, payload = frames.ERROR, codec.encode((int(Code.INTERNAL), "internal error"))
         self._in_flight -= 1
         self._server.sent_bytes += len(payload)
-        if self._in_flight or self._is_reading:
-            self._writer.send(number, kind, payload)
-        else:
-            self._writer.send_alone(number, kind, payload)
+        self._writer.send(number, kind, payload)
 
     async def _answer_long(self, number: int, encoding: Steps[list[bytes]]) -> None:
         pieces = await self._service.paced(encoding)

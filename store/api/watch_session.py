@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable
-from functools import partial
 
 from store.api import leader_check
 from store.api import messages as m
@@ -34,9 +33,7 @@ class WatchSession(ABC):
         self._service = service
         self._wake = wake
         self._hub = service.machine.hub
-        # The events of a write leave a round of the loop later than its answer, for which a client is waiting.
-        on_ready = partial(asyncio.get_running_loop().call_soon, wake.set)
-        self._watch: WatchStream = self._hub.open_stream(on_ready)
+        self._watch: WatchStream = self._hub.open_stream(wake.set)
         self._wants_leader = wants_leader
 
     # -- the transport's part --

@@ -82,7 +82,7 @@ class WatchHub:
 
     # -- streams and watchers --
 
-    def open_stream(self, on_ready: Callable[[], object]) -> WatchStream:
+    def open_stream(self, on_ready: Callable[[], None]) -> WatchStream:
         stream = WatchStream(on_ready)
         self._streams[stream] = None
         return stream

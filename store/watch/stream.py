@@ -109,7 +109,7 @@ class WatchStream:
     """The watchers and the outbox of one connection. `on_ready` is called when an empty outbox gets a
     response."""
 
-    def __init__(self, on_ready: Callable[[], object]) -> None:
+    def __init__(self, on_ready: Callable[[], None]) -> None:
         self.watchers: dict[int, Watcher] = {}
         self.unsynced: dict[Watcher, None] = {}  # in the order of their turns
         self._outbox: deque[WatchResponse] = deque()

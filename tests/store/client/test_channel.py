@@ -121,7 +121,8 @@ async def test_a_write_without_an_answer_has_an_unknown_outcome(as_process):
         assert all(each.retired for each in channels)
 
 
-async def test_a_write_is_answered_before_its_event_leaves(store, monkeypatch):
+async def test_the_event_of_a_write_leaves_before_its_answer(store, monkeypatch):
+    """An API server's cache then has a role binding by the time its client uses it."""
     written, write = [], TlsLayer.write
     async with store.client() as client:
         await channel_of(client)
@@ -130,7 +131,7 @@ async def test_a_write_is_answered_before_its_event_leaves(store, monkeypatch):
         monkeypatch.setattr(TlsLayer, "write", lambda self, data: written.append(data) or write(self, data))
         await client.put(b"key", b"value")
         await anext(watch)
-    assert [b"value" in each for each in written[:3]] == [True, False, True]
+    assert [b"value" in each for each in written[:3]] == [True, True, False]
 
 
 async def test_calls_that_arrive_together_are_answered_in_one_write(store, monkeypatch):
