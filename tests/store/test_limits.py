@@ -126,8 +126,8 @@ NESTED = {
     "entries on their way to the disk": [
         segment_file.BLOCK_BYTES,
         segment_file.SMALL_WRITE_BYTES,
-        segment_file.BUFFER_BYTES,
         RAFT.batch_bytes,
+        segment_file.BUFFER_BYTES,
         RAFT.segment_bytes,
         RAFT.snapshot_wal_bytes,
     ],

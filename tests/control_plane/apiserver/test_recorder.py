@@ -10,7 +10,7 @@ from contextlib import closing, suppress
 import pytest
 
 from control_plane.apiserver import config
-from control_plane.apiserver.recording import recorder
+from control_plane.apiserver.recording import backlog
 from control_plane.journal import Journal, Kind, Moment, Reference
 from control_plane.journal.catch_up import catch_up
 from tests.control_plane.apiserver.local import MERGE, Local
@@ -43,7 +43,7 @@ def journal(tmp_path) -> Journal:
 
 @pytest.mark.slow
 def test_each_change_with_its_author_and_cause(tmp_path, journal, monkeypatch) -> None:
-    monkeypatch.setattr(recorder, "BATCH", 3)
+    monkeypatch.setattr(backlog, "BATCH", 3)
     encryption = write_config(tmp_path, {"aesgcm": {"keys": [key("one", 1)]}})
     flags = (f"--journal-directory={journal.directory}", f"--encryption-provider-config={encryption}")
     with Local(tmp_path, *flags) as api:
@@ -117,7 +117,7 @@ def test_it_goes_on_in_the_same_file_after_a_restart_and_misses_nothing(tmp_path
 
 
 def test_it_waits_for_the_lock_and_begins_new_files_with_all_there_is(tmp_path, journal, monkeypatch) -> None:
-    monkeypatch.setattr(recorder, "BATCH", 7)
+    monkeypatch.setattr(backlog, "BATCH", 7)
     journal.directory.mkdir(parents=True)
     flags = (f"--journal-directory={journal.directory}", "--journal-max-age=80s")
     with (journal.directory / "lock").open("w") as lock:
