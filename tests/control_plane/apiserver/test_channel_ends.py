@@ -8,6 +8,7 @@ import pytest
 
 from component_base.transport import frames
 from component_base.transport.http_connection import ConnectionLost
+from control_plane.apiserver.balancing import BURST_REQUESTS
 from control_plane.apiserver.channel import ChannelConnection
 from control_plane.apiserver.http1.requests import MAX_HEADERS
 from control_plane.apiserver.messages import Connection, Response
@@ -110,9 +111,17 @@ async def test_other_clients_get_turns_during_a_burst_of_requests():
         return Response(200, b"")
 
     order = []
+    asyncio.get_running_loop().set_exception_handler(lambda _, context: order.append(context))
     await server(note).receive(b"".join(request(number, f"/{number}") for number in range(100)))
     assert [each for each in order if each != "another client"] == list(range(100))
-    assert order.index("another client") <= 16
+    assert 8 <= order.index("another client") <= 16, "a turn's writes share a message to the store"
+
+
+async def test_a_burst_of_requests_wakes_the_balancer_once():
+    woken = []
+    ChannelConnection(end := Wire(), Connection(), echo, bool, lambda _: None, lambda: woken.append(True))
+    await end.receive(*map(request, range(3 * BURST_REQUESTS)))
+    assert woken == [True]
 
 
 async def test_a_cancellation_ends_only_its_own_request():
