@@ -204,6 +204,11 @@ func measureEvents(members []*clientv3.Client) result {
 	defer cancel()
 	var events atomic.Int64
 	var group sync.WaitGroup
+	for _, member := range members { // one that had not applied the first puts would send their events too
+		if err := get(ctx, member, 0); err != nil {
+			log.Fatal(err)
+		}
+	}
 	for number := range *watchers {
 		changes := members[number%len(members)].Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithCreatedNotify())
 		<-changes
