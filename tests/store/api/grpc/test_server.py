@@ -127,6 +127,11 @@ async def test_locks_and_elections_as_services(channel: grpc.aio.Channel) -> Non
     first = await method("/v3lockpb.Lock/Lock")(b"\x0a\x01l")
     key = first[first.index(b"\x12") + 2 :]
     waiting = method("/v3lockpb.Lock/Lock")(b"\x0a\x01l", timeout=TIMEOUT_S)
+    # A call that is given up may still get the lock if it is ahead, so it must come second.
+    queued = pb.RangeRequest(key=b"l/", range_end=b"l0", count_only=True)
+    await eventually(
+        lambda: rpc_pb2_grpc.KVStub(channel).Range(queued), wanted=lambda found: found.count == 2
+    )
     given_up = method("/v3lockpb.Lock/Lock")(b"\x0a\x01l", timeout=0.2)
     with pytest.raises(grpc.aio.AioRpcError) as caught:
         await given_up
