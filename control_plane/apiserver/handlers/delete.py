@@ -163,10 +163,10 @@ def _success_status(ctx: Context, obj: Object) -> Object:
 
 async def delete_collection(ctx: Context) -> Response:
     """Delete the objects that the request's selectors match, and respond with their list.
-    One that is already gone is ignored."""
+    With a `limit`, that is one page of them. One that is already gone is ignored."""
     respond.target_of(ctx)
     options = await read_options(ctx)
-    listing = replace(list_options(ctx.request), limit=0, continue_token="")
+    listing = list_options(ctx.request)
     check_list(listing, watch=False)
     page = await page_of(ctx, listing, selection_of(ctx, listing))
     items = iter(page.items)

@@ -133,6 +133,19 @@ def test_delete_collection_takes_selectors(api: Harness, namespace: str) -> None
     assert [each["metadata"]["name"] for each in left] == ["c0", "c2", "c4"]
 
 
+def test_delete_collection_with_a_limit_deletes_one_page(api: Harness, namespace: str) -> None:
+    def left():
+        return [each["metadata"]["name"] for each in api.get(path_of(namespace))["items"]]
+
+    for index in range(5):
+        api.create(path_of(namespace), config_map(f"c{index}"))
+    first = api.request("DELETE", path_of(namespace) + "?limit=2").body
+    assert left() == ["c2", "c3", "c4"]
+    api.create(path_of(namespace), config_map("c0"))
+    api.request("DELETE", path_of(namespace) + f"?limit=2&continue={first['metadata']['continue']}")
+    assert left() == ["c0", "c4"]
+
+
 def test_a_namespace_ends_when_it_is_finalized(api: Harness) -> None:
     api.create("/api/v1/namespaces", {"metadata": {"name": "ending"}})
     path = "/api/v1/namespaces/ending"
