@@ -12,6 +12,7 @@ from collections.abc import AsyncGenerator, Mapping
 from contextlib import aclosing
 from typing import Any, Literal, Self
 
+import msgspec
 import orjson
 
 from certs.kubeconfig import KubeConfig
@@ -278,6 +279,19 @@ class Client:
         options = _delete_options(None, None, grace_period_s, propagation)
         return await self._json("DELETE", gvr.path(namespace), params, options)
 
+    async def delete_in_pages(self, gvr: GVR, namespace: str, limit: int, propagation: str) -> None:
+        """Delete a namespace's objects of one kind, by one deletecollection for each page of `limit` objects.
+
+        Each further page closes its connection, so that the next one reaches the API server that is least busy.
+        """
+        body = orjson.dumps(_delete_options(None, None, None, propagation))
+        params, headers = {"limit": str(limit)}, {"Content-Type": "application/json"}
+        while True:
+            answer = await self.request("DELETE", gvr.path(namespace), params, body, headers)
+            if not (token := _continue_token(answer.body)):
+                return
+            params["continue"], headers["Connection"] = token, "close"
+
     # ---- raw
 
     async def request(
@@ -382,3 +396,18 @@ def _delete_options(
 
 def _ssl_context(config: KubeConfig) -> Any:
     return config.ssl_context() if config.server.startswith("https") else None
+
+
+def _continue_token(answer: bytes) -> str:
+    """Return the continue token of a list without decoding its items, or "" if the answer has none."""
+    try:
+        return _decode_page(answer).metadata.get("continue") or ""
+    except msgspec.MsgspecError:  # an aggregated API may answer with anything
+        return ""
+
+
+class _Page(msgspec.Struct):
+    metadata: Object
+
+
+_decode_page = msgspec.json.Decoder(_Page).decode

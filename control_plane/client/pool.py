@@ -85,7 +85,7 @@ class Pool(ConnectionPool):
         """Send a request on a pooled connection. Raises NotSent, ConnectionFailed."""
         try:
             async with self._slots, asyncio.timeout(timeout_s):
-                channel = self._channel() if method != "GET" else None
+                channel = self._channel() if method != "GET" and "Connection" not in headers else None
                 if channel is not None and (
                     payload := channels.encoded(method, self._prefix + target, headers, body or b"")
                 ):

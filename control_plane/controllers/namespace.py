@@ -37,6 +37,7 @@ _LISTED_A_SECOND = 5000
 _PAUSE_PER_AGE, _LONGEST_PAUSE_S = 1 / 30, 8.0
 _KINDS_AT_ONCE = 8  # per namespace; lists that arrive together share one round trip to the store
 _SAMPLE = 20  # this many objects mostly suffice to see that a collection has to be deleted
+_PAGE = 200  # objects in one deletecollection, so that a large collection does not occupy one API server
 _MANY_PODS = 500  # a namespace with more takes turns with others of that size
 GVR_NOT_DELETABLE = frozenset({("", "bindings"), ("authorization.k8s.io", "localsubjectaccessreviews")})
 
@@ -200,7 +201,7 @@ class NamespaceController(Controller):
     async def _delete_collection(self, namespace: str, served: Served) -> bool:
         """Delete a namespace's objects of one kind by deletecollection. Return False if that is unsupported."""
         try:
-            await self.writer.delete_collection(served.gvr, namespace, propagation="Background")
+            await self.writer.delete_in_pages(served.gvr, namespace, _PAGE, propagation="Background")
         except StatusError as error:
             if error.code not in _NOT_SERVED:
                 raise

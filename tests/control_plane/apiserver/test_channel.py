@@ -128,6 +128,11 @@ async def test_reads_and_large_writes_go_by_http(served, method, size):
     assert not served.last_was_on_channel
 
 
+async def test_a_write_that_closes_its_connection_goes_by_http(served):
+    await served.pool.request("DELETE", "/", {"Connection": "close"}, b"", 60)
+    assert not served.last_was_on_channel
+
+
 async def test_a_slow_request_holds_up_no_other_and_is_cancelled_when_it_is_given_up(served):
     [held] = await served.hold()
     assert (await served.post("/")).status == 201

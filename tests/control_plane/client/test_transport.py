@@ -371,3 +371,23 @@ async def test_a_server_that_is_only_slow_keeps_its_connections(
         release.set()
         await held
     assert len({each.transport for each in server.seen}) == 2
+
+
+@pytest.mark.parametrize("last", [b'{"metadata":{},"items":[]}', b'{"kind":"Status"}', b"ok"])
+async def test_a_collection_is_deleted_page_by_page_on_new_connections(server: Server, last: bytes) -> None:
+    pages = iter([b'{"metadata":{"continue":"a"}}', b'{"metadata":{"continue":"b"}}', last])
+    peers = []
+
+    async def page(request: web.Request) -> web.StreamResponse:
+        peers.append(request.transport)
+        return web.Response(body=next(pages))
+
+    server.handler = page
+    async with Client(server.config(), "test") as client:
+        await client.delete_in_pages(CONFIGMAPS, "shop", 2, "Background")
+    assert [each.query_string for each in server.seen] == [
+        "limit=2",
+        "limit=2&continue=a",
+        "limit=2&continue=b",
+    ]
+    assert peers[1] is not peers[2]
