@@ -17,8 +17,7 @@ from control_plane.apiserver.balancing import Load
 INTERVAL_S = 0.5
 LONGEST_WAIT_S = 0.06  # two time slices of a busy process
 _FORGOTTEN_S = 5.0  # a wait that began so long ago was for another connection
-_HALF_LIFE_S = 1.0  # of the average CPU usage
-_IDLE_CPU = 0.03  # with less, the measuring stops until `wake`
+_HALF_LIFE_S = 5.0  # of the average CPU usage
 
 
 class Peers(Protocol):
@@ -91,7 +90,7 @@ class Balancer:
         for each in balancing.to_move(requests, share, lambda each: each.is_multiplexed):
             each.move()
         self._timer = None
-        if self._load.cpu > _IDLE_CPU:
+        if self._load.cpu > balancing.IDLE_CPU:
             self.wake()
 
     def _measure(self) -> float:

@@ -13,10 +13,12 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, TypeVar
 
 BURST_REQUESTS = 20  # so many on one connection make an idle server measure its load again
-_SAME_CPU = 0.03  # servers whose CPU usage differs by less than this share of a core count as equally busy
+IDLE_CPU = 0.03  # servers that use less count as equally idle
+_SAME_CPU = 0.01  # servers whose CPU usage differs by less than this share of a core count as equally busy
 _SAME_CONNECTIONS = 2
 _BUSY_CPU = 0.1  # a server that uses less keeps its connections
-_TOLERANCE = 1.04  # times the mean
+_TOLERANCE = 1.02  # times the mean
+_OVERSHOOT = 1.3  # a server that has been busier than the mean may fall below it by this factor
 _ACTIVE_REQUESTS = 5  # a connection with fewer in an interval is not worth a TLS handshake
 
 C = TypeVar("C")
@@ -29,7 +31,7 @@ class Load(NamedTuple):
 
 def should_accept(own: Load, others: Sequence[Load]) -> bool:
     """Tell whether the next connection is for this server. It always is for at least one of them."""
-    limit = min(each.cpu for each in (own, *others)) + _SAME_CPU
+    limit = max(min(each.cpu for each in (own, *others)) + _SAME_CPU, IDLE_CPU)
     if own.cpu > limit:
         return False
     return all(
@@ -40,9 +42,9 @@ def should_accept(own: Load, others: Sequence[Load]) -> bool:
 def excess(own: Load, latest_cpu: float, others: Sequence[Load]) -> float:
     """Return the share of its work that this server should give up.
 
-    The average lags, so the server's CPU usage in the latest interval has to be too high as well.
+    The average lags, so a server whose CPU usage in the latest interval was well below the mean gives up no more.
     """
-    cpu = min(own.cpu, latest_cpu)
+    cpu = min(own.cpu, latest_cpu * _OVERSHOOT)
     mean = (own.cpu + sum(each.cpu for each in others)) / (1 + len(others))
     return 1 - mean / cpu if cpu > max(_BUSY_CPU, mean * _TOLERANCE) else 0.0
 

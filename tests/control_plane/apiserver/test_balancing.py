@@ -35,7 +35,8 @@ for line in sys.stdin:
     [
         pytest.param(Load(0, 12), Load(0, 10), True, id="about as many connections"),
         pytest.param(Load(0, 13), Load(0.02, 10), False, id="more connections"),
-        pytest.param(Load(0.5, 1), Load(0.2, 90), False, id="busier"),
+        pytest.param(Load(0.03, 1), Load(0, 10), True, id="both idle"),
+        pytest.param(Load(0.22, 1), Load(0.2, 90), False, id="busier"),
         pytest.param(Load(0.2, 90), Load(0.5, 1), True, id="less busy"),
     ],
 )
@@ -52,7 +53,8 @@ def test_some_server_always_accepts():
     ("own", "latest", "others", "share"),
     [
         pytest.param(0.8, 0.8, [0.0], 0.5, id="all the work"),
-        pytest.param(0.8, 0.4, [0.0], 0, id="it has just given some up"),
+        pytest.param(0.8, 0.3, [0.0], 0, id="it has just given some up"),
+        pytest.param(0.5, 0.4, [0.3], 0.2, id="it is at the mean now, but has long been above it"),
         pytest.param(0.4, 0.9, [0.4], 0, id="a short peak"),
         pytest.param(0.09, 0.09, [0.0], 0, id="nearly idle"),
         pytest.param(0.9, 0.9, [], 0, id="alone"),
