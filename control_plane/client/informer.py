@@ -116,6 +116,7 @@ class Informer:
         self._client = client
         self._query = watching.Query(gvr, namespace, label_selector, field_selector)
         self._query.managed_fields = transform is not drop_managed_fields and gvr != PODS
+        self._transform_final = transform  # a deleted object is not kept, so it shares nothing
         holds_many = gvr in _OFTEN_ALIKE and not field_selector.startswith("spec.nodeName=")
         self._transform = (lambda obj: shared(transform(obj))) if holds_many else transform
         self._resync_period_s = resync_period_s
@@ -308,7 +309,7 @@ class Informer:
             return
         causes.tell(event.object["metadata"].get("resourceVersion", ""))
         if event.type == DELETED:
-            self._remove(key_of(event.object), self._transform(event.object))
+            self._remove(key_of(event.object), self._transform_final(event.object))
         else:
             self._put(self._transform(event.object))
         causes.tell("")

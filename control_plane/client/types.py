@@ -13,7 +13,7 @@ from control_plane.api.meta import Object
 ADDED, MODIFIED, DELETED, BOOKMARK, ERROR = "ADDED", "MODIFIED", "DELETED", "BOOKMARK", "ERROR"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # not frozen, which would make each take three times as long to create
 class WatchEvent:
     type: str  # ADDED, MODIFIED, DELETED or BOOKMARK
     object: Object
@@ -27,7 +27,7 @@ class ListResult:
     remaining_count: int = 0  # the number of items after this page, if the server reports it
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # not frozen, which would make each take three times as long to create
 class Response:
     status: int
     headers: Mapping[str, str]

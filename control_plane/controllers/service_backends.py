@@ -20,7 +20,7 @@ class Port:
     app_protocol: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # not frozen, which would make each take three times as long to create
 class Backend:
     """One pod at one set of ports."""
 

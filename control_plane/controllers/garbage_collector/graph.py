@@ -20,7 +20,7 @@ ORPHAN = "orphan"
 _NONE: frozenset[str] = frozenset()  # shared, since each new one takes 216 bytes
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, unsafe_hash=True)  # never changed; a frozen one would cost more for each event
 class Identity:
     """An object's identity. Its type is given by apiVersion and kind, as in an owner reference."""
 
