@@ -6,14 +6,17 @@ that it is a lookup and no scan.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
+from itertools import islice
 
 from control_plane.api import errors, selectors
 from control_plane.api.registry import Resource
 from control_plane.api.selectors import FieldRequirement, FieldSelector, LabelSelector
 from control_plane.api.strategy import unsupported_field
 from control_plane.apiserver.core import Context
+from control_plane.apiserver.turns import TURN_BYTES
 from control_plane.apiserver.watch_cache.cache import ResourceCache
 from control_plane.apiserver.watch_cache.entry import Entry, FieldsOf
 from control_plane.apiserver.watch_cache.fields import Fields
@@ -71,6 +74,29 @@ class Selection:
             return True
         labels, fields = entry.selectable(self.fields_of)
         return self.labels.matches(labels) and self.fields.matches(fields)
+
+    async def matching(
+        self, candidates: Iterable[tuple[str, Entry]], limit: int = 0
+    ) -> list[tuple[str, Entry]]:
+        """Return the candidates that match, at most `limit` unless that is 0, as they are at this call.
+
+        Other requests get turns while many objects are parsed for the first time.
+        """
+        if self.all:
+            return list(islice(candidates, limit or None))
+        found, rest, parsed_bytes, is_copied = [], iter(candidates), 0, False
+        while (pair := next(rest, None)) is not None:
+            parsed_bytes += pair[1].unparsed_bytes()
+            if self.matches(pair[1]):
+                found.append(pair)
+                if len(found) == limit:
+                    break
+            if parsed_bytes >= TURN_BYTES:
+                if not is_copied:  # the cache may change meanwhile
+                    rest, is_copied = iter(list(rest)), True
+                parsed_bytes = 0
+                await asyncio.sleep(0)
+        return found
 
 
 def selection(ctx: Context, label_selector: str, field_selector: str) -> Selection:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-TURN_BYTES = 1024 * 1024  # the JSON parsed before other tasks get a turn, which takes some milliseconds
+TURN_BYTES = 512 * 1024  # a millisecond or two of work; a small write waits for about five such turns
 
 
 class Turns:

@@ -17,7 +17,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from itertools import islice
 from typing import Any
 
 from control_plane.api import errors
@@ -138,13 +137,11 @@ async def _list_at_revision(
 async def _from_cache(ctx: Context, limit: int, chosen: Selection, revision: int, start: str) -> Page:
     cache, resource = ctx.cache, ctx.resource
     there = chosen.candidates(cache, start, resource.custom)
-    if not chosen.all:
-        if resource.custom:
-            items = list(there)
-            shown = await conversion.working_entries(resource, [entry for _, entry in items])
-            there = zip((item for item, _ in items), shown, strict=True)
-        there = (pair for pair in there if chosen.matches(pair[1]))
-    taken = list(islice(there, limit + 1 if limit else None))
+    if resource.custom and not chosen.all:
+        items = list(there)
+        shown = await conversion.working_entries(resource, [entry for _, entry in items])
+        there = zip((item for item, _ in items), shown, strict=True)
+    taken = await chosen.matching(there, limit + 1 if limit else 0)
     page = Page([], revision)
     if limit and len(taken) > limit:
         following = taken.pop()[0]

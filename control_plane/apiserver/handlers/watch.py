@@ -123,7 +123,7 @@ async def _start(ctx: Context, options: ListOptions, version: int, chosen: Selec
         there = list(chosen.candidates(cache, is_custom=ctx.resource.custom))
         shown = await conversion.working_entries(ctx.resource, [entry for _, entry in there])
         entries = zip((item for item, _ in there), shown, strict=True)
-        return Start(position, [pair for pair in entries if chosen.matches(pair[1])], revision)
+        return Start(position, await chosen.matching(entries), revision)
     try:
         position = cache.position_after(version) if version else cache.end
     except TooOld as error:

@@ -70,6 +70,10 @@ class Entry:
             self._selectable = (fields_of, obj["metadata"].get("labels") or {}, fields_of(obj))
         return self._selectable[1:]
 
+    def unparsed_bytes(self) -> int:
+        """Return how much JSON `selectable` has to parse, which is none once it has been called."""
+        return 0 if self._selectable is not None else len(self.raw)
+
     def forget_selectable(self) -> None:
         self._selectable = None
 

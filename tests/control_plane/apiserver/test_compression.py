@@ -41,7 +41,7 @@ def test_only_what_shrinks_well_is_compressed_for_loopback(remote, body, is_comp
     assert (gzip.decompress(response.body) if is_compressed else response.body) == body
 
 
-async def test_others_get_a_turn_after_each_mebibyte_of_a_long_response():
+async def test_others_get_a_turn_after_each_part_of_a_long_response():
     parts, sent, turns = [os.urandom(TURN_BYTES // 2)] * 8, [], []
     response = Response(200, b"[", rest=parts)
     compression.compress(Request("GET", "/", "", {"Accept-Encoding": "gzip"}, Connection(), None), response)
