@@ -15,6 +15,7 @@ from component_base.encodings.dictionary import DICTIONARY_BYTES, Compressor, de
 from control_plane.apiserver.watch_cache.entry import Entry
 
 _PLAIN_BYTES = 512 * 1024  # the newest objects stay uncompressed, since watchers may still need them
+_BATCH_BYTES = 64 * 1024  # compressed in a row, while the dictionary is in the processor's caches
 _SMALL_BYTES = 512
 # No dictionary helps a larger object, so it is compressed only in the history.
 _LARGE_BYTES = DICTIONARY_BYTES // 4
@@ -64,7 +65,11 @@ class Packer:
     def _queue(self, item: str, entry: Entry, size_bytes: int, *, is_replaced: bool) -> None:
         self._plain.append((item, entry, size_bytes, is_replaced))
         self._plain_bytes += size_bytes
-        while self._plain_bytes > _PLAIN_BYTES:
+        if self._plain_bytes > _PLAIN_BYTES:
+            self._pack_oldest()
+
+    def _pack_oldest(self) -> None:
+        while self._plain_bytes > _PLAIN_BYTES - _BATCH_BYTES:
             item, entry, size_bytes, is_replaced = self._plain.popleft()
             self._plain_bytes -= size_bytes
             if not entry.is_packed:
