@@ -80,6 +80,17 @@ def _hash_contents(root: Path) -> str:
 
 def _source_files(root: Path) -> Iterator[str]:
     for package in _PACKAGES:
-        for directory, folders, names in os.walk(root / package):
-            folders[:] = sorted(each for each in folders if not each.startswith("_"))  # skip __pycache__
-            yield from (f"{directory}/{each}" for each in sorted(names) if each.endswith(".py"))
+        yield from _files_below(str(root / package))
+
+
+def _files_below(directory: str) -> list[str]:
+    """List a directory's Python files, and then those of its subdirectories. `os.walk` takes twice as long."""
+    try:
+        names = sorted(os.listdir(directory))  # noqa: PTH208
+    except OSError:  # it is a file, or has just been removed
+        return []
+    found = [f"{directory}/{each}" for each in names if each.endswith(".py")]
+    for each in names:
+        if each.isidentifier() and not each.startswith("_"):  # a package, and not __pycache__
+            found += _files_below(f"{directory}/{each}")
+    return found
