@@ -10,6 +10,8 @@ from __future__ import annotations
 import asyncio
 import time
 
+IDLE_S = 5.0  # the period of an idle cluster's work, such as renewing leases
+POLL_S = IDLE_S / 2  # the period of polls for which somebody may be waiting
 EARLY_S = 0.002  # a timer may ring so much before its tick, and must not be set for the same one again
 
 

@@ -11,13 +11,13 @@ import time
 from collections.abc import Callable
 
 from component_base.program.collector import Freezer
-from component_base.program.ticks import tick
+from component_base.program.ticks import IDLE_S, tick
 
 _BUSY_SHARE = 0.3  # of one core; a process that uses more will need its memory again
 # Work counts as a load after this much CPU time, and is over once it uses less than this share of a core.
 _LOAD_CPU_S, _QUIET_SHARE = 1.0, 0.02
 _WORTH_A_TRIM_CPU_S = 0.25  # a process that has done less since its last trim has freed next to nothing
-_IDLE_POLL_S, _LOAD_POLL_S = 4.0, 1.0  # an idle process wakes for its watchdog every 4 s anyway
+_IDLE_POLL_S, _LOAD_POLL_S = IDLE_S, 1.0
 
 _malloc_trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
 

@@ -8,10 +8,10 @@ from __future__ import annotations
 import asyncio
 import os
 
-from component_base.program.ticks import until_tick
+from component_base.program.ticks import IDLE_S, until_tick
 
 VARIABLE = "BALSA_WATCHDOG"
-_INTERVAL_S = 4.0
+_INTERVAL_S = IDLE_S
 
 
 def start() -> None:

@@ -17,13 +17,13 @@ import struct
 from collections.abc import Awaitable, Callable
 
 from component_base.program import logs, overload
-from component_base.program.ticks import tick, until_tick
+from component_base.program.ticks import IDLE_S, tick, until_tick
 from control_plane.apiserver.balancing import Load
 from control_plane.apiserver.server import HTTPServer
 from store.client.errors import StoreError
 
 STORE_PROBES, STORE_PROBE_INTERVAL_S, STORE_PROBE_TIMEOUT_S = 2, 1.0, 2.5
-QUIET_PROBE_INTERVAL_S = 4.0
+QUIET_PROBE_INTERVAL_S = IDLE_S
 LONGEST_STORE_PROBE_S = 30.0
 SIBLING_POLL_INTERVAL_S = 0.25
 _CPU_STEPS, _MOST_CPU, _MOST_CONNECTIONS = 1000, 4000, 1 << 17

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 from certs import tls
 from component_base.program import faults, logs
 from component_base.program.process import FatalError
+from component_base.program.ticks import POLL_S
 from control_plane.api import errors, feature_gates
 from control_plane.api.discovery import Discovery
 from control_plane.api.meta import Object
@@ -249,11 +250,10 @@ def _build_store_client(
     config: Config, context: ssl.SSLContext | None
 ) -> tuple[Encryption | None, StoreClient]:
     access: dict[str, Any] = {"renaming": prefix.renaming(config.store_prefix), "login": config.store_login}
-    access |= {"named_writes": True, "fence_key": prefix.FORMAT_KEY}
+    access |= {"named_writes": True, "fence_key": prefix.FORMAT_KEY, "watch_check_s": POLL_S}
+    access["longest_timeout_s"] = LONGEST_STORE_TIMEOUT_S
     if config.encryption_config_file is None:
-        return None, StoreClient(
-            config.store_endpoints, context, longest_timeout_s=LONGEST_STORE_TIMEOUT_S, **access
-        )
+        return None, StoreClient(config.store_endpoints, context, **access)
     try:
         encryption = Encryption(config.encryption_config_file, reloads=config.encryption_reload)
     except BadConfiguration as error:

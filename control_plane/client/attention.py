@@ -10,11 +10,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from component_base.program.ticks import until_tick
+from component_base.program.ticks import POLL_S, until_tick
 from control_plane.client.clock import Clock
 
-POLL_PERIOD_S = 2.0
-LONGEST_STEP_S = 3.0  # A longer gap between two checks counts as a pause.
+POLL_PERIOD_S = POLL_S
+LONGEST_STEP_S = POLL_PERIOD_S + 1.0  # A longer gap between two checks counts as a pause.
 SETTLING_S = 5.0  # The time for informers to catch up, and for the controllers to act on what they bring.
 ON_DUTY_PERIOD_S = 0.05
 

@@ -16,7 +16,7 @@ from control_plane.client.leader_election import (
 )
 
 LOCK_NAMESPACE = "kube-system"
-RENEWAL_SHARE = 0.4  # a share of the renew deadline; renewals are most of what an idle cluster writes
+RENEWAL_SHARE = 0.5  # a share of the renew deadline; renewals are most of what an idle cluster writes
 
 
 def add_leader_flags(parser: Parser, lease_name: str) -> None:

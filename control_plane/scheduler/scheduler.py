@@ -13,7 +13,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 from component_base.program import logs
-from component_base.program.ticks import until_tick
+from component_base.program.ticks import POLL_S, until_tick
 from control_plane.api import meta
 from control_plane.api.meta import Object
 from control_plane.client.attention import Attention, always
@@ -53,7 +53,7 @@ from control_plane.scheduler.workloads import InformedWorkloads
 MAX_BINDINGS_AT_ONCE = 32  # enough to fill the store's batches
 CYCLES_PER_TURN = 16  # after this many, bindings and watches get the loop
 MAX_ASKS = 120  # Attempts to learn whether a pod is bound, which take a minute.
-CLEANUP_INTERVAL_S, IDLE_CLEANUP_INTERVAL_S = 1.0, 2.0
+CLEANUP_INTERVAL_S, IDLE_CLEANUP_INTERVAL_S = 1.0, POLL_S
 UNFINISHED = "status.phase!=Succeeded,status.phase!=Failed"
 
 log = logs.get("scheduler")

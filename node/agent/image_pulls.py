@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 from component_base.encodings import durations
-from component_base.program.ticks import until_tick
+from component_base.program.ticks import POLL_S, until_tick
 from control_plane.api.meta import Object
 from control_plane.client.clock import Clock
 from node.agent.errors import VolumeError
@@ -26,7 +26,7 @@ from node.images.reference import repository
 from node.runtime.interface import ImageError, ImageStatus, Runtime
 
 ALWAYS, NEVER = "Always", "Never"
-POLL_INTERVAL_S = 2.0
+POLL_INTERVAL_S = POLL_S
 _SECRET_KEYS = {  # by Secret type: the key of its document, and whether that is a whole config
     "kubernetes.io/dockerconfigjson": (".dockerconfigjson", True),
     "kubernetes.io/dockercfg": (".dockercfg", False),

@@ -13,9 +13,9 @@ from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Hashable
 from typing import Generic, TypeVar
 
-from component_base.program.ticks import until_tick
+from component_base.program.ticks import IDLE_S, until_tick
 
-SWEEP_INTERVAL_S = 4.0
+SWEEP_INTERVAL_S = IDLE_S
 MAX_WAITING = 16
 
 Open = Callable[[], Awaitable[socket.socket]]  # returns a connected socket

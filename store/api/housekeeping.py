@@ -16,7 +16,7 @@ from typing import NoReturn
 
 from component_base.program import logs
 from component_base.program.scratch import ScratchSpace
-from component_base.program.ticks import tick
+from component_base.program.ticks import POLL_S, tick
 from store.api.flags import Retention
 from store.api.http1 import Server
 from store.api.service import RELEASE_STEP, StoreService
@@ -24,13 +24,13 @@ from store.mvcc.errors import Compacted, RequestError
 from store.mvcc.messages import CompactionRequest
 from store.raft.interface import Role
 
-RELEASE_INTERVAL_S = 2.0
+RELEASE_INTERVAL_S = POLL_S
 RELEASE_PAUSE_S = 0.005  # between steps, for others to run
 SCRATCH_PAUSE_S = 0.05  # between steps, for the WAL to have the disk
 SHRINK_INTERVAL_S = 60.0
 SWEEP_INTERVAL_S = 4.0
 FREEZE_INTERVAL_S = 0.25
-IDLE_INTERVAL_S = 2.0  # while nothing is new
+IDLE_INTERVAL_S = POLL_S  # while nothing is new
 COLLECT_AFTER = (500, 20, 50)  # new objects, and collections of the younger generation
 FREEZE_KEYS = (
     100_000  # the number of new keys that triggers a freeze; the index holds a thousand in one object

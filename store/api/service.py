@@ -27,7 +27,7 @@ from functools import partial
 from typing import Any, NoReturn, TypeVar
 
 from component_base.program.histogram import Histogram, exponential
-from component_base.program.ticks import tick
+from component_base.program.ticks import POLL_S, tick
 from store.api import commands as c
 from store.api import quota
 from store.api.auth import MAX_PASSWORD_CHECKS, AuthService
@@ -84,7 +84,7 @@ QUOTA_BYTES = 2 * 1024**3  # etcd's default
 STATUS_AGE_S = 0.02
 NEVER_COMPACTED = -1  # etcd reports this value
 _MIDWAY_POLL_S = 0.01
-_QUOTA_INTERVAL_S = 2.0
+_QUOTA_INTERVAL_S = POLL_S
 _LEARNER = Role.LEARNER  # members of an enumeration are slow to look up
 _RANGE_BOUNDS_S = exponential(0.0001, 2, 20)  # etcd's buckets
 

@@ -27,7 +27,7 @@ from store.client.login import Login
 from store.client.prefix import Renaming
 from store.client.refusals import error_of
 from store.client.transport import Transport
-from store.client.watch import Watch
+from store.client.watch import CHECK_S, Watch
 from store.mvcc.messages import CompactionRequest
 
 REQUEST_TIMEOUT_S = 5.0
@@ -47,13 +47,14 @@ class StoreClient:
         login: Login | None = None,
         named_writes: bool = False,
         fence_key: bytes = b"",
+        watch_check_s: float = CHECK_S,
     ) -> None:
         """Create a store client. While calls get no answer within `request_timeout_s`, later ones wait up to
         `longest_timeout_s`.
 
         With `named_writes`, Balsa's store deduplicates writes, so that they are retried when a member fails
         (see `session`). With `fence_key`, guarded transactions are retried on any other store too (see
-        `fence`).
+        `fence`). A watch whose member has been silent for `watch_check_s` checks that it still works.
         """
         self._transport = Transport(
             endpoints,
@@ -65,6 +66,7 @@ class StoreClient:
             named_writes,
             fence_key,
         )
+        self._watch_check_s = watch_check_s
         self._watches: set[Watch] = set()
 
     @property
@@ -151,7 +153,14 @@ class StoreClient:
         `Compacted` when the revisions it needs are gone. `filters` are etcd's NOPUT and NODELETE.
         """
         watch = self.watch_type(
-            self._transport, key, range_end, start_revision, prev_kv, progress_notify, tuple(filters)
+            self._transport,
+            key,
+            range_end,
+            start_revision,
+            prev_kv,
+            progress_notify,
+            tuple(filters),
+            self._watch_check_s,
         )
         self._watches.add(watch)
         watch.on_close = self._watches.discard
@@ -256,6 +265,20 @@ class StoreClient:
                 answer = await self._transport.ask(first, "GET", "/readyz", b"", timeout_s)
                 if answer.status == 200 and first in endpoints.all:
                     endpoints.prefer(first)
+
+    async def move_to_leader(self, timeout_s: float) -> bool:
+        """Send later calls to the store's leader if it answers in time, and return whether that is another
+        member than before. A watch stays at its member for as long as that delivers events."""
+        endpoints = self._transport.endpoints
+        before = endpoints.preferred
+        for member in dict.fromkeys([before, *endpoints.all]):
+            with suppress(StoreError):
+                status = await self._status_of(member, timeout_s)
+                if status.leader == status.member_id and member in endpoints.all:
+                    if has_moved := member is not before:
+                        endpoints.prefer(member)
+                    return has_moved
+        return False
 
     async def sync(self) -> list[str]:
         """Adopt the started members' client URLs as the endpoints, as etcd's clients do, and return them."""

@@ -6,8 +6,8 @@ below it is dropped. A response of the store carries whole revisions, so no even
 doubled at the seam.
 
 The stream of a dead process ends at once; that of a paused or cut-off member is merely silent. So a silent
-watch follows the client's calls when they move to another member, and after `_CHECK_S` makes such a call itself.
-One that has heard nothing for `SILENCE_S` asks its member for a sign of life and moves on without one.
+watch follows the client's calls when they move to another member, and after `check_s` makes such a call itself.
+One that has heard nothing for a further second asks its member for a sign of life and moves on without one.
 
 The watch of a quiet key must keep up with the store's revision, or it could not resume after a compaction. Balsa's
 members send progress at each compaction, and are asked for it after `_PROGRESS_S`. What a stream has delivered is
@@ -40,9 +40,10 @@ from store.client.transport import LEADER_HEADERS, Transport, is_duplex
 from store.client.types import Event, WatchResponse
 
 _FOLLOW_S = 0.2  # a stream that has delivered within this time stays at its member
-_CHECK_S = 1.0
+CHECK_S = 1.0
 _TICK_S = 0.5  # checks fall on the heartbeats of an idle store, for which its members wake anyway
-SILENCE_S = 2.0
+_ANSWER_S = 1.0  # the time for that check
+SILENCE_S = CHECK_S + _ANSWER_S
 _PROGRESS_S = 5.0
 CREATE_TIMEOUT_S = 5.0
 RETRY_FIRST_S = 0.01
@@ -65,7 +66,9 @@ class Watch:
         prev_kv: bool,
         progress_notify: bool,
         filters: tuple[str, ...],
+        check_s: float = CHECK_S,
     ) -> None:
+        self._check_s = check_s
         self._transport = transport
         self._key, self._range_end = key, range_end
         if transport.renaming is not None:
@@ -198,7 +201,7 @@ class Watch:
         is_checking = False
         while True:
             is_apart = self._endpoint is not self._transport.endpoints.preferred
-            left_s = self._check_at(stream) + (_CHECK_S if is_checking else 0.0) - loop.time()
+            left_s = self._check_at(stream) + (_ANSWER_S if is_checking else 0.0) - loop.time()
             try:
                 with self._deadlines.within(_FOLLOW_S if is_apart or left_s <= 0 else left_s):
                     return await stream.read()
@@ -206,8 +209,8 @@ class Watch:
                 is_checking = await self._on_silence(stream, loop.time())
 
     def _check_at(self, stream: LineStream) -> float:
-        """Return the last tick within `_CHECK_S` of the member's last sign of life."""
-        latest = max(stream.last_heard, self._last_heard()) + _CHECK_S + EARLY_S
+        """Return the last tick within `check_s` of the member's last sign of life."""
+        latest = max(stream.last_heard, self._last_heard()) + self._check_s + EARLY_S
         return latest - latest % _TICK_S
 
     async def _on_silence(self, stream: LineStream, now: float) -> bool:
@@ -218,7 +221,7 @@ class Watch:
             raise Unavailable("the client has moved to another member")
         if self._progress_notify and now - stream.last_heard >= _PROGRESS_S:
             await self.request_progress()
-        if silent_s >= SILENCE_S:
+        if silent_s >= self._check_s + _ANSWER_S:
             await self._probe()
         elif now >= self._check_at(stream) - EARLY_S:
             self._transport.check_member(self._key)

@@ -25,7 +25,7 @@ import msgpack
 
 from component_base.program import faults, logs
 from component_base.program.overload import stretched
-from component_base.program.ticks import until_tick
+from component_base.program.ticks import IDLE_S, until_tick
 from component_base.transport import tls_layer
 from store.raft.codec import LATEST_VERSION, LENGTH, PROTOCOL_VERSION, FrameReader, Message, decode, encode
 from store.raft.errors import ProtocolError
@@ -43,7 +43,7 @@ HANDSHAKE_TIMEOUT_S = 60.0  # the dialling side gives up sooner, unless its mach
 GREETING_TIMEOUT_S = 5.0
 DEAD_PEER_TIMEOUT_MS = 10_000
 """Data that a peer's kernel does not acknowledge for so long ends the connection (a machine that lost power)."""
-PING_INTERVAL_S = 4.0
+PING_INTERVAL_S = 2 * IDLE_S  # only a metric depends on pings; etcd sends one every 30 s
 """Between measurements of the round trip to each peer."""
 MAX_STRANGERS = 64
 """Connections that have not greeted yet; more are closed at once."""

@@ -19,7 +19,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 from component_base.program import logs
-from component_base.program.ticks import tick
+from component_base.program.ticks import IDLE_S, tick
 from control_plane.apiserver.recording import history
 from control_plane.apiserver.recording.backlog import Backlog, batches
 from control_plane.apiserver.recording.follower import Encrypt, recorded
@@ -37,7 +37,7 @@ from store.client.errors import StoreError
 from store.client.types import Event
 
 START_DELAY_S = 2.0  # lets a starting cluster have the CPU first
-LOCK_INTERVAL_S = 4.0
+LOCK_INTERVAL_S = IDLE_S
 RETRY_S = 30.0
 FLUSH_S = 1.0
 NOTES_TAKE_MS = 250

@@ -9,7 +9,7 @@ from __future__ import annotations
 from copy import deepcopy
 
 from component_base.program import logs
-from component_base.program.ticks import tick
+from component_base.program.ticks import IDLE_S, tick
 from control_plane.api import meta
 from control_plane.api.errors import StatusError, is_conflict
 from control_plane.api.meta import Object
@@ -23,7 +23,7 @@ from store.client.errors import StoreError
 from store.client.types import prefix_end
 
 LEASE_TTL_S = 15
-RENEW_INTERVAL_S = 4.0  # as for leader leases, so that they share a disk sync
+RENEW_INTERVAL_S = IDLE_S
 _WRITE_ATTEMPTS = 3  # the attempts to write the endpoints in one round
 LEASES = b"/registry/masterleases/"  # the same key as kube-apiserver's
 

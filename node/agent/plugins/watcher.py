@@ -15,13 +15,13 @@ from pathlib import Path
 from typing import Protocol
 
 from component_base.program import logs
-from component_base.program.ticks import until_tick
+from component_base.program.ticks import POLL_S, until_tick
 from control_plane.api.errors import StatusError
 from control_plane.client.clock import Clock
 from control_plane.client.errors import ClientError
 from node.agent.errors import AgentError
 
-POLL_INTERVAL_S = 2.0
+POLL_INTERVAL_S = POLL_S
 FIRST_RETRY_S, MAX_RETRY_S = 1.0, 60.0
 TIMEOUT_S = 10.0
 MAX_SOCKETS = 100

@@ -12,7 +12,7 @@ import json
 from collections.abc import Callable
 
 from component_base.program import logs
-from component_base.program.ticks import until_tick
+from component_base.program.ticks import IDLE_S, until_tick
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
 from control_plane.api.quantity import ZERO, parse
@@ -23,7 +23,7 @@ from node.agent.errors import VolumeError
 from node.agent.volumes import csi
 from node.agent.volumes.interface import Services
 
-POLL_INTERVAL_S = 4.0
+POLL_INTERVAL_S = IDLE_S
 DONE_WITH = ("FileSystemResizePending", "Resizing")  # the claim's conditions that a finished resize removes
 
 log = logs.get("node.volumes")

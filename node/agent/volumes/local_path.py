@@ -19,7 +19,7 @@ from collections.abc import Awaitable, Callable, Set
 from pathlib import Path
 
 from component_base.program import logs
-from component_base.program.ticks import until_tick
+from component_base.program.ticks import POLL_S, until_tick
 from control_plane.api import lost_volumes, meta, shared_volumes
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
@@ -33,7 +33,7 @@ from node.agent.volumes import cleanup
 DIRECTORY = "local-volumes"
 ROOT_ANNOTATION = "balsa.dev/local-volumes"
 HELD_ANNOTATION = "balsa.dev/held-volumes"
-POLL_INTERVAL_S = 2.0
+POLL_INTERVAL_S = POLL_S
 MODE = 0o777  # writable for whatever user the pod runs as
 _PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"
 

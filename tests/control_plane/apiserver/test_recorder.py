@@ -119,7 +119,7 @@ def test_it_goes_on_in_the_same_file_after_a_restart_and_misses_nothing(tmp_path
 def test_it_waits_for_the_lock_and_begins_new_files_with_all_there_is(tmp_path, journal, monkeypatch) -> None:
     monkeypatch.setattr(backlog, "BATCH", 7)
     journal.directory.mkdir(parents=True)
-    flags = (f"--journal-directory={journal.directory}", "--journal-max-age=80s")
+    flags = (f"--journal-directory={journal.directory}", "--journal-max-age=104s")
     with (journal.directory / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         with Local(tmp_path, *flags) as api:
@@ -127,7 +127,7 @@ def test_it_waits_for_the_lock_and_begins_new_files_with_all_there_is(tmp_path, 
             api.wait(5)
             assert journal.segments() == []
             lock.close()
-            api.wait(6.1)
+            api.wait(7.1)
             assert (len(journal.segments()), changes(journal, "a")[0].user) == (1, "admin")
             before = set(journal.state().objects)
             api.create(MAPS, named("b"))

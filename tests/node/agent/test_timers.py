@@ -162,7 +162,7 @@ async def test_a_driver_is_tried_with_a_backoff_and_goes_with_its_last_socket(
         for name in ("a", "f2", "z"):
             listen(name)
         for name in ("f", "f2", "note"):
-            await asyncio.sleep(2.5)
+            await asyncio.sleep(3)
             Path(name).unlink()
     assert (sorted(name for name, _ in events[9:12]), events[12:]) == (["a", "f", "z"], ["f"])
 

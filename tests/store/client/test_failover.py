@@ -97,6 +97,32 @@ async def serving(*members: Member) -> AsyncIterator[list[str]]:
 
 PUT = b'{"header":{"revision":"8"}}'
 
+
+def status_of(member_id: int, leader: int) -> bytes:
+    return answer(200, b'{"header":{"member_id":"%d"},"leader":"%d"}' % (member_id, leader))
+
+
+@pytest.mark.parametrize(
+    ("statuses", "asked"),
+    [
+        pytest.param([status_of(1, 1), status_of(2, 1), status_of(3, 1)], 0, id="it is there already"),
+        pytest.param([status_of(1, 3), status_of(2, 3), status_of(3, 3)], 2, id="another leads"),
+        pytest.param([status_of(1, 3), b"", status_of(3, 3)], 2, id="a follower is dead"),
+        pytest.param([status_of(1, 3), status_of(2, 3), b""], 0, id="the leader is dead"),
+        pytest.param([status_of(1, 0), status_of(2, 0), status_of(3, 0)], 0, id="nobody leads"),
+    ],
+)
+async def test_a_client_moves_to_a_leader_that_answers(statuses, asked, monkeypatch) -> None:
+    monkeypatch.setattr(endpoints.random, "randrange", lambda _: 0)
+    members = list(map(Member, statuses))
+    async with serving(*members) as urls, StoreClient(urls) as client:
+        assert await client.move_to_leader(stretched(5)) is (asked != 0)
+        for each in members:
+            each.script = [answer(200, PUT)]
+        await client.put(b"k", b"v")
+    assert [b"/v3/kv/put" in each.requests for each in members] == [each == asked for each in range(3)]
+
+
 WRITE_CASES = {
     "no leader: asked elsewhere": (refusal("etcdserver: no leader"), None),
     "cut: unknown": (b"", OutcomeUnknown),

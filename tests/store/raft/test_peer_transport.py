@@ -100,7 +100,7 @@ async def test_one_connection_carries_both_directions_and_stays(pair) -> None:
     (stats,) = low.transport.stats.values()
     assert (stats.sent_bytes, stats.failures) == (3 * len(encode(same)), 1)
     stats.round_trips.add_to(family := HistogramMetricFamily("trips", ""))
-    assert [round(each.value, 3) for each in family.samples[-2:]] == [5, 0]  # their count and sum
+    assert [round(each.value, 3) for each in family.samples[-2:]] == [2, 0]  # their count and sum
 
 
 async def test_the_smaller_id_dials_each_of_the_urls_in_turn(pair) -> None:

@@ -176,7 +176,7 @@ def test_ports_and_addresses_of_services_are_taken(taken: Taken) -> None:
 def test_a_kube_apiserver_learns_which_ports_are_taken(taken: Taken) -> None:
     spec = {"type": "NodePort", "ports": [{"port": 80, "nodePort": 30007}]}
     taken.create("/api/v1/namespaces/shop/services", {"metadata": {"name": "c"}, "spec": spec})
-    taken.wait(4.1)
+    taken.wait(5.1)
     noted = json.loads(taken.stored("ranges/servicenodeports"))
     assert b64decode(noted["data"]) == (2**555 + 2**7).to_bytes(70, "big")
     assert (noted["kind"], noted["range"]) == ("RangeAllocation", "30000-32767")
