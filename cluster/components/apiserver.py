@@ -27,6 +27,7 @@ FABRIC_ADDRESS = "172.30.0.1"
 # Clients that send a request within this time are told to go to another server; the others find out by themselves.
 PARTING_S = 2.0
 _FIRST_TIMEOUT_S = 1.0
+_AT_LEADER = 2  # so many API servers use the store's leader; more would make it the busiest process
 _UP = re.compile(r"^Up: (\d+) hr (\d+) min (\d+) sec", re.MULTILINE)
 
 
@@ -77,8 +78,11 @@ def _store_flags(place: Place) -> list[str]:
     that no API server restarts when they change.
     """
     access = StoreAccess.of(place.home, place.spec)
-    if not place.spec.role.is_server or place.spec.etcd_servers:
+    if place.spec.etcd_servers:
         return access.flags()
+    if not place.spec.role.is_server:
+        is_at_leader = len(access.endpoints) > 1 and place.number <= _AT_LEADER
+        return [*access.flags(), *(["--etcd-follow-leader=true"] if is_at_leader else [])]
     return [
         *replace(access, servers=access.endpoints[0]).flags(),
         f"--etcd-servers-file={place.home.store_members}",

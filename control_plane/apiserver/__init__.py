@@ -2,7 +2,7 @@
 
 the process        main, config and config_access (flags), wiring, bootstrap, founding, reloading,
                    serving_certificate
-several servers    siblings, acceptor, balancer with balancing (pure)
+several servers    siblings, acceptor, balancer with balancing (pure), store_leader
 HTTP               server, http1/, channel, messages, negotiation, codecs, compression, warning_headers, websocket
 every request      pipeline: routes (RequestInfo), authn/, flowcontrol/ and limits, authz/, audit/, router
 the verbs          handlers/, subresources/, patch/ with patch_schema, admission/; they share core, rules (defaults

@@ -98,6 +98,7 @@ def parser() -> Parser:
         type=Path,
         help="file with one such URL in each line; it is followed, and counts in place of --etcd-servers",
     )
+    flags.add_bool("--etcd-follow-leader", False, "send calls to the member that leads, which saves a hop")
     add("--etcd-cafile", type=Path, help="CA of the store's certificates")
     add("--etcd-certfile", type=Path, help="client certificate for the store")
     add("--etcd-keyfile", type=Path, help="private key of that certificate")

@@ -29,6 +29,7 @@ from control_plane.apiserver.egress import listener_in
 from control_plane.apiserver.server import HTTPServer
 from control_plane.apiserver.siblings import Siblings, StoreMonitor
 from control_plane.apiserver.storage.compactor import Compactor
+from control_plane.apiserver.store_leader import follow_leader
 from control_plane.apiserver.wiring import Server, build
 from store.client.errors import StoreError
 
@@ -77,6 +78,8 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         tasks.append(asyncio.create_task(_stand_back_without_store(server, http, siblings)))
     if args.etcd_servers_file is not None:
         tasks.append(asyncio.create_task(_follow_members(server, args.etcd_servers_file)))
+    if args.etcd_follow_leader:
+        tasks.append(asyncio.create_task(follow_leader(server.client, server.core.feed)))
     if settings.compaction_interval_s:
         compactor = Compactor(server.client, settings.compaction_interval_s)
         tasks.append(asyncio.create_task(compactor.run()))

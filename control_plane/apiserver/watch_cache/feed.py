@@ -114,6 +114,10 @@ class Feed:
         """Make the watch caches reload all objects from the store, since values that could not be
         decrypted may be readable now."""
         self._refill = True
+        await self.reopen()
+
+    async def reopen(self) -> None:
+        """End the store's watch, so that it resumes at the member that the store's client prefers now."""
         if self._stream is not None:
             await self._stream.close()
 
