@@ -56,7 +56,7 @@ TABLE = {
     ),
     "reset-beside-a-leader": Defect(
         plan.reset,
-        "if why := _against_reset(facts)",
+        "if why := _why_reset_is_refused(facts)",
         "if why := '' if facts.has_data else 'no data'",
         "majority",
     ),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -13,6 +14,7 @@ from store.client import StoreClient
 from tests.store.api.grpc.peer import Peer
 from tests.store.members import running_cluster
 from tests.store.tls_files import TlsFiles
+from tests.waiting import eventually
 
 UNARY = {"grpc_type": "unary"}
 BIDI = {"grpc_type": "bidi_stream"}
@@ -113,12 +115,13 @@ async def test_the_dashboard_finds_its_series_at_each_member(tls: TlsFiles, tmp_
         for url in cluster.urls:
             async with cluster.client(url) as client:
                 await _use(client)
-        await asyncio.sleep(5)  # the round trip is measured now and then
         leader = await cluster.leader()
         for member, other in (cluster.members, cluster.members[::-1]):
-            series = await scrape(member.url, tls)
+            series = await eventually(  # the round trip is measured now and then
+                partial(scrape, member.url, tls),
+                wanted=lambda found: all(any(select(found, *each)) for each in COUNTED),
+            )
             assert [query for query in QUERIES if not select(series, *query)] == []
-            assert [query for query in COUNTED if not max(select(series, *query)) > 0] == []
             assert select(series, "etcd_server_is_leader", {}) == [member is leader]
             assert select(series, "etcd_server_id", {"server_id": f"{member.id:x}"}) == [1]
             assert len(select(series, "etcd_network_peer_sent_bytes_total", {"To": f"{other.id:x}"})) == 1
