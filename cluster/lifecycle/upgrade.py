@@ -20,7 +20,7 @@ from cluster.lifecycle.progress import Progress
 from cluster.role import Role
 from cluster.state import pki, spec_file
 from cluster.supervisor import main, record, rolling, titles
-from component_base.program import logs
+from component_base.program import logs, shortage
 
 _BOOT = """\
 import sys
@@ -94,7 +94,10 @@ def _replace_supervisor(home: Home) -> None:
     except ClusterError as error:
         raise ClusterError(f"the cluster cannot be upgraded now: {error}") from error
     if not source.is_same(control.call(home, {"op": "status"}).get("code")):
+        why = crash_loop.last_words(home, control.SUPERVISOR)
+        if kind := shortage.of_message(why):
+            why = f"{why}: {shortages.describe(kind)}"
         raise StartFailed(
-            f"the new supervisor cannot start, and the cluster runs on as before: "
-            f"{crash_loop.last_words(home, control.SUPERVISOR)}; `balsa down` and `balsa up` restart it all"
+            "the new supervisor cannot start, and the cluster runs on as before: "
+            f"{why}; `balsa down` and `balsa up` restart it all"
         )

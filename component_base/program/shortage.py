@@ -56,6 +56,11 @@ def _shortage_behind(error: BaseException) -> Shortage | None:
     return None
 
 
+def of_message(text: str) -> Shortage | None:
+    """Return the shortage that an OSError reports in a line of another process's log, or None."""
+    return next((kind for number, kind in _BY_ERRNO.items() if f"[Errno {number}]" in text), None)
+
+
 def of_exit_status(status: int) -> Shortage | None:
     """Return the resource that a supervised process ran out of, going by its exit status, or None."""
     return next((kind for kind, each in EXIT_STATUSES.items() if each == status), None)

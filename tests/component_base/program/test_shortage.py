@@ -74,3 +74,10 @@ def test_a_component_with_the_fault_full_disk(tmp_path, is_supervised, kind):
         "WARNING logs the log could not be written; lines may be missing lines=1",
         'ERROR test cannot go on reason="no room"',
     ]
+
+
+def test_a_shortage_is_recognised_in_a_line_of_a_log():
+    assert (
+        shortage.of_message("cannot go on: [Errno 24] Too many open files") is shortage.Shortage.DESCRIPTORS
+    )
+    assert shortage.of_message("[Errno 2] No such file or directory") is None
