@@ -10,6 +10,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+import msgspec
+
 from certs.files import write_atomic
 from control_plane.cloud.provider import CloudError, NotYet
 
@@ -43,12 +45,9 @@ class State:
 def load(path: Path) -> State:
     """Read the state file; a missing one is empty. Raises ValueError, OSError."""
     try:
-        text = path.read_bytes()
+        state = msgspec.json.decode(path.read_bytes(), type=State)
     except FileNotFoundError:
         return State()
-    import msgspec  # this is slow to import, and `balsa status` seldom finds the file
-
-    state = msgspec.json.decode(text, type=State)
     if state.format > FORMAT:
         raise ValueError(f"it was written by a newer version of Balsa (format {state.format})")
     return state
@@ -58,8 +57,6 @@ def save(path: Path, state: State) -> None:
     if state == State():
         path.unlink(missing_ok=True)
     else:
-        import msgspec
-
         write_atomic(path, msgspec.json.format(msgspec.json.encode(state)))
 
 
