@@ -120,7 +120,7 @@ class Supervisor(StoppingSupervisor):
         self._send_heartbeat()
         if not self.is_at_home():  # at once, or our processes would write into the next cluster there
             log.error("the state directory is gone: stopping", directory=self.home.root)
-            self.stopping, self.hurried, self.is_graceful = True, True, False
+            self.stopping = True
             return
         self._oom_kills.sample()
         self.listeners.tidy(self.children, now)

@@ -63,6 +63,8 @@ class StoppingSupervisor(AnsweringSupervisor):
         job.
         """
         self.stopping = True
+        if not self.is_at_home():  # nodes that stop in order would make parts of the directory again
+            self.hurried, self.is_graceful = True, False
         self._checkpoint()
         assert self.listener is not None
         self.selector.unregister(self.listener)

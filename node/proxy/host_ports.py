@@ -64,6 +64,8 @@ class HostOwner:
         """
         import asyncio  # `balsa status` calls `taken`, and does without it
 
+        # Only once: if the state directory is deleted, the holder ends, and we must not make it again.
+        self._path.parent.mkdir(parents=True, exist_ok=True)
         try:
             while not self._try_lock():
                 await _until_free(self._path)
@@ -86,7 +88,6 @@ class HostOwner:
             self._fd = -1
 
     def _try_lock(self) -> bool:
-        self._path.parent.mkdir(parents=True, exist_ok=True)
         fd = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
