@@ -10,9 +10,8 @@ from component_base.program.ticks import IDLE_S, tick
 from control_plane.apiserver.watch_cache.feed import Feed
 from store.client.client import StoreClient
 
-_BUSY_REVISIONS = (
-    50  # between two checks; the leases of an idle cluster make fewer, and are not worth a check
-)
+# The store is busy after so many revisions between two ticks. The leases of an idle cluster make fewer.
+_BUSY_REVISIONS = 50
 _ANSWER_S = 1.0
 
 

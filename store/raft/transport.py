@@ -43,8 +43,8 @@ HANDSHAKE_TIMEOUT_S = 60.0  # the dialling side gives up sooner, unless its mach
 GREETING_TIMEOUT_S = 5.0
 DEAD_PEER_TIMEOUT_MS = 10_000
 """Data that a peer's kernel does not acknowledge for so long ends the connection (a machine that lost power)."""
-PING_INTERVAL_S = 2 * IDLE_S  # only a metric depends on pings; etcd sends one every 30 s
-"""Between measurements of the round trip to each peer."""
+PING_INTERVAL_S = 2 * IDLE_S
+"""The time between two measurements of the round trip to each peer, which only a metric shows."""
 MAX_STRANGERS = 64
 """Connections that have not greeted yet; more are closed at once."""
 
