@@ -169,6 +169,8 @@ class Candidacy:
         self._events.answered("pre-vote", peer, message["term"], refusal)
         if granted:
             self._elections.agreed_to_another(now)
+            if self._goes_first(peer, message):
+                self._elections.give_up()
         elif is_behind:
             self._elections.another_is_behind(now)
         term = message["term"] if granted else self._core.term
@@ -176,7 +178,14 @@ class Candidacy:
             peer, {"type": "pre_vote_reply", "term": term, "ballot": message["ballot"], "granted": granted}
         )
 
+    def _goes_first(self, peer: int, message: Message) -> bool:
+        """Tell whether a peer's pre-vote takes precedence over this member's own. On a slow network the two cross,
+        and both would win and then split the vote."""
+        return peer < self._electorate.member_id or self._log_end_of(peer, message) > self._log_end()
+
     def on_pre_vote_reply(self, peer: int, message: Message) -> None:
+        if self._core.is_leader:
+            self._elections.give_up()  # the vote was quicker than the pre-vote that followed it
         if message["granted"]:
             self._elections.grant(peer, message["ballot"])
         elif message["term"] > self._core.term:
@@ -225,6 +234,8 @@ class Candidacy:
         core.postpone_election()
         if not self.vouches_for_leader(now):
             core.forget_leader()
+        if core.term != self._asked_term:
+            self._elections.give_up()
         ballot = self._elections.ask(now)
         self._asked_term = core.term
         self._events.count("asking for pre-votes", term=core.term + 1)

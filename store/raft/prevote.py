@@ -34,8 +34,9 @@ class Elections:
         self.timeout_s = election_timeout_s
         self._rng = rng
         self._granted: set[int] | None = None  # the voters that agreed; None while no pre-vote runs
-        # The ballot identifies one pre-vote, so that late answers to an earlier one do not count.
-        self.ballot = rng.getrandbits(32)
+        # Each repetition of a pre-vote has the next ballot. An answer to any of them counts, since it may take longer
+        # than the pause between two. One from before the last leader, win or term does not.
+        self.ballot = self._first_ballot = rng.getrandbits(32)
         self.ask_at: float | None = None  # set while the leader's connection is lost
         self._hurry_until = 0.0
         self._waits_for_turn = False  # no pre-vote was asked for or granted since the leader was lost
@@ -82,14 +83,20 @@ class Elections:
         return self.ask_at is not None and self.ask_at <= now
 
     def ask(self, now: float) -> int:
-        """Begin a pre-vote, and return its ballot number."""
+        """Begin or repeat a pre-vote, and return its ballot number."""
         self.ballot += 1
+        if self._granted is None:
+            self._first_ballot = self.ballot
         self._waits_for_turn = False
         self._granted = {self._member_id}
         if self.ask_at is not None:
             hurried = self.hurried(now)
             self.ask_at = now + RETRY_S + self._rng.uniform(0, RETRY_S) if hurried else None
         return self.ballot
+
+    def give_up(self) -> None:
+        """End the pre-vote, so that no answer to it counts."""
+        self._granted = None
 
     def won(self, quorum: int, voters: frozenset[int]) -> bool:
         """Tell whether a quorum has granted the pre-vote. This returns True only once for each pre-vote."""
@@ -99,9 +106,10 @@ class Elections:
         return True
 
     def grant(self, peer: int, ballot: int) -> None:
-        if self._granted is not None and ballot == self.ballot:
+        if self._granted is not None and self._first_ballot <= ballot <= self.ballot:
             self._granted.add(peer)
 
     def stood(self, now: float) -> None:
         """Postpone the next pre-vote, so that the votes of the election that has just begun can arrive."""
+        self.give_up()
         self.agreed_to_another(now)

@@ -14,14 +14,14 @@ from __future__ import annotations
 import heapq
 from collections import deque
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from store.raft.interface import RaftError, ReadTimeout
 
 MAX_ROUNDS = 4
 """Rounds on the way at once; reads that come meanwhile share the next one."""
 RETRY_HEARTBEATS = 5
-"""A follower asks again when no answer came for so many heartbeats."""
+"""A member asks again when no answer came for so many heartbeats. An answer to the earlier request still counts."""
 
 Confirmed = Callable[[int], None]
 Done = Callable[[int, RaftError | None], None]
@@ -100,56 +100,60 @@ class Read:
 
 @dataclass(slots=True)
 class _Asked:
-    number: int = 0
-    at: float = 0.0
-    reads: list[Read] = field(default_factory=list)
+    number: int  # of the first request that was sent after these reads began
+    reads: list[Read]
 
 
 class Reads:
     """This member's reads. Requests are numbered from a number that no earlier process of this member used: the
-    leader may still answer one of those."""
+    leader may still answer one of those.
+
+    An answer serves every read that began before its request was sent, however often the request was repeated since.
+    """
 
     def __init__(self, retry_s: float, first_number: int) -> None:
         self.are_many = False  # the last request for a read index served several reads
         self._retry_s = retry_s
         self._number = first_number
         self._waiting: list[Read] = []
-        self._asked = _Asked()
+        self._asked: deque[_Asked] = deque()  # the oldest first; each has a read, so their deadlines bound it
+        self._asked_at = 0.0
         self._confirmed: list[tuple[int, int, list[Read]]] = []  # a heap, ordered by read index
         self._count = 0
 
     @property
     def idle(self) -> bool:
-        return not (self._waiting or self._asked.reads or self._confirmed)
+        return not (self._waiting or self._asked or self._confirmed)
 
     def submit(self, deadline: float, done: Done) -> None:
         self._waiting.append(Read(deadline, done))
 
     def ask(self, now: float) -> int | None:
         """Return the number of a read-index request to send now, or None if no read waits or a reply is pending."""
-        if self._asked.reads:
-            if now - self._asked.at < self._retry_s:
+        if self._asked:
+            if now - self._asked_at < self._retry_s:
                 return None
-            self.reset()
-        if not self._waiting:
+        elif not self._waiting:
             return None
         self._number += 1
-        self.are_many = len(self._waiting) > 1
-        self._asked = _Asked(self._number, now, self._waiting)
-        self._waiting = []
+        self._asked_at = now
+        if self._waiting:
+            self.are_many = len(self._waiting) > 1
+            self._asked.append(_Asked(self._number, self._waiting))
+            self._waiting = []
         return self._number
 
     def confirm(self, number: int, index: int) -> None:
-        """Record the answer to read-index request `number`: its reads may be served once `index` is applied."""
-        if number == self._asked.number and self._asked.reads:
+        """Record the answer to read-index request `number`: its reads, and those of earlier requests, may be served
+        once `index` is applied."""
+        while self._asked and self._asked[0].number <= number <= self._number:
             self._count += 1
-            heapq.heappush(self._confirmed, (index, self._count, self._asked.reads))
-            self._asked = _Asked()
+            heapq.heappush(self._confirmed, (index, self._count, self._asked.popleft().reads))
 
     def reset(self) -> None:
-        """Queue the unanswered reads again, because the leader has changed or is silent."""
-        self._waiting = self._asked.reads + self._waiting
-        self._asked = _Asked()
+        """Queue the unanswered reads again, because the leader has changed."""
+        self._waiting = [read for each in self._asked for read in each.reads] + self._waiting
+        self._asked.clear()
 
     def applied(self, index: int) -> None:
         while self._confirmed and self._confirmed[0][0] <= index:
@@ -158,13 +162,16 @@ class Reads:
 
     def expire(self, now: float) -> None:
         self._waiting = _drop_expired(self._waiting, now)
-        self._asked.reads = _drop_expired(self._asked.reads, now)
+        for each in self._asked:
+            each.reads = _drop_expired(each.reads, now)
+        self._asked = deque(each for each in self._asked if each.reads)
         for _, _, reads in self._confirmed:
             reads[:] = _drop_expired(reads, now)
 
     def abandon(self, error: RaftError) -> None:
-        groups = [self._waiting, self._asked.reads, *(reads for _, _, reads in self._confirmed)]
-        self._waiting, self._asked, self._confirmed = [], _Asked(), []
+        self.reset()
+        groups = [self._waiting, *(reads for _, _, reads in self._confirmed)]
+        self._waiting, self._confirmed = [], []
         for read in [each for group in groups for each in group]:
             read.done(0, error)
 

@@ -95,10 +95,12 @@ def test_a_member_with_a_leader_does_not_go_ahead() -> None:
     assert elections.ask_at is None
 
 
-def test_only_voters_that_answer_this_ballot_count_and_a_win_is_told_once() -> None:
+def test_only_voters_that_answer_this_pre_vote_count_and_a_win_is_told_once() -> None:
     elections = without_leader()
     elections.grant(10, elections.ballot)
-    earlier, ballot = elections.ask(NOW), elections.ask(NOW)
+    earlier = elections.ask(NOW)
+    elections.give_up()
+    repeated, ballot = elections.ask(NOW), elections.ask(NOW)
     for peer, answered in (
         (10, earlier),
         (20, ballot + 1),
@@ -108,7 +110,7 @@ def test_only_voters_that_answer_this_ballot_count_and_a_win_is_told_once() -> N
     ):
         elections.grant(peer, answered)
     assert not elections.won(3, VOTERS)
-    elections.grant(50, ballot)
+    elections.grant(50, repeated)
     assert [elections.won(3, VOTERS), elections.won(3, VOTERS)] == [True, False]
 
 
