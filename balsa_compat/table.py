@@ -152,6 +152,7 @@ MODULES = {
     "control_plane.cel.overloads": "balsa_compat.cel_trees",
     "control_plane.cel.walk": "balsa_compat.cel_trees",
     "control_plane.cloud.csi.messages": "control_plane.client.csi_messages",
+    "control_plane.controllers.cronjob.schedule": "control_plane.api.cron_schedule",
     "control_plane.controllers.daemonset.patience": "control_plane.controllers.daemonset.backoff",
     "control_plane.scheduler.setbacks": "control_plane.scheduler.failures",
     "node.agent.node_selector": "balsa_compat.node",
@@ -616,7 +617,7 @@ NAMES = {
         "LOOK_AGAIN_S": "control_plane.controllers.certificates.cleaner:RECHECK_S"
     },
     "control_plane.controllers.context": {"Options.node_cidr_mask_size": "balsa_compat.api"},
-    "control_plane.controllers.cronjob.schedule": {"parse_duration_s": "balsa_compat.api"},
+    "control_plane.api.cron_schedule": {"parse_duration_s": "balsa_compat.api"},
     "control_plane.controllers.daemonset.backoff": {
         "Patience": "control_plane.controllers.daemonset.backoff:FailedPodBackoff"
     },

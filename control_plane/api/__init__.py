@@ -9,7 +9,7 @@ decoding           body, decode, nested_schemas, json_errors, raw_json, protobuf
 a write            defaults/, strategy/, validation/, conversion, autoscaler_annotations, former_versions, errors
 kubectl get        tables/
 values             meta, field_order, copying, sharing, names, quantity, selectors, selector_table, protocols,
-                   formats, patterns, uris, pem
+                   formats, patterns, uris, pem, cron_schedule
 rules of kinds     placement, pod_resources, pod_templates, profiles, quota/, flowcontrol, device_taints,
                    service_accounts, legacy_tokens, ingress_classes, ingress_status, load_balancers, kubelet_port,
                    machines, remote_nodes, lost_volumes, shared_volumes, coredns, skipped_time

@@ -1,6 +1,5 @@
-"""cronjob: makes a Job at every time of a schedule.
+"""cronjob: makes a Job at every time of a schedule, which `control_plane.api.cron_schedule` parses.
 
-schedule.py   cron expressions and when they fire next (pure)
 plan.py       which run is due, and which finished Jobs to delete (pure)
 loop.py       carries the plan out
 """

@@ -9,7 +9,9 @@ from functools import lru_cache
 from pathlib import Path
 from zoneinfo import ZoneInfo
 
+from control_plane.api import cron_schedule as schedules
 from control_plane.api import meta, skipped_time
+from control_plane.api.cron_schedule import Schedule
 from control_plane.api.errors import StatusError, is_already_exists, is_not_found
 from control_plane.api.meta import Object
 from control_plane.client.gvr import CRON_JOBS, JOBS
@@ -18,9 +20,7 @@ from control_plane.controllers import ownership
 from control_plane.controllers.context import NORMAL, WARNING, Context
 from control_plane.controllers.controller import Controller, named
 from control_plane.controllers.cronjob import plan as planning
-from control_plane.controllers.cronjob import schedule as schedules
 from control_plane.controllers.cronjob.plan import Active
-from control_plane.controllers.cronjob.schedule import Schedule
 from control_plane.controllers.pod_control import namespace_is_going
 
 LOCAL_ZONE_FILE = Path("/etc/localtime")

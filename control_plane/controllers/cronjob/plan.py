@@ -13,8 +13,8 @@ from datetime import UTC, datetime, tzinfo
 from typing import Any
 
 from control_plane.api import meta, skipped_time
+from control_plane.api.cron_schedule import Every, Schedule
 from control_plane.api.meta import Object
-from control_plane.controllers.cronjob.schedule import Every, Schedule
 
 SCHEDULED_AT = "batch.kubernetes.io/cronjob-scheduled-timestamp"
 MANY_MISSED = 100

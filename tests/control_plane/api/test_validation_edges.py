@@ -286,6 +286,27 @@ def test_what_cannot_change(kind: str, obj: dict, changes: dict, expected: list[
             for each in "x!"
         ),
         ("jan * * * *", 'failed to parse int from jan: strconv.Atoi: parsing "jan": invalid syntax'),
+        ("1,2, * * * *", ""),
+        *(
+            (
+                f"{each} * * * *",
+                f'failed to parse int from {each}: strconv.Atoi: parsing "{each}": invalid syntax',
+            )
+            for each in "\uff15\u00b2"  # a full-width and a superscript digit
+        ),
+        *(
+            (
+                f"*/{each} * * * *",
+                f'failed to parse int from {each}: strconv.Atoi: parsing "{each}": value out of range',
+            )
+            for each in (2**63, 10**30)
+        ),
+        ("*/-1 * * * *", "negative number (-1) not allowed: -1"),
+        ("1-2-3 * * * *", "too many hyphens: 1-2-3"),
+        ("*/2/3 * * * *", "too many slashes: */2/3"),
+        ("60/0 * * * *", "beginning of range (60) beyond end of range (59): 60/0"),
+        ("@hourly ", "unrecognized descriptor: @hourly "),
+        ("*\x1f* * * *", "expected exactly 5 fields, found 4: [*\x1f* * * *]"),
         ("* * * * * *", "expected exactly 5 fields, found 6: [* * * * * *]"),
     ],
 )

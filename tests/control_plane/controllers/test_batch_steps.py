@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from control_plane.api import cron_schedule as schedule
 from control_plane.api import meta
 from control_plane.api.meta import Object
 from control_plane.client.gvr import (
@@ -12,7 +13,6 @@ from control_plane.client.gvr import (
     PODS,
 )
 from control_plane.controllers.cronjob import plan as cron
-from control_plane.controllers.cronjob import schedule
 from control_plane.controllers.cronjob.loop import CronJobController
 from control_plane.controllers.expectations import RECHECK_S
 from control_plane.controllers.job.counting import FINALIZER

@@ -1,4 +1,5 @@
-"""Cron expressions as kube-controller-manager reads them, and the moments at which they fire.
+"""Cron expressions as Kubernetes reads them, and the moments at which they fire. Validation and the cronjob
+controller share this parser, so that what is accepted also runs. Its error messages are upstream's.
 
 Five fields (minute, hour, day of month, month, day of week) of lists, ranges, steps and names; descriptors such as
 `@hourly`; `@every 1h30m`; `TZ=` or `CRON_TZ=` in front. When both day fields are restricted a day matches either,
@@ -8,12 +9,14 @@ fire on that day; one that it repeats fires twice.
 
 from __future__ import annotations
 
+import re
 from abc import ABC, abstractmethod
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, tzinfo
 from zoneinfo import ZoneInfo
 
 from component_base.encodings import durations
+from control_plane.api import errors
 
 SEARCH_YEARS = 5  # an expression that does not fire in that time ("59 23 31 2 *") never does
 
@@ -33,6 +36,9 @@ _NAMES = {
     3: {each: number + 1 for number, each in enumerate(_MONTHS)},
     4: {d: n for n, d in enumerate(_DAYS)},
 }
+_FIELD = re.compile(r"[\S\x1c-\x1f]+")  # Go does not take those four control characters for spaces
+_INTEGER = re.compile(r"([+-]?)0*([1-9][0-9]*|0)")
+_MAX_INTEGER = 2**63 - 1
 
 
 class Schedule(ABC):
@@ -62,6 +68,8 @@ class Calendar(Schedule):
     zone: tzinfo
 
     def next(self, after: float) -> float | None:
+        if not self.minutes or not self.hours:  # a field of only commas; the search would try every minute
+            return None
         start = datetime.fromtimestamp(int(after) // 60 * 60 + 60, UTC)
         moment, end = start.astimezone(self.zone), start + timedelta(days=366 * SEARCH_YEARS)
         while moment < end:
@@ -96,12 +104,12 @@ def parse(text: str, zone: tzinfo = UTC) -> Schedule:
     if text.startswith(("TZ=", "CRON_TZ=")):
         named, _, text = text.partition(" ")
         zone = time_zone(named.partition("=")[2])
-    text = text.strip()
+        text = text.strip()
     if text.startswith("@every "):
-        return Every(max(_interval_s(text.removeprefix("@every ").strip()), 1))
+        return Every(max(_interval_s(text), 1))
     if text.startswith("@") and text not in MACROS:
         raise ValueError(f"unrecognized descriptor: {text}")
-    fields = MACROS.get(text, text).split()
+    fields = _FIELD.findall(MACROS.get(text, text))
     if len(fields) != len(_RANGES):
         raise ValueError(f"expected exactly 5 fields, found {len(fields)}: [{' '.join(fields)}]")
     minutes, hours, days, months, weekdays = (
@@ -120,46 +128,65 @@ def time_zone(name: str) -> ZoneInfo:
 
 def _interval_s(text: str) -> int:
     try:
-        return durations.parse_ns(text) // 10**9
+        return durations.parse_ns(text.removeprefix("@every ")) // 10**9
     except ValueError as error:
-        raise ValueError(f"failed to parse duration @every {text}") from error
+        raise ValueError(f"failed to parse duration {text}: {error}") from error
 
 
 def _is_star(part: str) -> bool:
-    """Tell whether part of a cron field matches every value: `*` and `*/1` do, but `*/2` does not."""
-    span, _, step = part.partition("/")
-    return span in ("*", "?") and step in ("", "1")
+    """Tell whether a valid part of a cron field matches every value: `*` and `*/1` do, but `*/2` does not."""
+    return part.startswith(("*", "?")) and _parse_step(part) == 1
 
 
 def _parse_field(index: int, text: str) -> frozenset[int]:
-    return frozenset(number for part in text.split(",") for number in _parse_range(index, part))
+    parts = filter(None, text.split(","))
+    return frozenset(number for part in parts for number in _parse_range(index, part))
 
 
 def _parse_range(index: int, part: str) -> range:
     low, high = _RANGES[index]
-    span, slash, step_text = part.partition("/")
-    first, dash, last = span.partition("-")
-    if span in ("*", "?"):
+    span, slash, _ = part.partition("/")
+    first, *last = span.split("-")
+    if first in ("*", "?"):  # Kubernetes ignores the end of a range that begins so
         start, end = low, high
     else:
-        start = _parse_number(index, first)
-        end = _parse_number(index, last) if dash else high if slash else start
-    step = _parse_number(-1, step_text) if slash else 1
-    if step == 0:
-        raise ValueError(f"step of range should be a positive number: {part}")
+        start = _parse_value(index, first)
+        if len(last) > 1:
+            raise ValueError(f"too many hyphens: {part}")
+        end = _parse_value(index, last[0]) if last else high if slash else start
+    step = _parse_step(part)
     if start < low:
         raise ValueError(f"beginning of range ({start}) below minimum ({low}): {part}")
     if end > high:
         raise ValueError(f"end of range ({end}) above maximum ({high}): {part}")
     if start > end:
         raise ValueError(f"beginning of range ({start}) beyond end of range ({end}): {part}")
+    if step == 0:
+        raise ValueError(f"step of range should be a positive number: {part}")
     return range(start, end + 1, step)
 
 
-def _parse_number(index: int, text: str) -> int:
+def _parse_step(part: str) -> int:
+    _, *steps = part.split("/")
+    if len(steps) > 1:
+        raise ValueError(f"too many slashes: {part}")
+    return _parse_number(steps[0]) if steps else 1
+
+
+def _parse_value(index: int, text: str) -> int:
     named = _NAMES.get(index, {}).get(text.lower())
-    if named is not None:
-        return named
-    if not text.isascii() or not text.isdigit():
-        raise ValueError(f'failed to parse int from {text}: strconv.Atoi: parsing "{text}": invalid syntax')
-    return int(text)
+    return named if named is not None else _parse_number(text)
+
+
+def _parse_number(text: str) -> int:
+    """Parse a number that is not negative, by the rules of Go's `strconv.Atoi`: ASCII digits, a sign, 64 bits."""
+    failed = f"failed to parse int from {text}: strconv.Atoi: parsing {errors.quote(text)}"
+    match = _INTEGER.fullmatch(text)
+    if match is None:
+        raise ValueError(f"{failed}: invalid syntax")
+    number = int(match[1] + match[2][:20])  # twenty digits are out of range already
+    if not -_MAX_INTEGER - 1 <= number <= _MAX_INTEGER:
+        raise ValueError(f"{failed}: value out of range")
+    if number < 0:
+        raise ValueError(f"negative number ({number}) not allowed: {text}")
+    return number

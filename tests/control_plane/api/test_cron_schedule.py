@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from control_plane.controllers.cronjob import schedule as schedules
+from control_plane.api import cron_schedule as schedules
 
 NEW_YORK = "America/New_York"
 
@@ -60,8 +60,24 @@ def test_changing_clocks(expression: str, after: str, expected: str) -> None:
     assert schedules.parse(expression, ZoneInfo(NEW_YORK)).next(at(after)) == at(expected)
 
 
-def test_what_never_fires() -> None:
-    assert schedules.parse("59 23 31 2 *").next(at("2026-01-01T00:00:00")) is None
+@pytest.mark.parametrize("expression", ["59 23 31 2 *", ", * * * *", "* , * * *", "* * * , *"])
+def test_what_never_fires(expression: str) -> None:
+    assert schedules.parse(expression).next(at("2026-01-01T00:00:00")) is None
+
+
+@pytest.mark.parametrize(
+    ("odd", "plain"),
+    [
+        ("1,2, * * * *", "1,2 * * * *"),
+        (",1,,2 * * * *", "1,2 * * * *"),
+        ("+5 007 * * *", "5 7 * * *"),
+        ("*-5 * * * *", "* * * * *"),
+        ("0 0 */01 * 1", "0 0 * * 1"),
+        ("0\u00a00 * * *", "0 0 * * *"),
+    ],
+)
+def test_odd_spellings_that_kubernetes_takes(odd: str, plain: str) -> None:
+    assert schedules.parse(odd) == schedules.parse(plain)
 
 
 @pytest.mark.parametrize(
@@ -75,7 +91,7 @@ def test_what_never_fires() -> None:
         ("*/0 * * * *", "step of range should be a positive number: */0"),
         ("x * * * *", 'failed to parse int from x: strconv.Atoi: parsing "x": invalid syntax'),
         ("@fortnightly", "unrecognized descriptor: @fortnightly"),
-        ("@every soon", "failed to parse duration @every soon"),
+        ("@every soon", 'failed to parse duration @every soon: time: invalid duration "soon"'),
         ("TZ=Mars/Olympus * * * * *", "unknown time zone Mars/Olympus"),
     ],
 )
