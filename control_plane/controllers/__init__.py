@@ -2,7 +2,8 @@
 
 A file holds a pure plan (what to write, given what the informers show and the time) and a thin loop around it.
 
-the process       main, manager, registry, context, credentials, controller (the base class), time_skip/
+the process       main, manager, registry, context, credentials, controller (the base class), time_skip/,
+                  kubernetes_names
 workloads         deployment/, replicaset, statefulset/, daemonset/, job/, cronjob/, podautoscaler/, disruption
 nodes             node_lifecycle with node_zones, node_ipam, taint_eviction, ttl
 services          endpoints, endpointslice, endpointslice_mirroring, service_cidr, ingress_class

@@ -44,7 +44,7 @@ def parser() -> Parser:
         "--controllers",
         default="*",
         metavar="LIST",
-        help="controllers to run; `*` means all, `-job` excludes one",
+        help="controllers to run; `*` means all, `-job` excludes one; Kubernetes' names work too",
     )
     parser.add_bool(
         "--use-service-account-credentials", True, "give each controller a service account of its own"

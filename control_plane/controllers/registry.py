@@ -1,7 +1,10 @@
-"""Every controller, in one place. A new one is a file and a line here."""
+"""Every controller, in one place. A new one is a file and a line here, and one in `kubernetes_names` if
+Kubernetes has it too."""
 
 from __future__ import annotations
 
+from component_base.program import logs
+from control_plane.controllers import kubernetes_names
 from control_plane.controllers.bootstrap_tokens import BootstrapSigner, TokenCleaner
 from control_plane.controllers.certificates import (
     CertificateApprover,
@@ -55,6 +58,8 @@ from control_plane.controllers.volumes import (
     VolumeAttributesClassProtectionController,
     VolumeProtectionController,
 )
+
+_log = logs.get("controller-manager")
 
 CONTROLLERS: tuple[type[Controller], ...] = (
     ServiceAccountController,
@@ -111,12 +116,17 @@ CONTROLLERS: tuple[type[Controller], ...] = (
 def enabled(selection: str) -> list[type[Controller]]:
     """Return the controllers that `--controllers` selects: `*` is all, `name` adds one and `-name` removes one.
 
-    Raises ValueError for an unknown name.
+    A name is a controller's own, or one that kube-controller-manager takes. Raises ValueError for any other.
     """
-    names = [each.strip() for each in selection.split(",") if each.strip()]
-    known = {each.name for each in CONTROLLERS}
-    unknown = [each for each in names if each != "*" and each.removeprefix("-") not in known]
+    words = [each.strip() for each in selection.split(",") if each.strip()]
+    own = {each.name: each.name for each in CONTROLLERS}
+    ours = own | {name: each for each, names in kubernetes_names.NAMES.items() for name in names}
+    known = ours.keys() | kubernetes_names.ABSENT
+    unknown = [each for each in words if each != "*" and each.removeprefix("-") not in known]
     if unknown:
-        raise ValueError(f"unknown controllers: {', '.join(unknown)}; known: {', '.join(sorted(known))}")
-    every = "*" in names
-    return [each for each in CONTROLLERS if f"-{each.name}" not in names and (every or each.name in names)]
+        raise ValueError(f"unknown controllers: {', '.join(unknown)}; known: {', '.join(sorted(own))}")
+    for name in sorted(kubernetes_names.ABSENT.intersection(words)):
+        _log.warning("this controller of Kubernetes does not run here", controller=name)
+    added = set(own) if "*" in words else {ours.get(each) for each in words}
+    removed = {ours.get(each[1:]) for each in words if each.startswith("-")}
+    return [each for each in CONTROLLERS if each.name in added and each.name not in removed]
