@@ -376,6 +376,10 @@ def effective_capabilities() -> int:
 
 
 CAP_CHOWN = 0
+CAP_DAC_OVERRIDE = 1
+CAP_FOWNER = 3
+CAP_SETGID = 6
+CAP_SETUID = 7
 CAP_SYS_ADMIN = 21
 CAP_NET_ADMIN = 12
 
@@ -383,6 +387,12 @@ CAP_NET_ADMIN = 12
 def is_capable(*capabilities: int) -> bool:
     mask = effective_capabilities()
     return all(mask >> number & 1 for number in capabilities)
+
+
+def is_privileged() -> bool:
+    """Tell whether this process is a root that can run a cluster without a user namespace. Root in an
+    unprivileged container is not."""
+    return os.geteuid() == 0 and is_capable(CAP_SYS_ADMIN, CAP_NET_ADMIN)
 
 
 @contextlib.contextmanager

@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from tests import privileges
 from tests.waiting import stretched
 
 TIMEOUT_S = 60
@@ -20,7 +21,7 @@ EVERY_VERSION = "BALSA_TEST_EVERY_KUBECTL"  # `make test-all` sets it
 # Go's garbage collector takes a fifth of the CPU time of a kubectl that runs for a moment.
 LITTLE_GC = {"GOGC": "off", "GOMEMLIMIT": "256MiB"}
 
-COPY = ("cp",) if os.geteuid() == 0 else ("cp", "--no-preserve")
+COPY = ("cp",) if privileges.may_chown() else ("cp", "--no-preserve")
 """Pods of an ordinary user know one owner of files, and tar inside them cannot give files to another."""
 
 

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from balsa_cluster.balsa import COMMAND
-from tests import leftovers
+from tests import leftovers, privileges
 from tests.kubectl import with_stretched_timeout
 from tests.waiting import stretched
 
@@ -39,7 +39,7 @@ class Namespace:
             f"--target={self.pid}",
             "--net",
             "--uts",
-            *(["--user", "--preserve-credentials"] if os.geteuid() else []),
+            *(["--user", "--preserve-credentials"] if not privileges.may_make_namespaces() else []),
         ]
 
     def sh(self, script: str) -> str:
@@ -124,7 +124,12 @@ class Lan:
             pytest.skip("ip, nft, nsenter, unshare and kubectl are needed")
         self._directory, self.hosts = directory, []
         self.switch = Namespace(
-            ["unshare", "--net", "--uts", *(["--user", "--map-root-user"] if os.geteuid() else [])]
+            [
+                "unshare",
+                "--net",
+                "--uts",
+                *(["--user", "--map-root-user"] if not privileges.may_make_namespaces() else []),
+            ]
         )
         self.switch.sh("ip link add br0 up type bridge")
 

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from node import subordinate_ids
+from tests import privileges
 
 ROOT = Path(__file__).resolve().parents[1]
 USER = "nobody"
@@ -40,8 +41,8 @@ def becoming(directory: Path, ranges: Sequence[str] = USUAL_RANGES) -> list[str]
 
 def obstacle(directory: Path, programs: Sequence[str] = ()) -> str:
     """Say why USER cannot run this checkout's clusters, or those of `programs` that root has; else nothing."""
-    if os.geteuid() != 0:
-        return "only root can become another user"
+    if not privileges.may_make_namespaces():
+        return "only a root that may mount can lend subordinate IDs to another user"
     if missing := [
         each for each in ("unshare", "setpriv", *subordinate_ids.HELPERS) if not shutil.which(each)
     ]:

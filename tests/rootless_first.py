@@ -8,7 +8,6 @@ pytest.
 from __future__ import annotations
 
 import compileall
-import os
 import subprocess
 import sys
 import tempfile
@@ -17,7 +16,7 @@ from collections.abc import Iterable, Sequence
 from functools import cache
 from pathlib import Path
 
-from tests import failures, isolation, ordinary_user
+from tests import failures, isolation, ordinary_user, privileges
 from tests.ordinary_user import ROOT
 
 # The files of tests/e2e that share one cluster stay with root: some need cgroups, and a second cluster takes time.
@@ -50,7 +49,7 @@ def main(arguments: Sequence[str]) -> int:
     arguments = [each for each in arguments if not each.startswith("--as=")]
     if user not in (None, *USERS):
         sys.exit(f"--as takes {' or '.join(USERS)}")
-    if os.geteuid() != 0 or user == ROOT_USER:
+    if not privileges.may_make_namespaces() or user == ROOT_USER:
         return subprocess.call([*PYTEST, *arguments])
     if user == ROOTLESS_USER:
         return _run_rootless(arguments)

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import os
 import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+
+from tests import privileges
 
 pytestmark = pytest.mark.slow
 
@@ -87,8 +88,8 @@ def test_last(): ...
     assert "the fixture server has left processes behind" in output
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can make a network namespace")
 def test_each_cluster_has_a_network_of_its_own(run):
+    privileges.need_namespaces()
     suite = """
 pytestmark, held = pytest.mark.e2e, []
 def listen():

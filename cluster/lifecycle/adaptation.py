@@ -27,7 +27,7 @@ from cluster.lifecycle.progress import Progress
 from cluster.state import intents, pki, ports, spec_file
 from cluster.store_access import StoreAccess
 from cluster.supervisor import fork, network, store_members
-from node import subordinate_ids
+from node import linux, subordinate_ids
 from node.network import fabric
 
 _USUAL = {"service_cidr": ClusterSpec().service_cidr, "cluster_cidr": ClusterSpec().cluster_cidr}
@@ -69,7 +69,7 @@ def _gain(home: Home, spec: ClusterSpec) -> str:
 def _gains_ids(supervisor: int) -> bool:
     """Tell whether a rootless supervisor has one user, and a new one would have many. That is tried, since
     newuidmap may be installed and yet fail, and every `balsa up` would then restart the cluster."""
-    if os.geteuid() == 0 or _mapped_users(supervisor) > 1 or subordinate_ids.find().missing:
+    if linux.is_privileged() or _mapped_users(supervisor) > 1 or subordinate_ids.find().missing:
         return False
     return not fork.call_in_child(subordinate_ids.enter_user_namespace)
 

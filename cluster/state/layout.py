@@ -256,9 +256,11 @@ def _remove_tree(path: Path) -> None:
     try:
         cleanup.remove(path)
     except VolumeError as error:
-        if os.geteuid() != 0 and not subordinate_ids.run_inside(lambda: cleanup.remove(path)):
+        if linux.is_privileged():
+            raise
+        if not subordinate_ids.run_inside(lambda: cleanup.remove(path)):
             return
-        if os.geteuid() == 0 or not (missing := subordinate_ids.find().missing):
+        if not (missing := subordinate_ids.find().missing):
             raise
         hint = "files that pods wrote as other users need a range of users"
         raise VolumeError(f"{error}; {hint}, and {missing}") from error

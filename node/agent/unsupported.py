@@ -3,7 +3,6 @@ something, no container starts. The table is in `control_plane.api.support`."""
 
 from __future__ import annotations
 
-import os
 from functools import cache
 
 from control_plane.api.meta import Object
@@ -42,5 +41,6 @@ def _find_unsupported(parts: Parts, pod: Object) -> list[Finding]:
 
 @cache
 def is_rootless() -> bool:
-    """Tell whether this node's pods run in a user namespace whose root is not the machine's."""
-    return os.geteuid() != 0 or linux.mapped_ids() < _ALL_IDS
+    """Tell whether this node lacks the privileges of the machine's root, so that its pods get namespaces only
+    inside a user namespace."""
+    return not linux.is_capable(linux.CAP_SYS_ADMIN) or linux.mapped_ids() < _ALL_IDS

@@ -18,6 +18,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from certs.files import stop_inheritance, write_atomic
+from node import linux
 from node.images import parents
 from node.images.errors import Damaged
 
@@ -121,7 +122,7 @@ def remove_tree(root: Path) -> None:
     """Remove a tree, first making its directories accessible: those of an image may be closed even to
     their owner.
     """
-    if os.geteuid() != 0:
+    if not linux.is_capable(linux.CAP_DAC_OVERRIDE):
         for place, names, _ in os.walk(root):
             for each in (place, *(f"{place}/{name}" for name in names)):
                 if not os.path.islink(each):  # noqa: PTH114 the tree can be large

@@ -78,7 +78,7 @@ def capabilities() -> Capabilities:
         if not problem:
             return Capabilities(Mode.ROOT)
         return Capabilities(Mode.NONE, (f"namespaces cannot be made: {problem}",))
-    reasons = ("not root",)
+    reasons = ("not root" if os.geteuid() else "root lacks CAP_SYS_ADMIN or CAP_NET_ADMIN",)
     problem = _try_in_child(new_user=True)
     if not problem:
         return Capabilities(Mode.USER_NAMESPACE, reasons)

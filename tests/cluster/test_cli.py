@@ -17,6 +17,7 @@ from cluster import cli, commands
 from cluster.commands import env, hints, parser
 from cluster.home import Home
 from cluster.state import spec_file
+from tests import privileges
 
 ROOT = Path(__file__).parents[2]
 
@@ -148,8 +149,8 @@ def test_the_nearest_cluster_above_is_found(nowhere: Path, monkeypatch: pytest.M
     assert Home.find().root == nowhere / "x"
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root gives files away")
 def test_a_cluster_of_somebody_else_above_is_not_used(nowhere: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    privileges.need_chown()
     theirs = cluster_in(nowhere)
     os.chown(theirs.spec, 12345, 12345)
     (nowhere / "mine").mkdir()

@@ -6,12 +6,13 @@ Building needs root, for debootstrap and chroot. The cache is keyed by everythin
 from __future__ import annotations
 
 import hashlib
-import os
 import shutil
 import subprocess
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
+
+from tests import privileges
 
 SUITE = "trixie"  # the first with AppArmor 4, which Ubuntu 24.04 has
 PYTHON = "3.13"
@@ -94,7 +95,7 @@ def cached(cache: Path, name: str, recipe: object, install: Callable[[Path, Base
     finished = Base(cache / f"{name}-{key}")
     if finished.disk.exists():
         return finished
-    if os.geteuid() != 0:
+    if not privileges.may_make_namespaces():
         raise SystemExit(f"the first run builds Debian in {cache}, which needs root")
     print(f"building Debian {SUITE} for {name} in {finished.directory}; this takes minutes", flush=True)
     unfinished = Base(cache / f"{name}-unfinished")

@@ -19,6 +19,8 @@ import tempfile
 from contextlib import suppress
 from pathlib import Path
 
+from tests import privileges
+
 COPY = "BALSA_MUTANTS_COPY"  # tells the second process where the copy is
 _NAMESPACES = "BALSA_MUTANTS_NAMESPACES"
 NOT_COPIED = shutil.ignore_patterns(".git", ".venv", ".balsa", ".*_cache", ".hypothesis")
@@ -62,7 +64,7 @@ def _not_copied(folder: str, names: list[str]) -> set[str]:
 
 def _unshare() -> list[str]:
     command = ["unshare", "--mount", "--net", "--ipc", "--pid", "--fork", "--kill-child", "--mount-proc"]
-    if os.geteuid() != 0:
+    if not privileges.may_make_namespaces():
         command.append("--map-root-user")
     if shutil.which("unshare") and subprocess.run([*command, "true"], capture_output=True).returncode == 0:
         return command

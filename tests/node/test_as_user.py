@@ -15,6 +15,7 @@ import pytest
 
 from node import subordinate_ids
 from node.runtime.process.shim.probe import INITIAL_USER_NAMESPACE
+from tests import privileges
 from tests.waiting import stretched
 
 pytestmark = pytest.mark.integration
@@ -74,6 +75,8 @@ def _as_user(command: list[str], prefix: Sequence[str] = ()) -> subprocess.Compl
     ],
 )
 def test_as_an_ordinary_user(enter: list[str], suites: list[str], request: pytest.FixtureRequest) -> None:
+    if os.geteuid() == 0:
+        privileges.need_namespaces()
     if os.geteuid() == 0 and shutil.which("runuser") is None:
         pytest.skip("there is no runuser to become an ordinary user with")
     if str(Path("/proc/self/ns/user").readlink()) != INITIAL_USER_NAMESPACE:
@@ -92,7 +95,7 @@ def test_as_an_ordinary_user(enter: list[str], suites: list[str], request: pytes
 @pytest.fixture
 def with_ranges(tmp_path: Path) -> list[str]:
     """Ranges of users for USER, which only a program that is started with this prefix finds."""
-    if os.geteuid() != 0 or shutil.which("newuidmap") is None:
+    if not privileges.may_make_namespaces() or shutil.which("newuidmap") is None:
         pytest.skip("only root can give out ranges of users, and newuidmap must be there")
     ranges = tmp_path / "ranges"
     ranges.write_text(f"{USER}:400000:10000\n")

@@ -147,6 +147,18 @@ def test_all_named_capabilities_must_be_effective(
         assert linux.is_capable(linux.CAP_NET_ADMIN, linux.CAP_SYS_ADMIN) is expected
 
 
+@pytest.mark.parametrize(
+    ("uid", "held", "expected"), [(0, (12, 21), True), (0, (0, 6, 7), False), (1000, (12, 21), False)]
+)
+def test_uid_0_alone_is_not_privileged(
+    kernel: Kernel, uid: int, held: tuple[int, ...], expected: bool
+) -> None:
+    kernel.uid = uid
+    kernel.hold(*held)
+    with kernel:
+        assert linux.is_privileged() is expected
+
+
 @pytest.mark.parametrize(("uid_map", "expected"), [("", "0 1000 1"), ("0 1000 9", "0 1000 9")])
 def test_in_a_new_user_namespace_we_are_root(kernel: Kernel, uid_map: str, expected: str) -> None:
     files = {"/proc/self/setgroups": "allow", "/proc/self/uid_map": uid_map, "/proc/self/gid_map": ""}

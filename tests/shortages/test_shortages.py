@@ -19,6 +19,7 @@ from pathlib import Path
 
 import pytest
 
+from tests import privileges
 from tests.ordinary_user import ROOT
 from tests.rootless_first import SOURCES
 from tests.shortages.host import Host, finish
@@ -27,7 +28,7 @@ from tests.shortages.resources import RESOURCES
 from tests.waiting import until
 
 pytestmark = [
-    pytest.mark.skipif(os.geteuid() != 0, reason="only root can make cgroups and mounts"),
+    pytest.mark.skipif(not privileges.may_make_namespaces(), reason="only root can make cgroups and mounts"),
     pytest.mark.timeout(900),
 ]
 EVERY_CELL = "BALSA_TEST_EVERY_SHORTAGE"

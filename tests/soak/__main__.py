@@ -11,7 +11,7 @@ import time
 from pathlib import Path
 
 from balsa_cluster import Cluster
-from tests import isolation
+from tests import isolation, privileges
 from tests.node.images.registry import in_a_thread
 from tests.soak import levels, load
 from tests.soak.levels import Sample
@@ -37,7 +37,7 @@ def main() -> int:
     parser.add_argument("--minutes", type=float, default=60.0)
     parser.add_argument("--samples", type=Path, default=Path("build/reports/soak.jsonl"), help="%(default)s")
     args = parser.parse_args()
-    if os.geteuid() != 0:
+    if not privileges.may_make_namespaces():
         parser.error("it needs root, to enter the cluster's namespaces")
     isolation.enter_own_network()
     args.samples.parent.mkdir(parents=True, exist_ok=True)

@@ -26,7 +26,7 @@ from cluster.supervisor.network import HOW
 from control_plane.api import native
 from control_plane.api.protocols import substitutes
 from control_plane.cloud.local.load_balancers import refusal
-from node import subordinate_ids
+from node import linux, subordinate_ids
 from node.images import engines
 from node.images.store import Store, directory
 from node.network import fabric
@@ -144,8 +144,8 @@ def _check_isolation() -> Finding:
 
 def _users() -> Iterator[Finding]:
     """Yield the finding of `balsa doctor` on whether programs in rootless containers can change to other
-    UIDs. For root they always can, and nothing is yielded."""
-    if os.geteuid() == 0 or not fabric.capabilities().netns:
+    UIDs. For a privileged root they always can, and nothing is yielded."""
+    if linux.is_privileged() or not fabric.capabilities().netns:
         return
     problem = subordinate_ids.run_inside(lambda: None)
     if not problem:

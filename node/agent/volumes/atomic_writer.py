@@ -17,6 +17,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
+from node.agent.volumes import ownership
 from node.agent.volumes.payload import File, Payload
 
 _DATA = "..data"
@@ -83,9 +84,9 @@ def _write_payload(directory: Path, payload: Payload, group: int | None) -> None
 
 
 def _give(path: Path, user: int | None, group: int | None) -> None:
-    """Set the path's owner and group, and a directory's mode. Without root do nothing, since the files and
-    the pod's processes then all belong to the agent's user."""
-    if os.geteuid() == 0:
+    """Set the path's owner and group, and a directory's mode. Without the right to chown keep the owner, since
+    the files and the pod's processes then all belong to the agent's user."""
+    if ownership.may_chown():
         os.chown(path, -1 if user is None else user, -1 if group is None else group)
     if path.is_dir():  # set the mode explicitly, whatever the agent's umask
         path.chmod(0o755 if group is None else 0o2755)

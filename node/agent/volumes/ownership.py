@@ -27,10 +27,17 @@ def _mapped_id_count() -> int:
     return linux.mapped_ids()
 
 
+@cache
+def may_chown() -> bool:
+    """Return whether the agent can give files away and then still set their modes, which UID 0 alone does not
+    allow."""
+    return linux.is_capable(linux.CAP_CHOWN, linux.CAP_FOWNER)
+
+
 def exists(number: int | None) -> TypeGuard[int]:
     """Return whether the agent can chown files to this UID or GID. Where it cannot, as in most user
     namespaces, a pod's process with that ID really runs as the agent's own user."""
-    return number is not None and os.geteuid() == 0 and number < _mapped_id_count()
+    return number is not None and may_chown() and number < _mapped_id_count()
 
 
 def group_of(pod: Object) -> int | None:

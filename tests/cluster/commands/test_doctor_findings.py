@@ -33,6 +33,7 @@ def examine(tmp_path: Path, monkeypatch):
             "description.describe": Host(),
             "fork.call_in_child": {"isolated": True},
             "os.geteuid": 1000,
+            "linux.is_privileged": False,
             "subordinate_ids.run_inside": "",
             "subordinate_ids.find": Given(count=65536, remedy=""),
             "cgroups.examine": [],
@@ -61,7 +62,8 @@ def test_a_machine_that_allows_everything(examine, tmp_path: Path) -> None:
     assert [each.but for each in found.values()] == [()] * 8
     assert found["disk"].how == f"1.0 GiB of 100.0 GiB are free at {tmp_path}"
     assert found["images"].how == "1 image in store; others come from registries"
-    assert "users" not in examine({"os.geteuid": 0})
+    assert "users" in examine({"os.geteuid": 0})
+    assert "users" not in examine({"linux.is_privileged": True})
 
 
 @pytest.mark.parametrize(

@@ -15,6 +15,7 @@ from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.kind import clusters, contexts
 from cluster.state import intents, kubeconfigs, spec_file
+from tests import privileges
 from tests.cluster.kind import cases
 from tests.cluster.kind.conftest import made
 
@@ -129,8 +130,8 @@ def test_a_context_does_not_inherit_the_namespace_of_the_one_that_it_replaces(ki
     assert "gone" not in Path("a").read_text()
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can change the file of another user")
 def test_a_kubeconfig_keeps_its_owner_under_sudo(kind):
+    privileges.need_chown()
     (path := Path("a")).write_text("# mine")
     os.chown(path, 1234, 5678)
     assert kind(["export", "kubeconfig", "-n", "demo"], {"KUBECONFIG": "a"})[0] == 0

@@ -136,7 +136,7 @@ def test_a_cluster_with_encrypted_services_still_starts(sim, store):
 )
 def test_subordinate_ids_are_a_gain_only_if_they_work(monkeypatch, users, missing, problem, gains):
     assert adaptation._mapped_users(os.getpid()) >= 1
-    monkeypatch.setattr(adaptation, "os", SimpleNamespace(geteuid=lambda: 1000))
+    monkeypatch.setattr(adaptation.linux, "is_privileged", lambda: False)
     monkeypatch.setattr(adaptation, "_mapped_users", lambda _: users)
     monkeypatch.setattr(subordinate_ids, "find", lambda: subordinate_ids.Ranges(missing=missing))
     monkeypatch.setattr(adaptation.fork, "call_in_child", Mock(return_value=problem))

@@ -71,18 +71,18 @@ def test_another_programs_draft_and_a_link_to_another_disk_stay(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("uid", "inside", "missing", "error"),
-    [(1000, "", "", None), (1000, "refused", "", "closed"), (0, "", "newuidmap is missing", "closed")],
+    ("is_privileged", "inside", "missing", "error"),
+    [(False, "", "", None), (False, "refused", "", "closed"), (True, "", "newuidmap is missing", "closed")],
     ids=["as the pods' users", "not even as those", "root has no others"],
 )
 def test_what_an_ordinary_user_cannot_remove_is_tried_again(
-    tmp_path, monkeypatch, uid, inside, missing, error
+    tmp_path, monkeypatch, is_privileged, inside, missing, error
 ):
     def refuse(_: Path) -> None:
         raise VolumeError("closed")
 
     home = having(tmp_path / "c", f"{SPEC} nodes/node-1/")
-    monkeypatch.setattr(os, "geteuid", lambda: uid)
+    monkeypatch.setattr(layout.linux, "is_privileged", lambda: is_privileged)
     monkeypatch.setattr(cleanup, "remove", refuse)
     monkeypatch.setattr(subordinate_ids, "run_inside", lambda _: inside or (home.nodes / "node-1").rmdir())
     monkeypatch.setattr(subordinate_ids, "find", lambda: subordinate_ids.Ranges(missing=missing))

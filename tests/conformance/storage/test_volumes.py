@@ -4,13 +4,13 @@ projected_*.go; test/e2e/storage/subpath.go
 
 from __future__ import annotations
 
-import os
 from base64 import b64encode
 from typing import Any
 
 import pytest
 
 from node import subordinate_ids
+from tests import privileges
 from tests.conformance.client import Client
 from tests.conformance.workload import execute, finished, is_ready, logs, pod_spec, settled
 from tests.e2e.conftest import Cluster
@@ -107,7 +107,7 @@ def test_group_and_mode(client: Client, namespace: str) -> None:
     script = f"cat /v/data-1; echo; {MODE} /v/data-1; stat -L -c %g /v/data-1"
     printed = run(client, namespace, script, with_mode(SOURCES["secret"], 0o440), securityContext=context)
     assert printed[:2] == ["value-1", "440"]
-    if os.geteuid() == 0 or not subordinate_ids.find().missing:  # else there is one group to give
+    if privileges.may_chown() or not subordinate_ids.find().missing:  # else there is one group to give
         assert printed[2] == "1001"
 
 

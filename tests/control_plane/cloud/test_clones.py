@@ -17,6 +17,7 @@ from control_plane.cloud.local.tree_copy import Drafts
 from control_plane.cloud.provider import CloudError
 from control_plane.cloud.volumes.local_clones import LocalCloneController
 from control_plane.controllers.volumes import claims, local_path
+from tests import privileges
 from tests.control_plane.controllers.objects import node
 from tests.control_plane.controllers.stepping import DELETING, Stepper, changed, object_named
 
@@ -47,7 +48,7 @@ def test_a_copy_has_the_owners_modes_times_links_and_holes(tmp_path: Path) -> No
         file.seek(MIB)
         file.write(b"middle")
         file.truncate(3 * MIB)
-    if os.geteuid() == 0:
+    if privileges.may_chown():
         for name in ("same", "nowhere", "folder"):
             os.lchown(source / name, 1000, 2000)
     (source / "same").chmod(0o4755)

@@ -42,8 +42,8 @@ def test_a_group_may_read_all_and_is_inherited(tmp_path: Path, group: int | None
     assert [mode(tmp_path / each) for each in (".", "a", "a/key")] == modes
 
 
-def test_an_ordinary_user_gives_no_file_away(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(os, "geteuid", lambda: 1000)
+def test_without_the_right_no_file_is_given_away(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("node.agent.volumes.ownership.may_chown", lambda: False)
     write(tmp_path, {"key": File(b"1", user=4321)}, 4321)
     assert 4321 not in ((found := (tmp_path / "key").stat()).st_uid, found.st_gid)
 

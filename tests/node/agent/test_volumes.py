@@ -18,6 +18,7 @@ from node.agent.volumes import atomic_writer, subpath
 from node.agent.volumes.interface import Services
 from node.agent.volumes.manager import VolumeManager
 from node.agent.volumes.payload import File
+from tests import privileges
 from tests.node.agent.conftest import make_pod
 from tests.tables import outcome
 
@@ -174,7 +175,7 @@ def test_the_same_content_is_not_written_again(tmp_path: Path) -> None:
     assert atomic_writer.write(tmp_path, {"a": File(b"1", 0o600)})
 
 
-as_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root gives files away")
+as_root = pytest.mark.skipif(not privileges.may_chown(), reason=privileges.NO_CHOWN)
 
 
 async def mount_as(cluster: Cluster, source: Object, **security: int) -> tuple[Object, Path]:

@@ -51,7 +51,7 @@ def test_without_root_closed_directories_are_opened_and_links_are_not_followed(t
     (tmp_path / "outside").mkdir(mode=0o500)
     (tmp_path / "layer/link").symlink_to(tmp_path / "outside")
     (tmp_path / "layer/closed").chmod(0)
-    monkeypatch.setattr(os, "geteuid", lambda: 1000)
+    monkeypatch.setattr(linux, "effective_capabilities", lambda: 0)
     with ThreadPoolExecutor(1, initializer=linux.set_capabilities, initargs=(0, 0, 0)) as thread:
         thread.submit(remove_tree, tmp_path / "layer").result()
     assert {each.name: each.stat().st_mode & 0o777 for each in tmp_path.iterdir()} == {"outside": 0o500}

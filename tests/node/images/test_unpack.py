@@ -16,12 +16,14 @@ from typing import Any
 
 import pytest
 
+from node import linux
 from node.images import powers
 from node.images.errors import Damaged
 from node.images.unpack import main, unpack
 from tests.node.images.build import Entry, digest, layer
 
 OPAQUE = powers.current().mark + "opaque"
+CAP_SETFCAP = 31
 IS_ROOT = powers.current().owns_all
 
 
@@ -173,7 +175,7 @@ def test_modes_times_and_attributes(root: Path) -> None:
     su = (root / "closed/su").stat()
     assert stat.S_IMODE(su.st_mode) == 0o4755
     assert su.st_mtime == (root / "closed").stat().st_mtime == 1_000_000_000
-    kept = {"user.mine", *(["security.capability"] if os.geteuid() == 0 else [])}
+    kept = {"user.mine", *(["security.capability"] if linux.is_capable(CAP_SETFCAP) else [])}
     assert set(os.listxattr(root / "ping")) == kept
     if IS_ROOT:
         assert (su.st_uid, su.st_gid) == (33, 44)

@@ -95,7 +95,8 @@ def test_a_holder_says_whether_it_has_started(kernel: Kernel, answer: bytes, pro
 
 
 SETTINGS = {"kernel/unprivileged_userns_clone": "1\n", "user/max_user_namespaces": "0\n"}
-WHY_NOT = "not root", "user namespaces cannot be used: no", "user.max_user_namespaces = 0"
+UNPRIVILEGED = "root lacks CAP_SYS_ADMIN or CAP_NET_ADMIN"
+WHY_NOT = UNPRIVILEGED, "user namespaces cannot be used: no", "user.max_user_namespaces = 0"
 
 
 @pytest.mark.parametrize(
@@ -103,7 +104,7 @@ WHY_NOT = "not root", "user namespaces cannot be used: no", "user.max_user_names
     [
         ((12, 21), b"", Capabilities(Mode.ROOT)),
         ((12, 21), b"no", Capabilities(Mode.NONE, ("namespaces cannot be made: no",))),
-        ((12,), b"", Capabilities(Mode.USER_NAMESPACE, ("not root",))),
+        ((12,), b"", Capabilities(Mode.USER_NAMESPACE, (UNPRIVILEGED,))),
         ((), b"no", Capabilities(Mode.NONE, WHY_NOT)),
     ],
 )

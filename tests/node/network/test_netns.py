@@ -22,6 +22,7 @@ from node.network.fabric import Fabric
 from node.network.namespaces import HolderClient, run_in, socket_in, unbound_socket
 from node.network.netns import NetnsNetwork
 from node.network.rtnetlink import SCOPE_HOST, TABLE_LOCAL
+from tests import privileges
 from tests.node.network.iproute import netlink
 from tests.node.runtime.pods import is_alive
 from tests.waiting import eventually, stretched
@@ -266,7 +267,7 @@ def test_another_event_loop_policy_does_no_harm(tmp_path: Path, fabric: Fabric) 
 def test_capabilities_say_why() -> None:
     found = fabrics.capabilities()
     assert found.netns or found.reasons
-    if os.geteuid() == 0:
+    if privileges.may_make_namespaces():
         assert found.mode in (fabrics.Mode.ROOT, fabrics.Mode.NONE)
 
 

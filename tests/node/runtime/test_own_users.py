@@ -9,6 +9,7 @@ import pytest
 
 from node.runtime.interface import MemoryVolume, Mount, SecurityContext
 from node.runtime.process.runtime import ProcessRuntime
+from tests import privileges
 from tests.node.runtime import image_tree
 from tests.node.runtime.pods import Pods
 
@@ -63,7 +64,7 @@ async def test_its_root_is_nobody_outside(pods: Pods, runtime: ProcessRuntime, i
 
 
 async def test_other_users_and_memory(pods: Pods, image: str, tmp_path: Path) -> None:
-    if os.getuid() != 0:
+    if not privileges.may_chown():
         pytest.skip("there may be one user only")
     (volume := tmp_path / "volume").mkdir()
     sandbox = await pods.sandbox(own_users=True, memory_volumes=[MemoryVolume(str(volume), 1 << 20, 1600)])

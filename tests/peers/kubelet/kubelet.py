@@ -21,6 +21,7 @@ from certs.ca import CertificateAuthority
 from certs.kubeconfig import KubeConfig
 from control_plane.api.kubelet_port import HOST_PORT_ANNOTATION
 from node.runtime.cri.containerd import pause_image, settings
+from tests import privileges
 from tests.conformance.client import Client, Object
 from tests.waiting import until
 
@@ -66,7 +67,7 @@ conf_dir = "{directory}/cni"
 
 def obstacle() -> str:
     """Say why no kubelet can run here, or return ""."""
-    if os.geteuid() != 0:
+    if not privileges.may_make_namespaces():
         return "a kubelet needs root"
     if not _cni_folder():
         return "the CNI plugins are not installed"

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from tests import privileges
 from tests.control_plane.apiserver.harness import MODULES, Harness
 from tests.peers.api.sides import Kubernetes, Sides
 from tests.peers.outbound.backend import ADDRESSES, Backend
@@ -47,7 +48,7 @@ def _own_network():
 def _world(tmp_path_factory):
     if (
         sys.platform != "linux"
-        or os.geteuid()
+        or not privileges.may_make_namespaces()
         or not all(map(shutil.which, ("etcd", "kube-apiserver", "ip")))
     ):
         pytest.skip("root, ip, etcd and kube-apiserver are needed")

@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-import pytest
-
 from balsa_cluster import Cluster
 from node import linux
+from tests import privileges
 
 WAIT_S = 180.0
 
@@ -19,8 +17,7 @@ WAIT_S = 180.0
 @contextmanager
 def no_route_out() -> Iterator[None]:
     """Move this thread, and so the threads and processes that it starts, into a new network namespace."""
-    if os.geteuid():
-        pytest.skip("a network namespace needs root")
+    privileges.need_namespaces()
     with Path("/proc/thread-self/ns/net").open() as before:
         linux.unshare(linux.CLONE_NEWNET)
         try:

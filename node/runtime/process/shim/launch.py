@@ -254,10 +254,11 @@ def _filter_system_calls(spec: dict[str, Any]) -> None:
 
 
 def _take_host_identity(spec: dict[str, Any]) -> None:
-    """Switch to the container's user and apply its restrictions, without namespaces. Only root can switch, so an
-    ordinary user's pods all run as that user.
+    """Switch to the container's user and apply its restrictions, without namespaces. Without the capabilities to
+    switch, all pods run as the agent's user, even if that is root.
     """
-    if os.geteuid() == 0 and (spec["uid"], spec["gid"]) != (0, 0):
+    may_switch = linux.is_capable(linux.CAP_SETUID, linux.CAP_SETGID)
+    if may_switch and (spec["uid"], spec["gid"]) != (0, 0):
         os.setgroups(spec["groups"])
         os.setresgid(spec["gid"], spec["gid"], spec["gid"])
         os.setresuid(spec["uid"], spec["uid"], spec["uid"])

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -11,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from node.agent.plugins import mounts
+from tests import privileges
 
 ELSEWHERE = """
 import sys
@@ -26,8 +26,7 @@ sys.stdin.read()
 
 @pytest.fixture
 def driver(tmp_path: Path) -> Iterator[int]:
-    if os.geteuid() != 0:
-        pytest.skip("only root can mount here")
+    privileges.need_namespaces()
     command = [sys.executable, "-c", ELSEWHERE, str(tmp_path)]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
         assert process.stdout is not None

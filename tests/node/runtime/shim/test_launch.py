@@ -132,18 +132,21 @@ def test_seccomp_is_loaded_once_and_while_it_may_be(
 
 
 @pytest.mark.parametrize(
-    ("own", "wanted", "expected"),
+    ("own", "held", "wanted", "expected"),
     [
-        (0, (7, 8), (7, 8, [9])),
-        (0, (0, 1), (0, 1, [9])),
-        (0, (0, 0), (0, 0, None)),
-        (1, (7, 8), (1, 0, None)),
+        (0, (6, 7), (7, 8), (7, 8, [9])),
+        (0, (6, 7), (0, 1), (0, 1, [9])),
+        (0, (6, 7), (0, 0), (0, 0, None)),
+        (0, (6,), (7, 8), (0, 0, None)),
+        (0, (7,), (7, 8), (0, 0, None)),
+        (1, (), (7, 8), (1, 0, None)),
     ],
 )
-def test_without_namespaces_only_root_becomes_another_user(
-    kernel: Kernel, own: int, wanted: tuple[int, int], expected: tuple[Any, ...]
+def test_without_namespaces_another_user_takes_setuid_and_setgid(
+    kernel: Kernel, own: int, held: tuple[int, ...], wanted: tuple[int, int], expected: tuple[Any, ...]
 ) -> None:
     kernel.uid = own
+    kernel.hold(*held)
     become(kernel, isolated=False, uid=wanted[0], gid=wanted[1], groups=[9])
     assert (kernel.uid, kernel.gid, kernel.settings.get("groups")) == expected
     assert kernel.bounding == ALL_CAPABILITIES
