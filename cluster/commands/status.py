@@ -311,7 +311,7 @@ def _print_summary(
         and spec.network == NetworkMode.AUTO
         and not spec.is_store_only
     ):
-        print(as_typed("pods have no namespaces of their own; `balsa doctor --fix && balsa up` changes that"))
+        print(as_typed("pods have no namespaces of their own; `balsa doctor` says what changes that"))
     for each in status.get("by_load", ()):
         used = each["processors_used"]
         print(

@@ -34,9 +34,10 @@ _PROXY = (
 )
 _CONTAINER_NAME = re.compile(r"(?!localhost:)[\w-]+:\d+/")  # such a host resolves only in a network of Docker
 _NO_SECRET = re.compile(r"image pull secrets \((.*?)\)")
-_FIX, _DOCTOR = "let this machine run images: balsa doctor --fix", "see what this machine lacks: balsa doctor"
+# `--fix` is not advised here: in a container it can change nothing, and `balsa doctor` names what helps.
+_DOCTOR = "see what this machine lacks: balsa doctor"
 ADVICE = (  # the advice by the error of the registry or its client; the first match is used
-    ("pods are not isolated from the host", _FIX),
+    ("pods are not isolated from the host", _DOCTOR),
     ("overlays cannot be mounted", _DOCTOR),
     ("proxyconnect tcp", _PROXY),
     ("Proxy Authentication Required", _PROXY),
@@ -83,7 +84,7 @@ def remedy(image: str, message: str) -> str:
 def is_of_machine(message: str) -> bool:
     """Tell whether a pull has failed for a cause in this machine or its proxy, which no waiting removes."""
     return any(
-        words in message for words, advice in ADVICE if advice in (_FIX, _DOCTOR, _PROXY, _CERTIFICATE)
+        words in message for words, advice in ADVICE if advice in (_DOCTOR, _PROXY, _CERTIFICATE)
     )
 
 

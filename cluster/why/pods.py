@@ -258,9 +258,10 @@ def _explain_crash_loop(world: World, pod: Object, container: Object) -> Cause:
         probe = examined.probe_message(f"{kind} probe failed") or f"its {kind} probe"
         facts.append(f"it was killed because a probe failed: {probe}")
     steps = [_log_step(pod, name, last, " --previous")]
-    shares_loopback = str(pod["status"].get("podIP")).startswith("127.")
-    if _ONE_USER in last.get("message", "") or (shares_loopback and _of_this_machine(world, container)):
+    if _ONE_USER in last.get("message", ""):
         steps.insert(0, "let this machine run such images: balsa doctor --fix && balsa up")
+    elif examined.shares_loopback and _of_this_machine(world, container):
+        steps.insert(0, "see what this machine lacks to run the image: balsa doctor")
     if last.get("reason") == "OOMKilled":
         limit = f"resources.limits.memory of the container {name}"
         steps.insert(0, f"increase {limit}, or make the container use less memory")

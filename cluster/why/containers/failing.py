@@ -164,6 +164,11 @@ class Failing:
         return None if found is None else [each for each in found if each.protocol == "TCP"]
 
     @property
+    def shares_loopback(self) -> bool:
+        """Whether its pod has an address on the machine's loopback interface, and so no network of its own."""
+        return str(self.pod["status"].get("podIP")).startswith("127.")
+
+    @property
     def neighbours(self) -> list[Object]:
         """The specs of the pod's other containers that run now."""
         others = (each for each in statuses(self.pod) if each["name"] != self.name)

@@ -119,6 +119,16 @@ def port_taken(container: Failing) -> Iterator[Finding]:
             yield Finding(says, "give each container of the pod a port of its own", symptom.is_last)
 
 
+def port_taken_on_loopback(container: Failing) -> Iterator[Finding]:
+    """Explain that a port is taken by another pod or program, since pods have no network namespaces."""
+    if container.shares_loopback and (symptom := container.symptom(_IN_USE)):
+        yield Finding(
+            "cannot listen on a port that is in use: all pods share this machine's loopback interface",
+            "let every server listen on the address in $POD_IP, and none on 0.0.0.0",
+            symptom.is_last,
+        )
+
+
 def low_port(container: Failing) -> Iterator[Finding]:
     """Explain that only root may listen on a port below 1024."""
     if (symptom := container.symptom(_MAY_NOT_BIND)) is None:

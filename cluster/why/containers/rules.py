@@ -27,6 +27,7 @@ _RULES: tuple[Callable[[Failing], Iterator[Finding]], ...] = (
     connections.awaited,
     connections.forbidden,
     process.port_taken,
+    process.port_taken_on_loopback,
     process.low_port,
     files.directory,
     files.hidden,

@@ -86,6 +86,7 @@ def explained(
     spec: Object | None = None,
     state: Object | None = None,
     init: bool = False,
+    address: str = ADDRESS,
     other: tuple[Object, Object] | None = None,
     sockets: Sequence[tuple[str, int]] | None = None,
     events: Sequence[tuple[Any, ...]] = (),
@@ -97,7 +98,7 @@ def explained(
     if other:
         specs.append({"name": "o", **other[0]})
         states.append({"name": "o", **other[1]})
-    status = containers(*states) | {"podIP": ADDRESS}
+    status = containers(*states) | {"podIP": address}
     whole = {"restartPolicy": "Always", "containers": specs, **(spec or {})}
     if init:
         whole |= {"initContainers": specs, "containers": [{"name": "main"}]}
@@ -115,7 +116,7 @@ def explained(
     world = World("default", everything | objects, NOW_S)
     world.recent_lines = lambda _, container: log.split("\n") if container["name"] == "c" else []
     if sockets is not None:
-        world.listening = {ADDRESS: [Listening("TCP", *each) for each in sockets]}
+        world.listening = {address: [Listening("TCP", *each) for each in sockets]}
     return pods.explain(world, failing)
 
 

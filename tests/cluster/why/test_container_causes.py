@@ -265,6 +265,8 @@ LOW = "nginx: [emerg] bind() to 0.0.0.0:80 failed (13: Permission denied)"
         "port declared": (IN_USE, {"other": ({"ports": [{"containerPort": 8080}]}, READY)}, "container o"),
         "another port": (IN_USE, {"other": ({}, READY), "sockets": [("::", 9090)]}, ""),
         "taken by itself": (IN_USE, {"sockets": []}, ""),
+        "taken without namespaces": (IN_USE, {"address": "127.70.0.5"}, "share this machine's loopback"),
+        "no namespaces, another error": ("panic: nil map", {"address": "127.70.0.5"}, ""),
         "low port": (LOW, {"c": NOBODY}, "port 80 as the user 1000"),
         "low port in Node": (
             "Error: listen EACCES: permission denied 0.0.0.0:443",

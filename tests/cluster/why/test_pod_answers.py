@@ -1,8 +1,11 @@
 """The whole answer about a pod, in each state that it can be in."""
 
+from cluster.why import images, pods
+from cluster.why.world import World
 from node.runtime.process.shim import one_user
 from tests.cluster.why.build import (
     CLAIMED,
+    NOW_S,
     ago,
     answer,
     cases,
@@ -352,3 +355,14 @@ def test_a_program_that_needs_subordinate_uids_is_sent_to_the_doctor():
 
     assert steps(one_user.WHY).startswith("let this machine run such images: balsa doctor --fix")
     assert "doctor" not in steps("any other cause")
+
+
+def test_without_namespaces_no_fix_is_advised_which_a_container_would_refuse():
+    crashed = pod(**crashing(ended(1)))
+    crashed["status"]["podIP"] = "127.70.0.5"
+    crashed["status"]["containerStatuses"][0]["image"] = "python:3"
+    seen = World("default", {"pods": [crashed], "nodes": [node()]}, NOW_S)
+    seen.runs_host_files = lambda _: True
+    refused = images.remedy("nginx", "pods are not isolated from the host: unshare")
+    for step in (pods.explain(seen, crashed).do[0], refused):
+        assert step.endswith(": balsa doctor")
