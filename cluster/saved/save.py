@@ -43,6 +43,7 @@ RANGES = (
 )
 DIRECTORIES = ("nodes/node-*/local-volumes/*", "nodes/node-*/host", "cloud/disks/*/data", "images/*/rootfs")
 RECORDS = ("cloud/disks/*/disk.json", "images/*/config.json")
+_O_TMPFILE = 0o20000000 | os.O_DIRECTORY  # a Python that was built against an old glibc has no name for it
 
 
 @dataclass(slots=True)
@@ -142,7 +143,7 @@ def _open_draft(draft: Path) -> int:
     """Open the temporary file that a cluster is saved into, and return its descriptor. It has no name where
     the file system allows that, so that a killed command leaves no Secrets behind."""
     try:
-        return os.open(draft.parent, os.O_RDWR | os.O_TMPFILE | os.O_APPEND, 0o600)
+        return os.open(draft.parent, os.O_RDWR | _O_TMPFILE | os.O_APPEND, 0o600)
     except OSError:
         return os.open(draft, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_APPEND, 0o600)
 

@@ -17,6 +17,7 @@ from pathlib import Path
 from component_base.program import faults
 
 _FLOCK = struct.Struct("hhqqi4x")  # type, whence, start, length, PID
+_F_OFD_GETLK, _F_OFD_SETLK = 36, 37  # a Python that was built against an old glibc has no names for them
 
 
 @contextmanager
@@ -25,7 +26,7 @@ def switched_on(directory: Path) -> Iterator[None]:
     locking `directory`, where their fault files are. Raises OSError."""
     directory.mkdir(mode=0o700, exist_ok=True)
     with _open_directory(directory) as descriptor:
-        fcntl.fcntl(descriptor, fcntl.F_OFD_SETLK, _FLOCK.pack(fcntl.F_RDLCK, 0, 0, 0, 0))
+        fcntl.fcntl(descriptor, _F_OFD_SETLK, _FLOCK.pack(fcntl.F_RDLCK, 0, 0, 0, 0))
         yield
 
 
@@ -34,7 +35,7 @@ def is_on() -> bool:
     connection, as kube-proxy does."""
     if faults.directory is not None:
         with suppress(OSError), _open_directory(faults.directory) as descriptor:
-            held = fcntl.fcntl(descriptor, fcntl.F_OFD_GETLK, _FLOCK.pack(fcntl.F_WRLCK, 0, 0, 0, 0))
+            held = fcntl.fcntl(descriptor, _F_OFD_GETLK, _FLOCK.pack(fcntl.F_WRLCK, 0, 0, 0, 0))
             return bool(_FLOCK.unpack(held)[0] != fcntl.F_UNLCK)
     return False
 
