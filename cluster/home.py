@@ -73,6 +73,10 @@ def checked_name(name: str) -> str:
     return name
 
 
+def _fits_an_address(path: Path) -> bool:
+    return len(os.fsencode(path)) <= UNIX_PATH_LIMIT_BYTES
+
+
 class Home:
     def __init__(self, root: Path) -> None:
         self.root = root.absolute()
@@ -90,7 +94,6 @@ class Home:
         self.logs = self.root / "logs"
         self.journal = self.root / "journal"
         self.past = self.root / "past"
-        self.control = self.root / "control.sock"
         self.lock = self.root / "lock"
         self.snapshots = self.root / "snapshots"
         self.network = self.root / "network"
@@ -104,6 +107,17 @@ class Home:
         self.set_aside = self.root / "set-aside"
         self.api_servers = self.root / "api-servers"
         self.store_members = self.root / "store-members"
+
+    @property
+    def control(self) -> Path:
+        """Return the supervisor's socket. Its path can change when the project's link is made."""
+        return self.socket_path("control.sock")
+
+    def socket_path(self, name: str) -> Path:
+        """Return the path of a Unix socket in the state directory. If that is too long for an address, links are
+        resolved, since a project's state lies elsewhere, usually below a shorter path."""
+        path = self.root / name
+        return path if _fits_an_address(path) else Path(os.path.realpath(self.root), name)
 
     def role(self) -> Role:
         """Return this machine's role in its cluster, such as worker or control-plane machine, from which
@@ -169,7 +183,7 @@ class Home:
 
     def create(self) -> None:
         """Create the state directory and its subdirectories, closed to other users. Raises ClusterError."""
-        if len(os.fsencode(self.control)) > UNIX_PATH_LIMIT_BYTES:
+        if not _fits_an_address(self.control):
             raise ClusterError(
                 f"the path {self.control} is too long for a socket; set ${self._home_variable()} to a shorter one"
             )

@@ -22,7 +22,7 @@ class Files:
         self.kubeconfig = home.pki / "machine.kubeconfig"
         self.ca, self.certificate, self.key = (home.pki / each for each in ("ca.crt", "node.crt", "node.key"))
         self.node = home.nodes / DIRECTORY
-        self.image_socket = home.root / "images.sock"
+        self.image_socket = home.socket_path("images.sock")
 
 
 def load(home: Home) -> Membership:

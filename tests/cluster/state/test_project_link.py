@@ -11,7 +11,7 @@ import pytest
 
 from cluster.cluster_spec import ClusterSpec
 from cluster.home import Home, clusters_directory
-from cluster.state import catalog, git, kubeconfigs, layout, project, project_link
+from cluster.state import catalog, git, joined, kubeconfigs, layout, project, project_link
 from tests.cluster.commands.test_project import TINY
 from tests.cluster.state.test_layout import stopped_cluster
 
@@ -56,6 +56,18 @@ def test_a_directory_that_the_user_chose_is_no_link(sim, monkeypatch):
     monkeypatch.setenv("BALSA_HOME", ".balsa")
     assert "is ready" in sim.balsa("up --store-only --stores 1")
     assert (Path(".balsa").is_symlink(), kept()) == (False, [])
+
+
+def test_a_project_may_have_a_longer_path_than_a_socket(sim, monkeypatch):
+    monkeypatch.delenv("BALSA_HOME")
+    (folder := sim.directory / ("p" * 120)).mkdir()
+    os.chdir(folder)
+    with tempfile.TemporaryDirectory() as short:
+        monkeypatch.setenv("BALSA_CLUSTERS", short)
+        assert "exit" not in sim.balsa("up --store-only --stores 1")
+        assert "store-1" in sim.balsa("status")
+        assert joined.Files(Home.resolve()).image_socket.is_relative_to(Path(short).resolve())
+        assert "exit" not in sim.balsa("down --delete")
 
 
 def test_a_moved_folder_keeps_its_cluster(sim, shop):
