@@ -5,8 +5,9 @@ COPY . /source
 RUN python3 -m venv /opt/balsa && /opt/balsa/bin/pip install --no-cache-dir /source
 
 FROM debian:13-slim
+ARG MORE_PACKAGES=""
 RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates curl kubectl python3 socat tini \
-    && rm -rf /var/lib/apt/lists/*
+    $MORE_PACKAGES && rm -rf /var/lib/apt/lists/*
 COPY --from=build /opt/balsa /opt/balsa
 COPY container/ /usr/local/bin/
 RUN ln -s /opt/balsa/bin/balsa /usr/local/bin/
