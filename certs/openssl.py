@@ -1,6 +1,7 @@
 """Gives direct access to the OpenSSL library that Python's `ssl` uses, for the functions that `ssl` does not wrap.
 
-Not every interpreter exposes the library. Each caller documents what happens without it.
+Not every interpreter exposes the library: uv's Pythons link it statically and hide its symbols. Another copy of
+OpenSSL in the process would not do, since its structures may differ. Each caller documents what happens without it.
 """
 
 from __future__ import annotations
@@ -13,6 +14,11 @@ from functools import cache
 from typing import Any
 
 Verify = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_void_p, ctypes.c_void_p)
+
+
+def is_hidden() -> bool:
+    """Tell whether this interpreter hides its OpenSSL library."""
+    return _library() is None
 
 
 def of(context: ssl.SSLContext) -> tuple[ctypes.CDLL, int] | None:

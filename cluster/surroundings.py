@@ -6,7 +6,8 @@ import os
 import signal
 import sys
 
-LAUNCHER = "/usr/local/sbin/balsa-userns-{uid}"  # `balsa doctor --fix` writes it, with its AppArmor profile
+# `balsa doctor --fix` writes it, with its AppArmor profile. Its user owns it, so it lies in nobody's PATH.
+LAUNCHER = "/usr/local/lib/balsa-userns-{uid}"
 _REEXECUTED = "BALSA_UTF8"
 _LAUNCHED = "BALSA_LAUNCHED"
 # A supervisor blocks these while it executes new code, and unblocks them itself.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import platform
+import pwd
 import shutil
 import socket
 import tempfile
@@ -43,6 +44,8 @@ class Host:
     without_overlays: str = ""
     has_id_helpers: bool = True
     lacking_ids: tuple[str, str] | None = None  # the user without subordinate IDs, and a range that is free
+    without_mapping: str = ""  # why newuidmap fails, although it and the subordinate IDs are there
+    has_changed_group: bool = False  # as after `newgrp`
     has_apparmor_4: bool = False
     uid: int = 1000
     routes: tuple[Route, ...] = ()
@@ -62,10 +65,19 @@ def describe() -> Host:
         without_overlays=isolation.without_overlays,
         has_id_helpers=is_root or all(map(shutil.which, subordinate_ids.HELPERS)),
         lacking_ids=None if is_root else subordinate_ids.lacking(),
+        without_mapping="" if is_root or isolation.reason else _try_mapping(),
+        has_changed_group=has_changed_group(),
         has_apparmor_4=_APPARMOR_4.exists(),
         uid=os.geteuid(),
         routes=routes(),
     )
+
+
+def has_changed_group() -> bool:
+    """Tell whether this process has another primary group than its user's, which newuidmap refuses."""
+    with suppress(KeyError):
+        return pwd.getpwuid(os.getuid()).pw_gid != os.getgid()
+    return False
 
 
 def distributions() -> tuple[str, ...]:
@@ -86,6 +98,11 @@ def routes() -> tuple[Route, ...]:
         rows = [each.split() for each in _ROUTES.read_text(errors="replace").splitlines()[1:]]
         return tuple(Route(IPv4Network(f"{address(row[1])}/{address(row[7])}"), row[0]) for row in rows)
     return ()
+
+
+def _try_mapping() -> str:
+    """Map the subordinate IDs in a child, if there are any, and return what went wrong."""
+    return "" if subordinate_ids.find().missing else subordinate_ids.run_inside(lambda: None)
 
 
 def _probe_isolation() -> Isolation:

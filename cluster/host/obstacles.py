@@ -88,6 +88,13 @@ def installation(distributions: Sequence[str], what: str) -> str:
     return f"sudo {_INSTALL[family]} {_PACKAGES[what][family]}" if family else f"install {what}"
 
 
+def mapping_remedy(has_changed_group: bool) -> str:
+    """Say what to do if newuidmap and the subordinate IDs are there, and the mapping fails all the same."""
+    if has_changed_group:
+        return "log in again, in place of `newgrp` or `sg`: newuidmap needs your own primary group"
+    return "reinstall the package with newuidmap, and start Balsa where set-user-ID programs work"
+
+
 def _distribution_family(distributions: Sequence[str]) -> str:
     return next((each for each in distributions if each in _INSTALL), "")
 
@@ -131,6 +138,12 @@ def _user_mapping_obstacles(host: Host) -> Iterator[Obstacle]:
         )
     if host.lacking_ids:
         yield Obstacle("you have no subordinate UIDs", _ONE_USER, _subordinate_ids(*host.lacking_ids))
+    if host.without_mapping:
+        yield Obstacle(
+            f"your subordinate IDs cannot be mapped ({host.without_mapping})",
+            _ONE_USER,
+            advice=f"To change that, {mapping_remedy(host.has_changed_group)}.",
+        )
 
 
 def _lift_sysctl_restriction(name: str, forbidding: str) -> Change:
@@ -148,7 +161,7 @@ def _profile(uid: int) -> Change:
     name = launcher.rpartition("/")[2]
     file, text = f"/etc/apparmor.d/{name}", _PROFILE.format(name=name, launcher=launcher)
     return Change(
-        f"let what you start through {launcher} make user namespaces",
+        f"let what you start through {launcher}, pods included, make user namespaces",
         [
             Command(["tee", launcher], _LAUNCHER),
             Command(["chown", str(uid), launcher]),

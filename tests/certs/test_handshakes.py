@@ -19,7 +19,7 @@ from certs.errors import Unreadable
 from certs.key_exchange import choose_curves
 from certs.kubeconfig import KubeConfig
 from certs.tls import ask_clients, client_context, client_context_of, server_context, trust_bundle
-from tests.certs.hierarchy import Issued, issue
+from tests.certs.hierarchy import Issued, issue, needs_openssl
 from tests.tables import awaited
 
 HERE = (x509.DNSName("localhost"),)
@@ -105,6 +105,7 @@ async def test_a_server_that_demands_certificates_does_too(tmp_path: Path, ancho
         pytest.param([issue("ann")], id="self-signed"),
     ],
 )
+@needs_openssl
 async def test_a_server_that_asks_lets_everybody_through(
     tmp_path: Path, trusting: ssl.SSLContext, sent: list[Issued], version: ssl.TLSVersion
 ) -> None:
@@ -196,6 +197,7 @@ async def test_a_client_that_knows_one_curve_is_served(trusting: ssl.SSLContext,
     assert await shown(trusting, client) == ()
 
 
+@needs_openssl
 async def test_a_root_is_not_sent_but_a_trusted_intermediate_is(
     tmp_path: Path, trusting: ssl.SSLContext
 ) -> None:
@@ -238,6 +240,7 @@ async def test_curves_are_chosen_only_for_an_older_openssl(
 
 
 @pytest.mark.parametrize("sent", [USER, STRANGER, None], ids=["a user", "a stranger", "nobody"])
+@needs_openssl
 async def test_a_server_that_does_not_demand_certificates_still_asks(
     tmp_path: Path, sent: Issued | None
 ) -> None:
@@ -252,7 +255,9 @@ async def test_a_server_that_does_not_demand_certificates_still_asks(
 @pytest.mark.parametrize(("authorities", "mode"), [(0, ssl.CERT_NONE), (1, ssl.CERT_OPTIONAL)])
 def test_clients_are_asked_only_if_there_is_an_authority(tmp_path: Path, authorities: int, mode: int) -> None:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    assert ask_clients(context, [ROOT.write(tmp_path / "ca.pem")] * authorities) is True
+    assert ask_clients(context, [ROOT.write(tmp_path / "ca.pem")] * authorities) is not (
+        authorities > 0 and openssl.is_hidden()
+    )
     assert context.verify_mode == mode
 
 
@@ -263,6 +268,7 @@ def test_servers_demand_tls_1_3_and_clients_1_2_unless_told_otherwise(tmp_path: 
     assert [each.minimum_version for each in (*servers, *clients)] == [new, old, new, old, old]
 
 
+@needs_openssl
 async def test_a_kubeconfig_shows_its_certificate(trusting: ssl.SSLContext) -> None:
     config = KubeConfig("https://localhost", ROOT.pem, USER.pem, USER.key_pem)
     assert await shown(trusting, config.ssl_context()) == (USER.der,)
@@ -276,10 +282,12 @@ def test_a_newer_python_tells_the_chain_itself() -> None:
 
 
 @pytest.mark.parametrize("implementation", ["cpython", "pypy"])
+@needs_openssl
 def test_openssl_is_reached_only_in_cpython(monkeypatch: pytest.MonkeyPatch, implementation: str) -> None:
     monkeypatch.setattr(openssl, "_library", openssl._library.__wrapped__)
     monkeypatch.setattr(openssl, "sys", SimpleNamespace(implementation=SimpleNamespace(name=implementation)))
     assert (openssl.of(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)) is not None) is (implementation == "cpython")
+    assert openssl.is_hidden() is (implementation != "cpython")
 
 
 def test_a_context_that_is_laid_out_otherwise_is_not_handed_to_openssl() -> None:

@@ -12,6 +12,7 @@ import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
+from certs import openssl
 from cluster.commands.doctor import cgroups
 from cluster.commands.doctor.finding import AS_ROOT, Finding, remedy
 from cluster.commands.doctor.kubectl_version import kubectl
@@ -58,6 +59,7 @@ def examine(home: Home) -> list[Finding]:
         "images": lambda: [_images()],
         "disk": lambda: [_check_disk(home)],
         "python": lambda: [_python()],
+        "tls": _tls,
         "etcd": lambda: _etcd(home),
     }
     return [finding for what, check in checks.items() for finding in _guarded(what, check)]
@@ -153,9 +155,10 @@ def _users() -> Iterator[Finding]:
         yield Finding("users", f"programs in pods can change to {count} other users")
         return
     consequence = "an image whose program changes its user, as nginx and redis do, fails"
-    command = (
-        "balsa doctor --fix" if subordinate_ids.find().remedy else "reinstall the package with newuidmap"
-    )
+    if subordinate_ids.find().remedy:
+        command = "balsa doctor --fix"
+    else:
+        command = obstacles.mapping_remedy(description.has_changed_group())
     yield Finding("users", "all programs in pods run as one user", (problem, consequence, remedy(command)))
 
 
@@ -220,6 +223,16 @@ def _python() -> Finding:
     command = f"unset {native.SWITCH}" if os.environ.get(native.SWITCH) else install
     but = (native.why_not, "the API server is slower, above all with protobuf", remedy(command))
     return Finding("python", f"pure Python {platform.python_version()}", but)
+
+
+def _tls() -> Iterator[Finding]:
+    """Yield a finding if this Python's OpenSSL cannot be told to let unknown client certificates through."""
+    if openssl.is_hidden():
+        consequence = (
+            "a client with an expired or unknown certificate gets a TLS error, even if it has a token"
+        )
+        other = remedy("install Balsa on the Python of your distribution")
+        yield Finding("tls", "this Python hides its OpenSSL, as those of uv do", (consequence, other))
 
 
 def _etcd(home: Home) -> Iterator[Finding]:

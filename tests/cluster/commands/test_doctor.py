@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from certs import openssl
 from cluster import cli
 from cluster.commands.doctor import cgroups
 from cluster.commands.doctor import checks as doctor
@@ -34,8 +35,8 @@ def test_a_line_for_each_question(home: Home) -> None:
 
 
 def asked(findings: list[Finding]) -> list[str]:
-    """Leave out the lines that only an ordinary user gets."""
-    return [each.what for each in findings if each.what not in ("users", "logout")]
+    """Leave out the lines that only an ordinary user gets, or only one of uv's Pythons."""
+    return [each.what for each in findings if each.what not in ("users", "logout", "tls")]
 
 
 def test_a_check_that_fails_does_not_swallow_the_others(home: Home, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -64,6 +65,13 @@ def test_without_namespaces(monkeypatch: pytest.MonkeyPatch) -> None:
     found = doctor._check_network()
     assert found.but[:2] == reasons
     assert "POD_IP" in found.but[2]
+
+
+def test_a_python_with_a_static_openssl_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(openssl, "_library", openssl._library.__wrapped__)
+    monkeypatch.delattr("_ssl.__file__", raising=False)
+    (found,) = doctor._tls()
+    assert "gets a TLS error" in found.but[0]
 
 
 def test_without_overlays(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -41,6 +41,25 @@ def test_root_needs_neither_user_namespaces_nor_subordinate_ids(machine, monkeyp
     assert (host.restrictions, host.has_id_helpers, host.lacking_ids) == ({}, True, None)
 
 
+@pytest.mark.parametrize(
+    ("uid", "missing", "expected"),
+    [(1000, "", "newuidmap failed"), (1000, "newuidmap is not installed", ""), (0, "", "")],
+)
+def test_the_mapping_is_tried_once_nothing_is_missing(machine, monkeypatch, uid, missing, expected):
+    monkeypatch.setattr(os, "geteuid", lambda: uid)
+    monkeypatch.setattr(description.fork, "call_in_child", lambda _: {"isolated": True})
+    monkeypatch.setattr(subordinate_ids, "find", lambda: subordinate_ids.Ranges(missing=missing))
+    monkeypatch.setattr(subordinate_ids, "run_inside", lambda _: "newuidmap failed")
+    assert description.describe().without_mapping == expected
+
+
+@pytest.mark.parametrize(("gid", "expected"), [(0, False), (999, True)])
+def test_a_primary_group_that_is_not_the_users_is_noticed(machine, monkeypatch, gid, expected):
+    monkeypatch.setattr(os, "getuid", lambda: 0)
+    monkeypatch.setattr(os, "getgid", lambda: gid)
+    assert description.describe().has_changed_group is expected
+
+
 def test_routes_are_read_in_the_kernels_byte_order(tmp_path, monkeypatch):
     address, mask = (
         f"{int.from_bytes(each, sys.byteorder):08X}" for each in (b"\n\xf4\3\0", b"\xff\xff\xff\0")

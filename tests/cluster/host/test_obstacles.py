@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 from ipaddress import IPv4Network
+from pathlib import Path
 
 import pytest
 
@@ -19,7 +20,7 @@ UBUNTU = Host(
     has_id_helpers=False,
     has_apparmor_4=True,
 )
-LAUNCHER, PROFILE = "/usr/local/sbin/balsa-userns-1000", "/etc/apparmor.d/balsa-userns-1000"
+LAUNCHER, PROFILE = "/usr/local/lib/balsa-userns-1000", "/etc/apparmor.d/balsa-userns-1000"
 ONE_USER = "images that change their user, such as nginx, redis and postgres, fail here: "
 REFUSED = Host(without_namespaces="Operation not permitted")
 
@@ -44,6 +45,8 @@ def test_a_machine_that_allows_everything_has_no_obstacle():
         (Host(("debian",), has_id_helpers=False), f"{ONE_USER}uidmap is missing.", "--fix"),
         (Host(("nixos",), has_id_helpers=False), f"{ONE_USER}newuidmap is missing.", "Install the package"),
         (Host(lacking_ids=("ann", "1-2")), f"{ONE_USER}you have no subordinate UIDs.", "--fix"),
+        (Host(without_mapping="no"), f"{ONE_USER}your subordinate IDs cannot be mapped (no).", "reinstall"),
+        (Host(without_mapping="no", has_changed_group=True), "cannot be mapped", "in place of `newgrp`"),
         (replace(UBUNTU, is_container=True, has_id_helpers=True), "this container may not", "--privileged"),
         (REFUSED, "namespaces are refused (Operation not permitted)", "An administrator"),
         (Host(without_overlays="No such device"), "overlays cannot be mounted", "5.11 or newer"),
@@ -68,6 +71,12 @@ def test_ubuntu_gets_a_profile_for_one_users_launcher_and_not_the_sysctl():
     ]
     written = obstacles.find(UBUNTU)[0].change.do[3].text
     assert f"profile balsa-userns-1000 {LAUNCHER} flags=(unconfined) {{\n  userns,\n}}" in written
+
+
+def test_a_user_gets_no_file_in_a_directory_where_root_looks_for_programs():
+    given = [Path(each.split()[-1]) for each in commands(UBUNTU) if each.startswith("chown")]
+    assert given
+    assert not {"bin", "sbin"} & {each.parent.name for each in given}
 
 
 def test_where_profiles_have_no_rule_for_user_namespaces_the_sysctl_is_set():

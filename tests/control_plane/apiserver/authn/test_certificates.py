@@ -15,7 +15,7 @@ from control_plane.apiserver.authn.build import AuthenticationOptions, build_aut
 from control_plane.apiserver.authn.front_proxy import FrontProxyAuthenticator, FrontProxyHeaders
 from control_plane.apiserver.authn.interface import Unauthenticated
 from control_plane.apiserver.authn.x509 import X509Authenticator, load_authorities
-from tests.certs.hierarchy import SERVER, Issued, issue
+from tests.certs.hierarchy import SERVER, Issued, issue, needs_openssl
 from tests.control_plane.apiserver.authn.fakes import FakeReader, request
 from tests.control_plane.apiserver.harness import Harness
 from tests.waiting import stretched
@@ -197,6 +197,7 @@ async def test_a_strangers_certificate_is_not_anonymous(
 
 
 @pytest.mark.integration
+@needs_openssl
 def test_in_a_server(tmp_path: Path) -> None:
     """Whatever certificate a client has, its token is heard; a certificate counts if an authority is behind it."""
     root = issue("root", ca=True)
