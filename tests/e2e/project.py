@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -17,6 +18,7 @@ from tests.waiting import stretched
 ROOT = Path(__file__).parents[2]
 TIMEOUT_S = 150
 OF_ANOTHER_CLUSTER = ("BALSA_HOME", "KUBECONFIG", "ETCDCTL_")
+_VARIES = re.compile(r"shop(-[a-z0-9]+)+|\d[\d.,]* [µm]?s\b|(\d+[.,hms]?)+")
 
 
 class Project:
@@ -59,3 +61,18 @@ class Project:
 def needs_a_shell() -> None:
     if not (kubectls.found() and shutil.which("bash") and shutil.which("curl")):
         pytest.skip("kubectl, bash and curl are needed")
+
+
+def missing(shown: str, output: str) -> list[str]:
+    """Return the lines of the page's output that are not in the real one."""
+    lines = [_shape(line) for line in output.splitlines()]
+
+    def is_printed(line: str) -> bool:
+        pattern = ".*".join(map(re.escape, _shape(line).split("…")))
+        return any(re.fullmatch(pattern, each) for each in lines)
+
+    return [line for line in shown.splitlines() if not is_printed(line)]
+
+
+def _shape(line: str) -> str:
+    return " ".join(_VARIES.sub("#", line).split())

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.project import ROOT, Project, needs_a_shell
+from tests.e2e.project import ROOT, Project, missing, needs_a_shell
 from tests.ports import free_port
 from tests.waiting import until
 
@@ -24,7 +24,6 @@ PAGE = (ROOT / "docs" / "tutorial.md").read_text()
 STEPS = re.findall(r"^```sh\n(.*?)^```\n(?:\n```text\n(.*?)^```)?", PAGE, re.MULTILINE | re.DOTALL)
 ONLY_LOOKS = ("balsa status", "balsa why", "curl --silent --show-error --fail http")
 """Steps that a reader repeats when the cluster has not got that far yet."""
-VARIES = re.compile(r"shop(-[a-z0-9]+)+|(\d+[.hms]?)+")
 
 
 @pytest.fixture
@@ -57,6 +56,13 @@ def test_the_tutorial(project: Project) -> None:
     assert not (project.directory / SHOP / ".balsa").exists()
 
 
+def test_the_shop_needs_no_namespaces(project: Project) -> None:
+    port = free_port()
+    project.type(f"../../.venv/bin/balsa up --network loopback --ports {port}:80", SHOP)
+    ordered = project.type(f"curl --silent --show-error --fail --data item=tea http://localhost:{port}", SHOP)
+    assert "<li>tea</li>" in ordered
+
+
 def typed(project: Project, commands: str) -> str:
     """Run a step with the variables and the directory that the steps before it have left, and return its output."""
     variables = project.user / "variables"
@@ -66,18 +72,3 @@ def typed(project: Project, commands: str) -> str:
     if commands.startswith(ONLY_LOOKS):
         return project.run(script).stdout
     return project.type(script)
-
-
-def missing(shown: str, output: str) -> list[str]:
-    """Return the lines of the page's output that are not in the real one."""
-    lines = [shape(line) for line in output.splitlines()]
-
-    def is_printed(line: str) -> bool:
-        pattern = ".*".join(map(re.escape, shape(line).split("…")))
-        return any(re.fullmatch(pattern, each) for each in lines)
-
-    return [line for line in shown.splitlines() if not is_printed(line)]
-
-
-def shape(line: str) -> str:
-    return " ".join(VARIES.sub("#", line).split())

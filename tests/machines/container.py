@@ -45,6 +45,7 @@ def _install_smallest(root: Path, _: Base) -> None:
 def docker(laptop: Laptop) -> None:
     """The guide's commands with Docker: first without `--privileged`, as the message then asks with it."""
     shell = _with_image(laptop, "docker")
+    hosts.add_servers(shell)  # the shop alone needs no namespaces
     unprivileged = 'docker run --rm --volume "$PWD:/project" balsa'
     shell.fails(unprivileged, "this container may not make namespaces", "--privileged", hosts.STOPPED)
     _follow_the_guide(shell, "docker")

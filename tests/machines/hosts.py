@@ -1,4 +1,4 @@
-"""The table of hosts. On each, the README's first screen and three servers that change their user either work, or
+"""The table of hosts. On each, the tutorial's first steps and three servers that change their user either work, or
 `balsa up` stops with a remedy. The scenario then follows what was printed, and they work."""
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ def at_the_shop(laptop: Laptop, wrapper: str = "", folder: str = "shop") -> Shel
 
 
 def first_screen(shell: Shell) -> None:
-    """Type the README's first commands."""
+    """Start the shop, kill the store's leader, and scale the shop."""
     shell.run("balsa up", ANSWERS)
     shell.run('eval "$(balsa env)"')
     shell.run("balsa kill store --leader")
@@ -96,11 +96,11 @@ def no_user_namespaces(laptop: Laptop) -> None:
     """A hardened kernel; the right is gained under a running cluster, lost at a restart, and gained again."""
     laptop.root.run("sysctl user.max_user_namespaces=0")
     shell = at_the_shop(laptop)
+    add_servers(shell)  # the shop alone needs no namespaces
     shell.fails("balsa up", "user namespaces are switched off", FIX, STOPPED)
     shell.run('balsa up --wait=0s && eval "$(balsa env)" && kubectl create configmap kept')
     shell.run("kubectl run early --image=nginx")
     shell.until("sh -c 'balsa why pod/early | grep doctor'")
-    shell.until("sh -c 'balsa why -n shop deployment/shop | grep doctor'")
     shell.run("balsa status", "doctor")
     shell.run("balsa doctor --fix --yes", "images can run here now")
     everything_works(shell)

@@ -17,6 +17,7 @@ def ubuntu(laptop: Laptop) -> None:
     laptop.root.run("dpkg --purge uidmap")
     shell = hosts.at_the_shop(laptop, restricted)
     shell.fails("unshare --user true")
+    hosts.add_servers(shell)  # the shop alone needs no namespaces
     shell.fails("balsa up", "AppArmor restricts user namespaces, and uidmap is missing", FIX, STOPPED)
     shell.run("balsa doctor --fix --yes", "images can run here now")
     shell.fails("unshare --user true")  # other programs stay restricted

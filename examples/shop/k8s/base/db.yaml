@@ -13,7 +13,8 @@ spec:
       containers:
         - name: db
           image: python:3-alpine
-          command: [python3, /app/db.py]
+          # BALSA_VOLUMES is set only where pods have no namespaces, and nothing can be mounted.
+          command: [sh, -c, 'exec python3 "$BALSA_VOLUMES/app/db.py"']
           ports: [{name: http, containerPort: 8080}]
           readinessProbe:
             httpGet: {path: /healthz, port: http}
@@ -38,4 +39,4 @@ metadata:
   name: db
 spec:
   selector: {app: db}
-  ports: [{name: http, port: 80, targetPort: http}]
+  ports: [{name: http, port: 8080, targetPort: http}]

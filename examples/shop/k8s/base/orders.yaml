@@ -13,7 +13,8 @@ spec:
       containers:
         - name: orders
           image: python:3-alpine
-          command: [python3, /app/orders.py]
+          # BALSA_VOLUMES is set only where pods have no namespaces, and nothing can be mounted.
+          command: [sh, -c, 'exec python3 "$BALSA_VOLUMES/app/orders.py"']
           ports: [{name: http, containerPort: 8080}]
           readinessProbe:
             httpGet: {path: /healthz, port: http}
@@ -31,4 +32,4 @@ metadata:
   name: orders
 spec:
   selector: {app: orders}
-  ports: [{name: http, port: 80, targetPort: http}]
+  ports: [{name: http, port: 8080, targetPort: http}]

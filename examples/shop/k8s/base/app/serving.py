@@ -1,5 +1,6 @@
 """What the three programs share: an HTTP server for one function, and a call of another service."""
 
+import os
 import signal
 import sys
 from collections.abc import Callable
@@ -7,6 +8,9 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.request import urlopen
 
 MAX_BODY_BYTES = 4096
+PORT = 8080
+# Balsa sets it where pods have no namespaces. They then share their ports, and names of Services do not resolve.
+POD_IP = os.environ.get("POD_IP", "")
 
 
 def serve(answer: Callable[[bytes | None], str], media_type: str = "application/json") -> None:
@@ -42,9 +46,10 @@ def serve(answer: Callable[[bytes | None], str], media_type: str = "application/
                 super().log_request(code, size)
 
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
-    ThreadingHTTPServer(("", 8080), Handler).serve_forever()
+    ThreadingHTTPServer((POD_IP, PORT), Handler).serve_forever()
 
 
 def call(service: str, body: bytes | None = None) -> str:
-    with urlopen(f"http://{service}/", body, timeout=2) as response:
+    host = os.environ[f"{service.upper()}_SERVICE_HOST"] if POD_IP else service
+    with urlopen(f"http://{host}:{PORT}/", body, timeout=2) as response:
         return response.read().decode().strip()

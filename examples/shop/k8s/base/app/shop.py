@@ -1,7 +1,7 @@
 """The page of the shop."""
 
 import json
-import socket
+import os
 from html import escape
 
 from serving import call, serve
@@ -16,7 +16,7 @@ PAGE = """<!doctype html>
 
 def answer(form: bytes | None) -> str:
     orders = "".join(f"<li>{escape(each)}</li>" for each in json.loads(call("orders", form)))
-    return PAGE.format(orders=orders, pod=socket.gethostname())
+    return PAGE.format(orders=orders, pod=os.environ["HOSTNAME"])
 
 
 serve(answer, "text/html")
