@@ -5,7 +5,9 @@ Every row that was measured is shown. A ratio by which Balsa loses is bold.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from statistics import median_low
 from typing import Any
 
 from bench.loads import medians
@@ -13,6 +15,8 @@ from bench.loads.medians import OURS, Row
 
 BASELINE = "9714a298"
 MISSING = "This has not been measured at this commit."
+_UNMEASURED = "an unmeasured number of times"
+_DELETES_NAMESPACES = re.compile(r"delete .*namespace")  # Kubernetes waits 5 s before it empties one
 _SIDES = (OURS, "kubernetes")
 _GROUPS = ("pods", "others", "requests")
 
@@ -25,10 +29,11 @@ Cells = Sequence[str]
 def blocks(saved: Saved) -> dict[str, str]:
     rows = {group: medians.of(saved["rounds"].get(group, ())) for group in _GROUPS}
     pods, others, requests = (list(each.values()) for each in rows.values())
-    loads = [row for each in rows.values() for name, row in each.items() if name != "start"]
+    loads = [row for each in rows.values() for name, row in each.items() if _counts_in_headline(name, row)]
     drivers = saved["drivers"]
     return {
         "stamp": _stamp(saved),
+        "median": _median(loads),
         "range": _range(loads),
         "summary": _summary(loads),
         "pods": _phases(pods),
@@ -61,9 +66,18 @@ def _stamp(saved: Saved) -> str:
     )
 
 
+def _counts_in_headline(name: str, row: Row) -> bool:
+    """Tell whether a row is a load in which Kubernetes has no fixed wait."""
+    return name != "start" and not _DELETES_NAMESPACES.match(row["title"])
+
+
+def _median(rows: Sequence[Row]) -> str:
+    return f"{median_low(each['speed'] for each in rows):.1f} times" if rows else _UNMEASURED
+
+
 def _range(rows: Sequence[Row]) -> str:
     speeds = [each["speed"] for each in rows]
-    return f"{min(speeds):.2f} to {max(speeds):.1f} times" if speeds else "an unmeasured number of times"
+    return f"{min(speeds):.2f} to {max(speeds):.1f} times" if speeds else _UNMEASURED
 
 
 def _summary(rows: Sequence[Row]) -> str:
@@ -71,12 +85,13 @@ def _summary(rows: Sequence[Row]) -> str:
         return MISSING
     ordered = sorted(rows, key=lambda each: each["speed"])
     stolen = max(side["figures"]["stolen_share"] for each in rows for side in each["sides"].values())
-    lowest, middle, highest = ordered[0], ordered[(len(rows) - 1) // 2], ordered[-1]
+    lowest, highest = ordered[0], ordered[-1]
     lost = sum(each["speed"] < 1 for each in rows)
     return (
-        f"Over the {len(rows)} rows of loads below, Balsa is **{_range(rows)}** as fast as Kubernetes. "
-        f"The median is {middle['speed']:.1f}, and it is slower in {lost or 'none'} of them.\n"
+        f"By the median of {len(rows)} loads below, Balsa is **{_median(rows)}** as fast as Kubernetes. "
+        f"They range from {_range(rows)}, and it is slower in {lost or 'none'} of them.\n"
         f'The lowest ratio is that of "{lowest["title"]}", and the highest that of "{highest["title"]}".\n'
+        "Loads that delete namespaces do not count, since Kubernetes has a fixed wait in them.\n"
         f"The host took at most {stolen * 100:.0f} % of the processors' time, by the median of the rounds."
     )
 

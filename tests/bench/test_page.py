@@ -79,6 +79,13 @@ def test_a_lost_row_and_failed_requests_are_shown_and_the_range_has_all_loads() 
     assert "| Balsa: store | 8.0 | 8.0 |" in found["pods-processes"]
 
 
+def test_a_fixed_wait_of_kubernetes_counts_in_no_headline() -> None:
+    loads = {"a": 2, "b": 3, "c": 9, "delete an empty namespace": 50, "delete those namespaces": 6}
+    found = blocks(others=[each for name, s in loads.items() for each in rounds(name, "seconds", (1, s))])
+    assert (found["median"], found["range"]) == ("3.0 times", "2.00 to 9.0 times")
+    assert "| delete an empty namespace | 1.0 / 50.0 |" in found["others"]
+
+
 def test_no_figure_of_an_earlier_run_stays_on_the_page() -> None:
     page = (
         "Intro.\n\n<!-- bench:pods -->\n| old | 2.5 |\n<!-- /bench -->\n\n"

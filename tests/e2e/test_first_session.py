@@ -2,15 +2,23 @@
 
 from __future__ import annotations
 
+import os
 import re
+import shlex
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
-from tests.e2e.project import ROOT, Project, needs_a_shell
+from tests.e2e.project import ROOT, Project, missing, needs_a_shell
 
 SIZE = "--stores 3 --apiservers 1 --schedulers 1 --controller-managers 1 --nodes 2"
-FIRST_SESSION = (ROOT / "README.md").read_text().partition("## A first session")[2].partition("\n## ")[0]
+_CONSOLE = "".join(
+    re.findall(r"^```console\n(.*?)^```", (ROOT / "README.md").read_text(), re.MULTILINE | re.DOTALL)
+)
+FIRST_SESSION = (
+    (ROOT / "docs" / "overview.md").read_text().partition("## A first session")[2].partition("\n## ")[0]
+)
 SESSION = "".join(re.findall(r"^```\n(.*?)^```", FIRST_SESSION, re.MULTILINE | re.DOTALL))
 
 
@@ -27,6 +35,21 @@ def project(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Project]:
     assert not made.home.is_running()
 
 
+@pytest.fixture
+def unstarted(tmp_path: Path) -> Iterator[Project]:
+    yield (made := Project(tmp_path))
+    made.run(".venv/bin/balsa down")
+
+
+def test_the_readme_needs_no_kubectl_and_prints_what_it_shows(unstarted: Project) -> None:
+    """`make up` is replaced by what it runs after the installation, which the full run tries too."""
+    commands = "".join(re.findall(r"^\$ (.*\n)", _CONSOLE, re.MULTILINE))
+    path = os.pathsep.join(each for each in os.get_exec_path() if not os.path.lexists(Path(each, "kubectl")))
+    output = unstarted.type(f"PATH={shlex.quote(path)}\n{commands.replace('make up', '.venv/bin/balsa up')}")
+    assert missing(re.sub(r"(?m)^\$ .*\n", "", _CONSOLE), output) == [], output
+    assert re.search(r"^api-create.* 0$", output, re.MULTILINE), f"requests failed:\n{output}"
+
+
 @pytest.mark.core
 def test_the_session(project: Project) -> None:
     output = project.type(SESSION)
@@ -34,7 +57,7 @@ def test_the_session(project: Project) -> None:
     assert "killed store-" in output
     assert "deployment/web has all its 6 pods available" in output
     address = "$(kubectl get service web -o jsonpath='{.spec.clusterIP}')"
-    script = f'export KUBECONFIG="$PWD/.balsa/kubeconfig"; .venv/bin/balsa net curl "http://{address}/"'
+    script = f'export KUBECONFIG="$PWD/.balsa/kubeconfig"; .venv/bin/balsa net curl "http://{address}:8080/"'
     assert "Directory listing for /" in project.type(script)
 
 
