@@ -61,7 +61,7 @@ GROUPS = (
     Group(
         "lifecycle",
         E2E,
-        f"cluster/ shortages/ {_e2e('accidents by_load changes store_size supervisor')}",
+        f"cluster/ shortages/ {_e2e('accidents by_load housekeeping changes store_size supervisor')}",
         f"{_LIFECYCLE} cluster/health/ component_base/ certs/",
     ),
     Group("kubectl", E2E, "e2e/kubectl/ e2e/tunnels/", f"{_API} node/agent/streaming/"),

@@ -3,17 +3,23 @@
 from __future__ import annotations
 
 import os
+import shlex
 import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from tests import rootless_first, tiers
+from tests import privileges, rootless_first, tiers
 from tests.gate import groups
 from tests.gate.groups import Group
 from tests.guards import table
+from tests.imitation import container
 
 REPORTS = Path("build/reports")
+_FIRST_STEPS = (
+    "tests/e2e/test_first_session.py",
+    "tests/e2e/test_tutorial.py::test_the_shop_needs_no_namespaces",
+)
 
 
 class Job(NamedTuple):
@@ -34,23 +40,28 @@ class Job(NamedTuple):
 
 
 def gate(cores: int) -> list[Job]:
-    """Return the checks, the quick tier, the integration tier, the last release's upgrade, and the core."""
+    """Return the checks, the quick tier, the integration tier, the last release's upgrade, the core, and the
+    README's lines in a container."""
     core = [each for group in _of(tiers.E2E) for each in groups.files_of(group) if _has_core(each)]
     upgrade = [each for group in _of(tiers.UPGRADE) for each in groups.files_of(group) if _has_core(each)]
     return [
         *_first(cores, "test"),
         *(_e2e(f"core-{user}", user, core, "--gate") for user in _users()),
+        _first_steps("root"),
         _pytest("upgrade", tiers.UPGRADE, upgrade, "--gate"),
         *(job for group in _of(tiers.INTEGRATION) for job in _jobs_of(group, "--gate")),
     ]
 
 
 def full(cores: int) -> list[Job]:
-    """Return every group with its long tests, the quick tier with its coverage, the galleries, and all mutants."""
+    """Return every group with its long tests, the quick tier with its coverage, the README in each kind of
+    container, the galleries, and all mutants."""
     guards = [each for each in table.PACKAGES if any(file.startswith(each) for file in table.GUARDS)]
     return [
         *_first(cores, "coverage"),
         *(job for group in sorted(groups.GROUPS, key=_has_no_cluster) for job in _jobs_of(group)),
+        *(_first_steps(kind) for kind in container.KINDS),
+        *(_from_archive(kind, cores) for kind in container.KINDS),
         *(_gallery(each, cores) for each in ("applications", "servers")),
         *(_guards(f"guards-{each}", [each]) for each in guards),
     ]
@@ -106,6 +117,23 @@ def _e2e(name: str, user: str, files: Sequence[str], *options: str) -> Job:
     return Job(name, command, has_cluster=True)
 
 
+def _first_steps(kind: str) -> Job:
+    """Return the job that types the README's lines, the first session and the shop's start in a container."""
+    name = f"container-{kind}"
+    # An ordinary user may not write pytest's cache.
+    job = _pytest(name, tiers.E2E, _FIRST_STEPS, "-p", "no:cacheprovider")
+    return job._replace(command=[*container.prefix(kind), *job.command])
+
+
+def _from_archive(kind: str, cores: int) -> Job:
+    """Return the job that types `make up` and `make test` in a container without a compiler, git and kubectl."""
+    name = f"container-{kind}-archive"
+    options = shlex.join(_options(name, Path.cwd()))
+    make = ["make", "up", "test", "down", f"PYTEST_ADDOPTS={options}"]
+    command = [*container.prefix(kind, "--archive", "--bare", "--online"), *make]
+    return Job(name, command, has_cluster=True, processes=cores)
+
+
 def _gallery(name: str, cores: int) -> Job:
     command = [sys.executable, "-m", f"tests.examples.{name}.gallery", "--both", f"--jobs={cores + 1}"]
     return Job(f"gallery-{name}", command, has_cluster=True, processes=cores)
@@ -115,10 +143,10 @@ def _guards(name: str, paths: Sequence[str]) -> Job:
     return Job(name, [sys.executable, "-m", "tests.guards", *paths])
 
 
-def _options(name: str) -> list[str]:
+def _options(name: str, checkout: Path = Path()) -> list[str]:
     """In CI a missing program is a failure; elsewhere its tests are skipped."""
     strict = ["--fail-on-skip"] if os.environ.get("CI") else []
-    return ["--quiet", "--all-tiers", f"--junitxml={_junit(name)}", *strict]
+    return ["--quiet", "--all-tiers", f"--junitxml={checkout / _junit(name)}", *strict]
 
 
 def _junit(name: str) -> Path:
@@ -126,7 +154,7 @@ def _junit(name: str) -> Path:
 
 
 def _users() -> Sequence[str]:
-    return rootless_first.USERS if os.geteuid() == 0 else [rootless_first.ROOTLESS_USER]
+    return rootless_first.USERS if privileges.may_make_namespaces() else [rootless_first.ROOTLESS_USER]
 
 
 def _of(tier: str) -> list[Group]:

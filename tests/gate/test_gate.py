@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 import sys
 from collections import Counter
@@ -11,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from cluster.commands import COMMANDS
-from tests import tiers
+from tests import privileges, tiers
 from tests.gate import groups, jobs, lanes, report
 from tests.gate.jobs import Job
 
@@ -21,7 +20,7 @@ ROOT = tiers.HERE.parent
 @pytest.fixture(autouse=True)
 def _in_the_checkout_as_root(monkeypatch):
     monkeypatch.chdir(ROOT)
-    monkeypatch.setattr(os, "geteuid", lambda: 0)
+    monkeypatch.setattr(privileges, "may_make_namespaces", lambda: True)
 
 
 def tier_of(job):
@@ -32,8 +31,9 @@ def tier_of(job):
 
 @pytest.mark.slow
 def test_the_full_run_has_each_file_of_each_tier_once_and_the_core_twice():
+    outside = [each for each in jobs.full(2) if not each.name.startswith("container-")]
     run = Counter(
-        (tier_of(job), each) for job in jobs.full(2) for each in job.command if each.startswith("tests/")
+        (tier_of(job), each) for job in outside for each in job.command if each.startswith("tests/")
     )
     files = Path("tests").rglob("test_*.py")
     there = Counter(

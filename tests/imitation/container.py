@@ -50,9 +50,9 @@ def obstacle() -> str:
     return ""
 
 
-def prefix(kind: str) -> list[str]:
+def prefix(kind: str, *flags: str) -> list[str]:
     """Return the words after which a program runs in this kind of container."""
-    return [sys.executable, "-m", "tests.imitation", kind, "--"]
+    return [sys.executable, "-m", "tests.imitation", *flags, kind, "--"]
 
 
 def give_away(directory: Path, kind: str) -> None:
