@@ -34,8 +34,8 @@ class Elections:
         self.timeout_s = election_timeout_s
         self._rng = rng
         self._granted: set[int] | None = None  # the voters that agreed; None while no pre-vote runs
-        # Each repetition of a pre-vote has the next ballot. An answer to any of them counts, since it may take longer
-        # than the pause between two. One from before the last leader, win or term does not.
+        # Each repetition of a pre-vote has the next ballot. An answer to any of them counts, since it may take
+        # longer than the pause between two. One from before the last leader, win or term does not.
         self.ballot = self._first_ballot = rng.getrandbits(32)
         self.ask_at: float | None = None  # set while the leader's connection is lost
         self._hurry_until = 0.0

@@ -108,7 +108,7 @@ class Reads:
     """This member's reads. Requests are numbered from a number that no earlier process of this member used: the
     leader may still answer one of those.
 
-    An answer serves every read that began before its request was sent, however often the request was repeated since.
+    An answer serves every read that began before its request was sent, however often that was repeated since.
     """
 
     def __init__(self, retry_s: float, first_number: int) -> None:

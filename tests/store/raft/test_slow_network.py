@@ -1,4 +1,4 @@
-"""While a majority can talk, however slowly, every request ends: no retry discards the answer that is on its way."""
+"""While a majority can talk, however slowly, every request ends: no retry discards a late answer."""
 
 from __future__ import annotations
 
