@@ -45,11 +45,13 @@ from control_plane.apiserver.storage.codec import Undecodable
 from control_plane.apiserver.tracing.export import Tracing
 from store.client.errors import (
     FutureRevision,
+    NoMajority,
     NoSpace,
     OutcomeUnknown,
     StoreError,
     TooManyRequests,
     Unavailable,
+    UnknownWithoutMajority,
 )
 
 REQUEST_TIMEOUT_S = 60.0
@@ -309,6 +311,11 @@ def status_error(error: Exception) -> StatusError:
             return errors.too_large(MAX_BODY_SIZE_BYTES)
         case TooManyRequests():
             return errors.too_many_requests("the store is busy, please try again later")
+        case NoMajority():
+            # With Retry-After, client-go would repeat the request ten times before it said anything.
+            return errors.service_unavailable(f"the store is not available: {error}")
+        case UnknownWithoutMajority():
+            return errors.timeout(f"the store is not available: {error}; the write may still be applied")
         case Unavailable():
             # The write was certainly not applied, so clients may send it again. client-go does so if it gets
             # Retry-After.

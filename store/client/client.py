@@ -24,6 +24,7 @@ from store.client.endpoints import Endpoint
 from store.client.errors import LeaseNotFound, PermissionDenied, StoreError
 from store.client.lease import LeaseKeeper
 from store.client.login import Login
+from store.client.outage import Outage
 from store.client.prefix import Renaming
 from store.client.refusals import error_of
 from store.client.transport import Transport
@@ -48,6 +49,7 @@ class StoreClient:
         named_writes: bool = False,
         fence_key: bytes = b"",
         watch_check_s: float = CHECK_S,
+        outage: Outage | None = None,
     ) -> None:
         """Create a store client. While calls get no answer within `request_timeout_s`, later ones wait up to
         `longest_timeout_s`.
@@ -55,6 +57,7 @@ class StoreClient:
         With `named_writes`, Balsa's store deduplicates writes, so that they are retried when a member fails
         (see `session`). With `fence_key`, guarded transactions are retried on any other store too (see
         `fence`). A watch whose member has been silent for `watch_check_s` checks that it still works.
+        With `outage`, calls fail early and say why while the store has no majority.
         """
         self._transport = Transport(
             endpoints,
@@ -65,6 +68,7 @@ class StoreClient:
             login,
             named_writes,
             fence_key,
+            outage,
         )
         self._watch_check_s = watch_check_s
         self._watches: set[Watch] = set()

@@ -3,8 +3,10 @@
     StoreError
     ├── Unavailable            certainly not applied: no member could take the request in time
     │   ├── Unanswered         a member has taken this read, and not answered in time; it may be too large
+    │   ├── NoMajority         the store has served no call for longer than a failover takes
     │   └── TooManyRequests    certainly not applied: the store sheds load, slow down and try again
     ├── OutcomeUnknown         a write may have been applied, or may still be; read before trying again
+    │   └── UnknownWithoutMajority   and the store has served no call for longer than a failover takes
     ├── SessionExpired         the store has forgotten a write's name; it stays inside the client
     ├── Compacted              the asked revision is compacted; `revision` is the oldest that can be asked for
     ├── FutureRevision         the asked revision does not exist yet on the member that answered
@@ -61,10 +63,16 @@ class Unavailable(StoreError): ...
 class Unanswered(Unavailable): ...
 
 
+class NoMajority(Unavailable): ...
+
+
 class TooManyRequests(Unavailable): ...
 
 
 class OutcomeUnknown(StoreError): ...
+
+
+class UnknownWithoutMajority(OutcomeUnknown): ...
 
 
 class SessionExpired(StoreError): ...

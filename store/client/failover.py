@@ -13,6 +13,9 @@ OutcomeUnknown. So Unavailable always means that nothing was applied.
 A store that serves other calls is busy and not gone, so the time of a named write counts from the last of those, up
 to the longest timeout. So does that of a read which has not reached a member yet.
 
+With an `Outage`, calls end early while the store has no majority. One read then goes on for the usual time, so that
+a store that comes back slow is noticed.
+
 Time in which this process did not run, as in a blocking call or a pause, does not count against a repeated call.
 
 Overload must not multiply calls. A call has at most one attempt under way at each member; a member that serves
@@ -26,6 +29,7 @@ import asyncio
 import math
 import random
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from itertools import count
 from typing import Any, Generic, NamedTuple, TypeVar
 
@@ -35,6 +39,7 @@ from component_base.program.timeouts import HEADROOM, AdaptiveTimeout
 from store.client.channel import Overdue
 from store.client.endpoints import Endpoint, Endpoints
 from store.client.errors import OutcomeUnknown, StoreError, TooManyRequests, Unanswered, Unavailable
+from store.client.outage import Outage
 
 SILENCE_S, LONGEST_SILENCE_S = 0.2, 2.0  # after such a silence, a call goes to one more member
 READ_ATTEMPT_S = (
@@ -61,6 +66,26 @@ class Failover:
         self.silence = AdaptiveTimeout(SILENCE_S, LONGEST_SILENCE_S)
         self._timeout = AdaptiveTimeout(request_timeout_s, longest_timeout_s)
         self._brief = AdaptiveTimeout(_BRIEF_ATTEMPT_S, max(request_timeout_s, longest_timeout_s))
+        self.outage: Outage | None = None
+        self._probe: asyncio.Task[None] | None = None
+
+    async def close(self) -> None:
+        if self._probe is not None:
+            self._probe.cancel()
+            await asyncio.wait([self._probe])
+
+    def probe_with(self, read: Attempt[Any]) -> None:
+        """Repeat in the background a read that an outage has cut short, unless another one is being repeated."""
+        if self._probe is None or self._probe.done():
+            self._probe = asyncio.create_task(self._read_to_the_end(read))
+
+    async def _read_to_the_end(self, read: Attempt[Any]) -> None:
+        now = asyncio.get_running_loop().time()
+        timeout_s = max(self._timeout.seconds, self.longest_timeout_s)
+        sent = _Sent(self.endpoints.pick(now), now, now + timeout_s)
+        race = _Race(self, read, False, now, timeout_s, timeout_s, is_probe=True)
+        with suppress(StoreError):
+            await race.run(read(sent.endpoint, 1, now, sent.limit), sent)
 
     @property
     def timeout_s(self) -> float:
@@ -116,7 +141,10 @@ class Failover:
             except Unavailable as error:
                 self.failed(sent, error, timeout_s if sent.limit == deadline else 0.0)
                 await asyncio.sleep(max(0.0, min(self.backoff_s(number), deadline - loop.time())))
-                if (now := loop.time()) >= deadline:
+                now = loop.time()
+                if self.outage is not None and self.outage.ends_call(began, now, error):
+                    raise self.outage.error(now, may_be_applied=False) from error
+                if now >= deadline:
                     raise
             else:
                 break
@@ -126,6 +154,8 @@ class Failover:
 
     def served(self, endpoint: Endpoint, began: float, sent_at: float, now: float) -> None:
         endpoint.served_at = now
+        if self.outage is not None:
+            self.outage.served()
         self.endpoints.worked(endpoint, sent_at)
         if self._timeout.seconds > self._timeout.least_s:
             self._timeout.answered(now - began)
@@ -175,8 +205,10 @@ class _Race(Generic[T]):
         began: float,
         timeout_s: float,
         attempt_s: float,
+        is_probe: bool = False,
     ) -> None:
         self._failover = failover
+        self._is_probe = is_probe
         self._attempt = attempt
         self._is_write = is_write
         self._began, self._timeout_s, self._attempt_s = began, timeout_s, attempt_s
@@ -198,7 +230,8 @@ class _Race(Generic[T]):
                 for future in [each for each in self._open if each.done()]:
                     if self._has_won(future):
                         return future.result()
-                if self._next_at() <= (now := self._clock()) < self._deadline:
+                self._end_in_outage(now := self._clock())
+                if self._next_at() <= now < self._deadline:
                     self._send(now)
         finally:
             for future in self._open:
@@ -210,6 +243,15 @@ class _Race(Generic[T]):
         if self._lost is not None and self._failure.code is None:  # the last attempt has met a dead member
             raise Unanswered(self._lost.message, self._lost.code) from self._lost
         raise self._failure
+
+    def _end_in_outage(self, now: float) -> None:
+        """Raise the error of an outage if the store has one, and this call has waited long enough."""
+        outage = self._failover.outage
+        if outage is None or not outage.ends_call(self._began, now, self._failure) or self._is_probe:
+            return
+        if not self._is_write:
+            self._failover.probe_with(self._attempt)
+        raise outage.error(now, self._is_in_doubt)
 
     @property
     def _is_in_doubt(self) -> bool:

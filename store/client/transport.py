@@ -24,6 +24,7 @@ from store.client.errors import Code, OutcomeUnknown, SessionExpired, StoreError
 from store.client.failover import Failover
 from store.client.fence import Fence
 from store.client.login import Login, Token
+from store.client.outage import Outage
 from store.client.prefix import Renaming
 from store.client.refusals import error_of
 from store.client.session import Session
@@ -49,11 +50,13 @@ class Transport:
         login: Login | None = None,
         named_writes: bool = False,
         fence_key: bytes = b"",
+        outage: Outage | None = None,
     ) -> None:
         self.endpoints = Endpoints(urls, ssl_context)
         self.renaming = renaming
         self._token = Token(login) if login is not None else None
         self._failover = Failover(self.endpoints, request_timeout_s, longest_timeout_s)
+        self._failover.outage = outage
         self._slots = asyncio.Semaphore(MAX_IN_FLIGHT)
         self._check: asyncio.Task[None] | None = None
         self.session = Session(
@@ -268,6 +271,7 @@ class Transport:
 
     async def close(self) -> None:
         await self.session.close()
+        await self._failover.close()
         if self._check is not None:
             self._check.cancel()
             await asyncio.wait([self._check])

@@ -1,0 +1,98 @@
+"""Without a majority a call soon says so. A failover, or a store that comes back slow, fails none."""
+
+import asyncio
+
+import pytest
+
+from control_plane.apiserver.pipeline import status_error
+from store.client import OutcomeUnknown, StoreError, Unavailable
+from store.client.endpoints import Endpoints
+from store.client.errors import NoMajority, UnknownWithoutMajority
+from store.client.failover import Failover
+from store.client.outage import Outage
+from tests.virtual_time import now
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
+
+class Store:
+    """Its members answer after `answer_s`, or say that they have no leader if that is None."""
+
+    def __init__(self, answer_s, slowdown=1):
+        self.answer_s = answer_s
+        self.failover = Failover(Endpoints([f"http://127.0.0.1:{port}" for port in (1, 2, 3)], None), 5, 25)
+        self.failover.outage = Outage(lambda seconds: seconds * slowdown)
+
+    async def attempt(self, endpoint, number, sent, limit):
+        if self.answer_s is None:
+            raise Unavailable("etcdserver: no leader", 14)
+        await asyncio.sleep(min(answer_s := self.answer_s, limit - sent))
+        if answer_s > limit - sent:
+            raise OutcomeUnknown("no answer in time")
+
+    async def call(self, kind):
+        try:
+            await (
+                self.failover.once(self.attempt)
+                if kind == "unnamed write"
+                else self.failover.repeat(self.attempt, is_write=kind == "write")
+            )
+        except StoreError as error:
+            return error
+        return None
+
+    async def as_kubectl(self, kind):
+        """Repeat a call while the API server would ask for that."""
+        while (error := await self.call(kind)) and status_error(error).retry_after_s:  # noqa: ASYNC110
+            await asyncio.sleep(1)
+        await self.failover.close()
+        return error
+
+
+@pytest.mark.parametrize(
+    ("answer_s", "slowdown", "kind", "expected"),
+    [
+        (None, 1, "read", NoMajority),
+        (None, 1, "write", NoMajority),
+        (None, 1, "unnamed write", NoMajority),
+        (None, 20, "write", NoMajority),
+        (999, 1, "read", NoMajority),
+        (999, 1, "write", UnknownWithoutMajority),
+    ],
+)
+async def test_the_missing_majority_is_named_within_15_s(answer_s, slowdown, kind, expected):
+    store, began = Store(answer_s, slowdown), now()
+    error = await store.as_kubectl(kind)
+    assert (type(error), now() - began < 15) == (expected, True)
+    assert "no majority" in status_error(error).message
+    assert ("no leader" in str(error)) == (answer_s is None)
+
+
+@pytest.mark.parametrize("kind", ["read", "write", "unnamed write"])
+async def test_long_failovers_fail_no_request(kind):
+    store = Store(None)
+    for _ in range(3):
+        store.answer_s = None
+        asyncio.get_running_loop().call_later(7, setattr, store, "answer_s", 0.01)
+        assert await store.as_kubectl(kind) is None
+
+
+async def test_silence_is_given_longer_on_a_busy_machine():
+    store = Store(999, slowdown=5)
+    assert type(await store.call("write")) is OutcomeUnknown
+
+
+async def test_an_old_failure_says_nothing_about_the_next():
+    store = Store(None)
+    await store.call("read")
+    await asyncio.sleep(60)
+    assert type(await store.call("read")) is Unavailable
+
+
+async def test_a_store_that_comes_back_slow_ends_the_outage():
+    store = Store(None)
+    assert type(await store.as_kubectl("read")) is NoMajority
+    store.answer_s = 4
+    assert type(await store.call("read")) is NoMajority
+    await asyncio.sleep(4.5)
+    assert await store.call("write") is None
