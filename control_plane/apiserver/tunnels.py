@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 
 from multidict import CIMultiDict
@@ -17,7 +18,9 @@ from multidict import CIMultiDict
 from component_base.transport import proxying
 from component_base.transport.http_syntax import UNTIL_CLOSE, BadMessage, body_of, read_body, response_length
 from control_plane.api import errors
+from control_plane.apiserver.exec_outcome import ExecBackend
 from control_plane.apiserver.messages import Request, Response
+from control_plane.client.streams import handshake
 from control_plane.client.streams.duplex import Duplex, first_of, splice
 
 MAX_TUNNELS = 1024  # per server
@@ -83,14 +86,24 @@ class Tunnels:
         async def joined(client: Duplex) -> None:
             self._free -= 1
             try:
-                await client.write(head.raw + head.rest)
-                tunnel = splice(client, backend, self._idle_timeout_s)
-                await first_of(tunnel, _drained(stopping))
+                await self._join(client, backend, head, stopping)
             finally:
                 self._free += 1
                 backend.close()
 
         return Response(101, upgrade=joined, lingers=True)
+
+    async def _join(self, client: Duplex, backend: Duplex, head: Head, stopping: asyncio.Event) -> None:
+        protocol = head.headers.get(handshake.STREAM_PROTOCOL, "")
+        is_exec = protocol.endswith("channel.k8s.io")  # only SPDY names it in this header
+        command = ExecBackend(backend, protocol, head.rest) if is_exec else None
+        await client.write(head.raw if command else head.raw + head.rest)
+        await first_of(splice(client, command or backend, self._idle_timeout_s), _drained(stopping))
+        why = "the API server is stopping" if stopping.is_set() else "the stream was idle for too long"
+        if command and (failure := command.failure(why)):
+            with suppress(ConnectionError, TimeoutError):
+                async with asyncio.timeout(DRAIN_S):
+                    await client.write(failure)
 
 
 async def _drained(stopping: asyncio.Event) -> None:
