@@ -2,7 +2,7 @@
 
 the process        main, config and config_access (flags), wiring, bootstrap, founding, reloading,
                    serving_certificate
-several servers    siblings, acceptor, balancer with balancing (pure), store_leader
+several servers    siblings, acceptor, balancer with balancing (pure), retirement, store_leader
 HTTP               server, http1/, channel, messages, negotiation, codecs, compression, warning_headers, websocket
 every request      pipeline: routes (RequestInfo), authn/, flowcontrol/ and limits, authz/, audit/, router
 the verbs          handlers/, subresources/, patch/ with patch_schema, admission/; they share core, rules (defaults
@@ -10,8 +10,8 @@ the verbs          handlers/, subresources/, patch/ with patch_schema, admission
 storage            storage/, watch_cache/, reader, system_storage; recording/ and past/ for the journal
 special resources  crd/, services/ (cluster IPs and node ports), reviews, metrics_api with node_usage
 outgoing requests  egress (dialling into the cluster) with dial_errors, kubelet, proxy with proxied_pages and
-                   html_links, tunnels (exec, attach, port-forward), aggregator/, review_client (webhooks for
-                   authn and authz)
+                   html_links, tunnels (exec, attach, port-forward) with exec_outcome, aggregator/, review_client
+                   (webhooks for authn and authz)
 other paths        documents (discovery, OpenAPI, version), health with checks, zpages, profiling
 observability      metrics, tracing/
 """

@@ -47,6 +47,7 @@ class PostStartHooks:
     async def run(self, core: Core) -> None:
         await core.feed.synced.wait()
         with suppress(StoreError):  # the hooks try again
+            await core.freshness.caught_up()  # filled caches may still lack the last deletions
             core.founding = await _found(core)
         await asyncio.gather(
             *(self._run_until_success(core, name, hook) for name, hook in self.hooks.items())
@@ -82,6 +83,10 @@ async def _found(core: Core) -> Founding | None:
 async def ensure_all(core: Core, objects: Sequence[Object]) -> None:
     storage = SystemStorage(core)
     await asyncio.gather(*(storage.ensure(obj) for obj in objects))
+
+
+async def nothing(_: Core) -> None:
+    """Stand in for a hook whose work is left to other servers, so that its health check keeps its name."""
 
 
 async def system_namespaces(core: Core) -> None:

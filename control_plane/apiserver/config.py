@@ -80,6 +80,7 @@ class Config:
     store_prefix: str = field(default=prefix.USUAL, kw_only=True)
     store_login: Login | None = field(default=None, kw_only=True)
     has_add_ons: bool = field(default=True, kw_only=True)
+    creates_defaults: bool = field(default=True, kw_only=True)
     local_nodes: LocalNodes = field(default_factory=LocalNodes)
 
 
@@ -232,6 +233,11 @@ def parser() -> Parser:
         True,
         "add what kube-apiserver leaves to others: the default StorageClass, the Service kube-dns, metrics.k8s.io",
     )
+    flags.add_bool(
+        "--create-defaults",
+        True,
+        "restore the default roles and the add-ons' objects at the start; false beside running servers",
+    )
     audit_options.add_flags(flags)
     journal_options.add_flags(flags)
     feature_gates.add_flag(flags)
@@ -302,6 +308,7 @@ def config(args: argparse.Namespace) -> Config:
         audit=audit,
         profiling=args.profiling,
         has_add_ons=args.enable_add_ons,
+        creates_defaults=args.create_defaults,
         emulated_minor=releases.MINORS.get(args.emulated_version, releases.NEWEST),
         runtime_config=_optional_apis(args),
         tracing_config_file=args.tracing_config_file,

@@ -84,6 +84,7 @@ class Core:
     custom: CustomResources | None = None
     aggregator: Aggregation | None = None
     founding: Founding | None = None  # set while the post-start hooks fill an empty store
+    is_retiring: bool = False  # it takes no new connections, and stops when the last one has ended
 
     def cache(self, resource: Resource) -> ResourceCache:
         return self.feed.cache(resource.storage_group, resource.resource)

@@ -3,6 +3,7 @@
 It listens before the store answers, so that no connection is refused; until the caches are filled requests wait. To
 stop, it reports not ready, stops accepting connections, ends the watches, and finishes the requests in flight. If
 other servers remain on the same sockets, it gets SIGUSR1 some seconds earlier, and sends its clients to them.
+SIGUSR2 has it stop only when its last client has left, and SIGHUP takes that back (`retirement`).
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ from control_plane.api.errors import StatusError
 from control_plane.api.registry import Registry
 from control_plane.apiserver.config import Config, config, parser
 from control_plane.apiserver.egress import listener_in
+from control_plane.apiserver.retirement import Retirement
 from control_plane.apiserver.server import HTTPServer
 from control_plane.apiserver.siblings import Siblings, StoreMonitor
 from control_plane.apiserver.storage.compactor import Compactor
@@ -61,8 +63,8 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     siblings = Siblings(sockets[0]) if settings.listen_fds else None
     http = HTTPServer(server.pipeline, sockets, server.tls_context, _own_socket(settings), siblings)
     await http.start()
-    if settings.listen_fds:
-        asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, _part, server, http)
+    if siblings is not None:
+        _obey_signals(server, http, siblings, lifecycle)
     log.info("listening", port=settings.secure_port, store=",".join(settings.store_endpoints))
     tasks = [
         asyncio.create_task(server.core.feed.run()),
@@ -111,6 +113,14 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         await server.client.close()
         if server.tracing is not None:
             await asyncio.to_thread(server.tracing.close)
+
+
+def _obey_signals(server: Server, http: HTTPServer, siblings: Siblings, lifecycle: Lifecycle) -> None:
+    retirement = Retirement(server.core, http, siblings, server.kubernetes_service, lifecycle.stopping)
+    loop = asyncio.get_running_loop()
+    loop.add_signal_handler(signal.SIGUSR1, _part, server, http)
+    loop.add_signal_handler(signal.SIGUSR2, retirement.begin)
+    loop.add_signal_handler(signal.SIGHUP, retirement.cancel)
 
 
 async def _run_hooks_then_loops(server: Server) -> None:

@@ -45,7 +45,7 @@ class HTTPServer:
         self._serving = Serving(handler)
         self._sockets = sockets
         self._listeners: list[asyncio.Server] = []
-        self._is_ending = self._has_parted = False
+        self._is_ending = self._has_parted = self._is_retiring = False
         self._sweep = Alarm(self._close_forgotten)
         self._accept = tls_layer.accepting(partial(HttpConnection, self._serving), context)
         self._acceptor: Acceptor | None = None
@@ -75,14 +75,30 @@ class HTTPServer:
                 return
             await self._listen_on_shared()
             await asyncio.sleep(ACCEPT_S)
-        self._serving.draining = self._is_ending
+        self._serving.draining = self._is_ending or self._is_retiring
         if not self._has_parted:
             await self._listen(self._bind_own_address())
+
+    @property
+    def has_connections(self) -> bool:
+        return bool(self._serving.connections)
+
+    def retire(self, is_retiring: bool) -> None:
+        """Leave new connections on the shared sockets to the other servers, and close each connection after a
+        response that says so; or undo that."""
+        if self._is_ending or self._acceptor is None:
+            return
+        self._is_retiring = self._serving.draining = is_retiring
+        self._serving.ends_unannounced = not is_retiring
+        if is_retiring:
+            self._acceptor.stop()
+        else:
+            self._acceptor.start()
 
     async def _listen_on_shared(self) -> None:
         if self._acceptor is None:
             await self._listen([each.dup() for each in self._sockets])
-        else:
+        elif not self._is_retiring:
             self._acceptor.start()
 
     def _bind_own_address(self) -> list[socket.socket]:

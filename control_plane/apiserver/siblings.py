@@ -38,7 +38,7 @@ class Siblings:
 
     def __init__(self, shared: socket.socket) -> None:
         self._shared = shared
-        self._has_store = False
+        self._has_store = self._is_retiring = False
         self._load = Load(0.0, 0)
 
     def tell(self, has_store: bool) -> None:
@@ -47,13 +47,18 @@ class Siblings:
         self._has_store = has_store
         self.publish(self._load)
 
+    def retire(self, is_retiring: bool) -> None:
+        """Hide this server from the others while it takes no connections, so that they leave none to it."""
+        self._is_retiring = is_retiring
+        self.publish(self._load)
+
     def publish(self, load: Load) -> bool:
         """Show the others this server's load if it reaches the store, and return whether it does."""
         self._load, start = load, os.getpid() * _SLOT_BYTES
         cpu = min(round(load.cpu * _CPU_STEPS), _MOST_CPU)
         size = (
             1 + cpu * _MOST_CONNECTIONS + min(load.connections, _MOST_CONNECTIONS - 1)
-            if self._has_store
+            if self._has_store and not self._is_retiring
             else 0
         )
         with contextlib.suppress(OSError, ValueError):  # closed, since this server is leaving

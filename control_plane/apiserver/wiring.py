@@ -70,6 +70,7 @@ from control_plane.apiserver.tracing.export import Tracing
 from control_plane.apiserver.watch_cache.feed import Feed
 from control_plane.apiserver.watch_cache.freshness import Freshness
 from store.client.client import StoreClient
+from store.client.outage import Outage
 
 if TYPE_CHECKING:
     from control_plane.apiserver.authz.structured import StructuredAuthorizer
@@ -251,7 +252,7 @@ def _build_store_client(
 ) -> tuple[Encryption | None, StoreClient]:
     access: dict[str, Any] = {"renaming": prefix.renaming(config.store_prefix), "login": config.store_login}
     access |= {"named_writes": True, "fence_key": prefix.FORMAT_KEY, "watch_check_s": POLL_S}
-    access["longest_timeout_s"] = LONGEST_STORE_TIMEOUT_S
+    access |= {"longest_timeout_s": LONGEST_STORE_TIMEOUT_S, "outage": Outage()}
     if config.encryption_config_file is None:
         return None, StoreClient(config.store_endpoints, context, **access)
     try:
@@ -324,7 +325,7 @@ def _hooks(
     """Return the server's post-start hooks by name."""
     client_ca = config.authentication.client_ca_file
     client_ca_pem = client_ca.read_text() if client_ca is not None else ""
-    return {
+    hooks: dict[str, bootstrap.Hook] = {
         "start-system-namespaces-controller": bootstrap.system_namespaces,
         "crd-informer-synced": lambda _: custom.follower.sync(),
         "bootstrap-controller": kubernetes_service.hook,
@@ -337,6 +338,9 @@ def _hooks(
             client_ca_pem, config.requestheader
         ),
     }
+    if not config.creates_defaults:  # what a user has deleted or changed stays so
+        hooks |= dict.fromkeys(hooks.keys() & {"rbac/bootstrap-roles", *ADD_ONS}, bootstrap.nothing)
+    return hooks
 
 
 def _debug(config: Config, flow: FlowControl | None) -> Mapping[str, Page]:

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import random
 import re
-from collections.abc import Hashable
+from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
 
 from component_base.program import faults
@@ -61,12 +61,14 @@ INITIAL_EVENTS_END = "k8s.io/initial-events-end"
 class Start:
     """Where a watch begins: at `position` in the history, with the `initial` objects.
 
-    The client knows everything up to `revision`, possibly from a replica that is ahead of this one.
+    The client knows everything up to `revision`, possibly from a replica that is ahead of this one. `missed`
+    has the changes after it that are older than the history.
     """
 
     position: int
     initial: list[tuple[str, Entry]]
     revision: int
+    missed: Sequence[Change] = ()
 
 
 async def watch(ctx: Context) -> Response:
@@ -124,11 +126,16 @@ async def _start(ctx: Context, options: ListOptions, version: int, chosen: Selec
         shown = await conversion.working_entries(ctx.resource, [entry for _, entry in there])
         entries = zip((item for item, _ in there), shown, strict=True)
         return Start(position, await chosen.matching(entries), revision)
+    if not version:
+        return Start(cache.end, [], core.feed.revision)
+    position = cache.position_after(max(version, cache.floor))
+    if version >= cache.floor:
+        return Start(position, [], version)
     try:
-        position = cache.position_after(version) if version else cache.end
+        missed = await core.feed.before_history(ctx.resource.storage_group, ctx.resource.resource, version)
     except TooOld as error:
         raise errors.expired(f"too old resource version: {version} ({error.floor})") from error
-    return Start(position, [], version or core.feed.revision)
+    return Start(position, [], version, missed)
 
 
 class Session:
@@ -170,9 +177,10 @@ class Session:
         await self._send_initial(write)
         self._ctx.request.begun()
         try:
+            await self._send_missed(write)
             stops = False
             while True:
-                if self._ctx.core.stopping.is_set() and not stops:
+                if self._must_leave() and not stops:
                     stops = True
                     ends_at = min(ends_at, clock() + random.random() * self._ctx.core.watch_grace_s)  # noqa: S311
                 sent, now = await self._send_changes(write), clock()
@@ -183,7 +191,7 @@ class Session:
                     if stops and not sent and self._options.allow_bookmarks:
                         await self._send_bookmark(write)  # the client resumes from here on another server
                     return
-                if self._position != self._cache.end or stops != self._ctx.core.stopping.is_set():
+                if self._position != self._cache.end or (not stops and self._must_leave()):
                     continue
                 if now >= bookmark_at:
                     await self._send_bookmark(write)
@@ -195,6 +203,12 @@ class Session:
             return
         except StatusError as error:  # a conversion webhook does not answer
             await write(self._encoder.error(error))
+
+    def _must_leave(self) -> bool:
+        """Tell whether the server ends this watch. A draining one ends only those of Balsa's informers, which state
+        a preference for bookmarks and resume by themselves."""
+        core = self._ctx.core
+        return core.stopping.is_set() or (core.is_retiring and _preferred_interval_s(self._ctx) > 0)
 
     def _choose_timeout_s(self) -> float:
         asked_s = self._options.timeout_s
@@ -217,6 +231,12 @@ class Session:
         if batch:
             await write(b"".join(batch))
         self._start.initial = []
+
+    async def _send_missed(self, write: Write) -> None:
+        missed, self._start.missed = self._start.missed, ()
+        for at in range(0, len(missed), BATCH_CHANGES):
+            if frames := await self._frames(list(missed[at : at + BATCH_CHANGES])):
+                await write(b"".join(frames))
 
     async def _send_changes(self, write: Write) -> bool:
         """Send the next batch of changes to the watch's client, and return False if there were

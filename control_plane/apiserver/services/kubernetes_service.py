@@ -6,6 +6,7 @@ of all keys, so the address of a dead apiserver is removed, unless another one s
 
 from __future__ import annotations
 
+from contextlib import suppress
 from copy import deepcopy
 
 from component_base.program import logs
@@ -19,7 +20,7 @@ from control_plane.apiserver.services.repair import Repair
 from control_plane.apiserver.storage import codec
 from control_plane.apiserver.system_storage import SystemStorage
 from store.client.client import StoreClient
-from store.client.errors import StoreError
+from store.client.errors import LeaseNotFound, StoreError
 from store.client.types import prefix_end
 
 LEASE_TTL_S = 15
@@ -58,10 +59,20 @@ class KubernetesService:
             await tick(RENEW_INTERVAL_S)
             try:
                 await core.freshness.store_revision()  # keeps the health check up to date on an idle server
-                await self._reconcile(core)
+                await (self._give_up_lease(core) if core.is_retiring else self._reconcile(core))
                 await self._repair.look(core)
             except (StoreError, StatusError) as error:
                 log.warning("cannot renew this server's endpoint", reason=error)
+
+    @property
+    def is_endpoint(self) -> bool:
+        """Tell whether this server holds the lease that keeps it among the Service's endpoints."""
+        return bool(self._lease)
+
+    async def _give_up_lease(self, core: Core) -> None:
+        with suppress(LeaseNotFound):
+            await self.withdraw(core)
+        self._lease, self._reconciled = 0, ()
 
     async def withdraw(self, core: Core | None = None) -> None:
         """Remove this API server from the endpoints of the `kubernetes` Service on a clean stop, by revoking its

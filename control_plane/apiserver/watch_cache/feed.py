@@ -1,7 +1,8 @@
 """Fills the caches: one consistent read of `/registry/`, then one watch from the revision after it.
 
 The first read is at a somewhat older revision, if the store still has it. So a server that has just started has a
-history, and clients whose watches a restart has ended can resume them without a relist.
+history, and clients whose watches a restart has ended can resume them without a relist. `replay` reads
+what a watch needs from before that.
 
 `revision` is the revision of *every* cache, because all of them are fed by the same watch; a list that must be
 consistent asks the store for its revision and waits here until the feed has it. When the store has compacted what
@@ -20,8 +21,9 @@ from component_base.program import logs
 from component_base.program.ticks import tick
 from control_plane.apiserver.storage import codec, keys
 from control_plane.apiserver.storage.migration import migrate
-from control_plane.apiserver.watch_cache.cache import AGE_STEP_S, ResourceCache
-from control_plane.apiserver.watch_cache.entry import Entry, Normal, NormalizedEntry
+from control_plane.apiserver.watch_cache.cache import AGE_STEP_S, ResourceCache, TooOld
+from control_plane.apiserver.watch_cache.entry import Change, Entry, Normal, NormalizedEntry
+from control_plane.apiserver.watch_cache.replay import Replay
 from store.client.client import StoreClient
 from store.client.errors import Compacted, StoreError, Unavailable
 from store.client.pages import PageSize
@@ -60,6 +62,7 @@ class Feed:
         self._stream: Watch | None = None
         self._asking: asyncio.Task[None] | None = None
         self._refill = False
+        self._replay = Replay(client, self._entry)
         self.observer: Callable[[Event], None] | None = None  # called for each change, after the caches
 
     @property
@@ -82,6 +85,18 @@ class Feed:
         if found is None:
             found = self._caches[prefix] = ResourceCache(self._floor)
         return found
+
+    async def before_history(self, group: str, resource: str, revision: int) -> list[Change]:
+        """Return a resource's changes from after `revision` to the beginning of its cache's history.
+
+        Raises StoreError, and TooOld unless the history begins so late only because the cache was loaded then.
+        """
+        floor = self.cache(group, resource).floor
+        if floor > self._floor or revision < self._first:
+            raise TooOld(floor)
+        can_ask = self._stream is not None and await self._stream.request_progress()
+        collection = keys.collection(group, resource)
+        return await self._replay.changes(collection, revision, floor, can_ask and self._trust_progress)
 
     def set_normal(self, group: str, resource: str, normalize: Callable[[bytes], bytes]) -> None:
         """Set the function that prunes and defaults a custom resource's cached objects before they are served."""
