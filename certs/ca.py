@@ -2,8 +2,8 @@
 
 A cluster has three: one for the cluster (servers, users, nodes), one for the store (members and their clients
 only: a certificate that the cluster signs for a user must never open the store) and one for front proxies.
-Keys are ECDSA P-256. A CA lives ten years; a leaf a short time, after which it is renewed in place and the
-processes that use it read it again (`certs.tls.Reloader`).
+Keys are ECDSA P-256. A CA lives ten years; a leaf by default a short time, after which it is renewed in place and
+the processes that use it read it again (`certs.tls.Reloader`).
 """
 
 from __future__ import annotations

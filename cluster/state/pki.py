@@ -1,8 +1,10 @@
 """Issues and renews the certificates that a cluster needs.
 
-Three authorities (see `certs.ca`) sign leaves that live a week; `ensure` makes what is missing and renews
-what is not valid yet, or has less than half a week left. It runs at every start; in a running cluster,
-`cluster.supervisor.renewal` sees to it.
+Three authorities (see `certs.ca`) sign the leaves. Those that people copy, and the store's, live a week. The
+others never leave the directory that has their authority's key too, and renewing them would restart processes and
+cut users' streams; they live as long as an authority. `ensure` makes what is missing and renews what is not valid
+yet, or has less than half a week left. It runs at every start; in a running cluster, `cluster.supervisor.renewal`
+sees to it.
 """
 
 from __future__ import annotations
@@ -18,7 +20,7 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 
 from certs import serviceaccount
-from certs.ca import LEAF_LIFETIME, CertificateAuthority, KeyPair, Validity, as_pkcs8, public_pem
+from certs.ca import CA_LIFETIME, LEAF_LIFETIME, CertificateAuthority, KeyPair, Validity, as_pkcs8, public_pem
 from certs.errors import Unreadable
 from certs.files import PUBLIC_MODE, write_atomic
 from certs.kubeconfig import KubeConfig
@@ -83,6 +85,15 @@ def validity(home: Home, spec: ClusterSpec) -> Validity:
 
 def validity_of_authorities(home: Home) -> Validity:
     return _common_validity(home, AUTHORITIES)
+
+
+def validity_of_lasting(home: Home, spec: ClusterSpec) -> Validity:
+    """Return the period during which the certificates are valid that no process reads again."""
+    return _common_validity(home, [*AUTHORITIES, *(each.file for each in leaves(spec) if _is_lasting(each))])
+
+
+def _is_lasting(leaf: Leaf) -> bool:
+    return leaf.authority != "store-ca" and leaf.file != "admin"
 
 
 def _common_validity(home: Home, names: Iterable[str]) -> Validity:
@@ -173,9 +184,10 @@ def _kubeconfig_matches(config: Path, wanted: KubeConfig) -> bool:
 
 
 def _issue_leaf(authority: CertificateAuthority, leaf: Leaf) -> KeyPair:
+    lifetime = CA_LIFETIME if _is_lasting(leaf) else LEAF_LIFETIME
     if leaf.sans:
-        return authority.issue_peer(leaf.common_name, leaf.sans, leaf.organizations)
-    return authority.issue_client(leaf.common_name, leaf.organizations)
+        return authority.issue_peer(leaf.common_name, leaf.sans, leaf.organizations, lifetime)
+    return authority.issue_client(leaf.common_name, leaf.organizations, lifetime)
 
 
 def _is_fresh(cert: Path, key: Path, authority: CertificateAuthority, sans: Sequence[str]) -> bool:

@@ -1,10 +1,10 @@
 """Keep the certificates of a running cluster valid by the wall clock, and have its processes use them.
 
 A laptop sleeps and a clock is set, while the monotonic clock notices neither. So the supervisor looks at the dates
-every time it tidies, and whenever `balsa up` asks. Members of the store read renewed files by themselves. Other
-processes keep certificates in TLS contexts and in open connections, so they are restarted, while pods run on:
-one at a time, each ready before the next, while their previous certificates are still valid, and all at once when
-these are not.
+every time it tidies, and whenever `balsa up` asks. Members of the store and API servers read the weekly
+certificates again by themselves, and most other processes hold only lasting ones (`cluster.state.pki`). Whoever
+else holds a renewed one is restarted, while pods run on: one at a time, each ready before the next, while the
+previous certificates are still valid, and all at once when these are not.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from certs.ca import Validity
 from certs.errors import CertsError
 from cluster import control
 from cluster.cluster_spec import ClusterSpec
+from cluster.components import COMPONENTS
 from cluster.components.child import Child, State
 from cluster.errors import ClusterError
 from cluster.home import Home
@@ -31,7 +32,7 @@ from cluster.supervisor.restarts import STOP_GRACE_S
 from cluster.supervisor.succession import ReplaceableSupervisor
 from component_base.program import logs
 
-RELOADING = ("store",)  # components that need no restart for a new leaf
+RELOADING = ("store", "apiserver")  # components that need no restart for a new weekly certificate
 _ROLLOUT = "rollout"
 
 log = logs.get("supervisor")
@@ -46,7 +47,7 @@ class Renewal:
         self._home = home
         self._spec = spec
         self._held = pki.validity(home, spec())  # when all certificates that processes may hold are valid
-        self._authorities = pki.validity_of_authorities(home)
+        self._lasting = pki.validity_of_lasting(home, spec())
         self._outdated: dict[int, Validity] = {}  # by PID, the validity of its old certificates
 
     def look(self, children: Mapping[str, Child], now: datetime.datetime) -> list[Child]:
@@ -69,13 +70,19 @@ class Renewal:
 
     def _renew_certificates(self, alive: Mapping[int, Child], now: datetime.datetime) -> None:
         pki.ensure(self._home, self._spec())
-        can_reload = now in self._held and not pki.is_due(self._authorities, now)
         for pid, child in alive.items():
-            if not (can_reload and child.process.component in RELOADING):
+            if self._needs_restart(child.process.component, now):
                 self._outdated[pid] = self._outdated.get(pid, self._held) & self._held
         log.info("renewed the certificates", were_valid=now in self._held)
         self._held = pki.validity(self._home, self._spec())
-        self._authorities = pki.validity_of_authorities(self._home)
+        self._lasting = pki.validity_of_lasting(self._home, self._spec())
+
+    def _needs_restart(self, component: str, now: datetime.datetime) -> bool:
+        if pki.is_due(self._lasting, now):
+            return True
+        if component in RELOADING:
+            return now not in self._held  # they would look at their files too late
+        return any(each.authority == "store-ca" for each in COMPONENTS[component].leaves(self._spec()))
 
 
 class RenewingSupervisor(ReplaceableSupervisor):

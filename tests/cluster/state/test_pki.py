@@ -81,7 +81,8 @@ def test_a_key_that_does_not_fit_is_written_anew(home, source, wrong, written):
 @pytest.mark.parametrize(("days", "authorities"), [(4, []), (-400, sorted(pki.AUTHORITIES))])
 def test_what_is_due_is_renewed_and_an_authority_keeps_its_key(home, monkeypatch, days, authorities):
     monkeypatch.setattr(pki, "_now", lambda: NOW + datetime.timedelta(days))
-    leaves = {"client.crt", "client.key", "client.kubeconfig", "peer.crt", "peer.key"}
+    lasting = {"client.crt", "client.key", "client.kubeconfig"} if authorities else set()
+    leaves = {"peer.crt", "peer.key", *lasting}
     assert set(written_by_a_start(home)) == leaves | {f"{each}.crt" for each in authorities}
 
 

@@ -82,7 +82,7 @@ def test_all_certificates_are_valid_after_a_jump(
     previous.verify_directly_issued_by(x509.load_pem_x509_certificate((home.pki / "ca.crt").read_bytes()))
 
 
-@pytest.mark.parametrize("days", [8, -8])
+@pytest.mark.parametrize("days", [4000, -8])
 @pytest.mark.parametrize("by_a_command", [False, True])
 def test_after_a_jump_all_processes_restart_at_once(
     home: Home,
@@ -102,18 +102,38 @@ def test_after_a_jump_all_processes_restart_at_once(
     assert renewal.look(children, now) == []
 
 
-def test_in_good_time_they_restart_one_by_one_and_the_store_not_at_all(
-    home: Home, spec: spec_file.ClusterSpec, children: dict[str, Child], jump: Jump
-) -> None:
+def test_the_weekly_renewal_restarts_nothing(home, spec, children, jump):
+    renewal = Renewal(home, lambda: spec)
+    for days in range(4, 40, 4):
+        assert renewal.look(children, now := jump(days)) == []
+        assert not pki.is_due(pki.validity(home, spec), now)
+        for copied in ("admin", "store-client"):
+            assert (
+                ca.Validity.of((home.pki / f"{copied}.crt").read_bytes()).not_after <= now + ca.LEAF_LIFETIME
+            )
+
+
+def test_after_a_long_sleep_only_the_store_and_its_clients_restart(home, spec, children, jump):
+    renewal = Renewal(home, lambda: spec)
+    assert restart(renewal.look(children, jump(8))) == ["store-1", "apiserver-1"]
+
+
+def test_the_weekly_certificates_of_an_earlier_release_are_replaced_one_by_one(
+    home, spec, children, jump, monkeypatch
+):
+    with monkeypatch.context() as earlier:
+        earlier.setattr(pki, "CA_LIFETIME", ca.LEAF_LIFETIME)
+        (home.pki / "node-1.crt").unlink()
+        pki.ensure(home, spec)
     renewal, now = Renewal(home, lambda: spec), jump(4)
-    looks = [restart(renewal.look(children, now)) for _ in children]
-    assert looks == [*([name] for name in children if name != "store-1"), []]
+    assert [restart(renewal.look(children, now)) for _ in children] == [[name] for name in children]
+    assert renewal.look(children, jump(8)) == []
 
 
 def test_a_paused_process_restarts_when_it_goes_on(
     home: Home, spec: spec_file.ClusterSpec, children: dict[str, Child], jump: Jump
 ) -> None:
-    renewal, now = Renewal(home, lambda: spec), jump(8)
+    renewal, now = Renewal(home, lambda: spec), jump(-8)
     children["node-1"].state = State.PAUSED
     assert "node-1" not in restart(renewal.look(children, now))
     children["node-1"].state = State.RUNNING
@@ -123,7 +143,7 @@ def test_a_paused_process_restarts_when_it_goes_on(
 def test_a_renewal_that_failed_is_tried_again(
     home: Home, spec: spec_file.ClusterSpec, children: dict[str, Child], jump: Jump
 ) -> None:
-    renewal, now = Renewal(home, lambda: spec), jump(8)
+    renewal, now = Renewal(home, lambda: spec), jump(-8)
     obstacle = home.pki / "node-1.key"
     obstacle.unlink()
     obstacle.mkdir()
