@@ -169,6 +169,7 @@ class ProcessStatus(ProcessPlan):
     faults: NotRequired[list[str]]  # for display; `cut_off` is for decisions
     cut_off: NotRequired[bool]
     shortage: NotRequired[str]  # a value of `Shortage`, if that caused the last exit
+    draining: NotRequired[bool]  # it takes no new connections, and ends with its last one
 
 
 class Scaling(TypedDict):

@@ -33,7 +33,8 @@ def victims(home: Home) -> dict[str, str]:
         raise ClusterError(
             "an earlier release of Balsa runs this cluster; `balsa up` restarts it with this one"
         )
-    running = {row["name"]: row["component"] for row in status["processes"] if row["state"] != "stopped"}
+    rows = (row for row in status["processes"] if row["state"] != "stopped" and not row.get("draining"))
+    running = {row["name"]: row["component"] for row in rows}
     return {**running, control.SUPERVISOR: control.SUPERVISOR}
 
 

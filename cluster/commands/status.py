@@ -349,4 +349,6 @@ def _process_role(row: health.Row, leader: str | None) -> str:
     component = COMPONENTS[row["component"]]
     if component.leader:
         return "leader" if row["name"] == leader else component.follower if leader else "-"
+    if row.get("draining"):
+        return "draining"
     return "active" if row["state"] == "running" else "-"

@@ -143,4 +143,5 @@ COMPONENT = Component(
     not_back=_not_back,
     parting_s=PARTING_S,
     uses_network=True,
+    added_flags=("--create-defaults=false",),
 )

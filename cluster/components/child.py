@@ -48,3 +48,5 @@ class Child:
     is_executed: bool = False  # it runs the code that was on the disk at its start, not the supervisor's
     is_hung: bool = False  # it is being killed because it hangs
     shortage: Shortage | None = None  # the cause of its last exit, or why it could not be started
+    is_added: bool = False  # autoscaling has started it
+    is_draining: bool = False  # autoscaling no longer needs it, and it ends when its last client has left

@@ -106,7 +106,8 @@ class Component:
     has taken a previous one's place cannot do its work yet, and is empty when it can. `leader` names the process
     that leads; what the others are then called is `follower`. `parting_s`: so long before it ends, a process that
     leaves others behind is told by SIGUSR1 to send its clients to them. `at_first_use`: not started before somebody
-    asks the supervisor for it. `uses_network`: it works inside the cluster's network namespaces.
+    asks the supervisor for it. `uses_network`: it works inside the cluster's network namespaces. `added_flags`
+    are for a process that autoscaling starts. SIGUSR2 tells one to drain, and SIGHUP takes that back.
     """
 
     name: str
@@ -129,6 +130,7 @@ class Component:
     parting_s: float = 0.0
     at_first_use: bool = False
     uses_network: bool = False
+    added_flags: tuple[str, ...] = ()
 
     def processes(self, spec: ClusterSpec) -> list[str]:
         """List the names of this component's processes in a cluster."""

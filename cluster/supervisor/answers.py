@@ -96,6 +96,7 @@ class AnsweringSupervisor(ReplacingSupervisor):
             "faults": leases.of(process.name) if leases is not None else [],
             "cut_off": leases is not None and leases.is_cut_off(process.name),
             "shortage": child.shortage or "",
+            "draining": child.is_draining,
         }
 
     def _fault_leases(self) -> Leases:

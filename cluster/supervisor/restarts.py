@@ -1,9 +1,9 @@
 """The supervisor's state, and how it starts processes and restarts those that die.
 
 A process that dies is started again at once the first time, then after a delay that doubles from
-`RESTART_DELAY_S` to `RESTART_DELAY_LIMIT_S`; one that has run for `STABLE_S` starts with no delay again. One that
-ends for good, as its exit status says, is left alone; one that must not be started now waits until it may.
-One that the kernel cannot start counts as having ended.
+`RESTART_DELAY_S` to `RESTART_DELAY_LIMIT_S`; one that has run for `STABLE_S` starts with no delay again, and so
+does one that somebody has killed with SIGKILL. One that ends for good, as its exit status says, is left alone; one
+that must not be started now waits until it may. One that the kernel cannot start counts as having ended.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from cluster import source
+from cluster.components import COMPONENTS
 from cluster.components.child import Child, State
 from cluster.components.plan import Process
 from cluster.errors import NoSuchProcess
@@ -81,7 +82,8 @@ class RestartingSupervisor:
     def _start(self, child: Child) -> None:
         process = child.process
         passed = [self.sockets[name].fileno() for name in process.listen if name in self.sockets]
-        argv = [*process.argv, *(f"--listen-fd={descriptor}" for descriptor in passed)]
+        added = COMPONENTS[process.component].added_flags if child.is_added else ()
+        argv = [*process.argv, *added, *(f"--listen-fd={descriptor}" for descriptor in passed)]
         child.is_executed = self._needs_exec(child)
         try:
             child.pid, child.handles = spawn.component(self.home, process, argv, passed, child.is_executed)
@@ -199,7 +201,7 @@ class RestartingSupervisor:
         if self.stopping:
             child.state = State.STOPPED
             return
-        if child.kill_at:
+        if child.kill_at or child.is_draining:
             self._succeed(child)
             return
         if status is not None and (meaning := child.process.final.get(os.waitstatus_to_exitcode(status))):
@@ -207,6 +209,7 @@ class RestartingSupervisor:
             log.warning("process ended for good", process=child.process.name, how=child.last_exit)
             return
         ran_s = time.monotonic() - child.started_at
+        was_killed |= status == signal.SIGKILL and child.shortage is None  # by a user, not for lack of memory
         self._restart_later(child, is_stable=ran_s >= STABLE_S or child.restarts == 0 or was_killed)
 
     def _shortage_of(self, status: int | None) -> Shortage | None:

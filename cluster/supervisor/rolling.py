@@ -142,7 +142,7 @@ def _needed_first(rows: Sequence[Row], name: str) -> list[Row]:
     if own is None or own["component"] not in _REPLICATED or health.absence(own):
         return []
     others = (row for row in rows if row["component"] == own["component"] and row is not own)
-    return [row for row in others if row["state"] != "stopped"]
+    return [row for row in others if row["state"] != "stopped" and not row.get("draining")]
 
 
 def _may_renew(own: Row, rows: Iterable[Row]) -> bool:

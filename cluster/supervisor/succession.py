@@ -26,6 +26,7 @@ _LOST_STANDBYS, _LOST_STANDBY_INTERVAL_S = (
     8,
     2.0,
 )
+_SHORTEST_LIFE_S = 0.05  # a supervisor that ends sooner after its takeover has probably failed by itself
 
 log = logs.get("supervisor")
 
@@ -42,6 +43,7 @@ class ReplaceableSupervisor(Supervisor):
         self._known_to_standby: tuple[object, object] = (None, None)
         self._claims_due_at = 0.0
         self._standby_budget = Budget(_LOST_STANDBYS, _LOST_STANDBY_INTERVAL_S)
+        self._took_over_at = -math.inf
         self._afterwards: Callable[[], None] | None = None  # this is called once the answer is sent
 
     def adopt(self, previous: record.Record) -> None:
@@ -104,6 +106,7 @@ class ReplaceableSupervisor(Supervisor):
                 (each.process, each.pid, each.state, each.kill_at, each.resume_at, each.is_outdated)
                 for each in (*self.children.values(), *self.helpers)
             ],
+            [name for name, each in self.children.items() if each.is_draining],
             [*self.sockets.values(), *self._freezers],
             self.leases.ids() if self.leases is not None else [],
             (self.stopping, self.owner),
@@ -112,6 +115,7 @@ class ReplaceableSupervisor(Supervisor):
     def _take_over(self) -> None:
         self._handle_signals()
         self._afterwards = None
+        self._forgive_kill()
         fork.become_subreaper()
         with contextlib.suppress(OSError):  # such as a full disk
             self.home.note_pid(self._lock)
@@ -119,6 +123,13 @@ class ReplaceableSupervisor(Supervisor):
         self.facts |= {"supervisor_pid": os.getpid(), "takeovers": self.facts.get("takeovers", 0) + 1}
         if self.home.faults.exists():
             self._fault_leases().heal_unknown()
+
+    def _forgive_kill(self) -> None:
+        """Refill the budget of standbys if somebody has killed the last supervisor. Without a standby, the next
+        kill would end the cluster."""
+        before, self._took_over_at = self._took_over_at, time.monotonic()
+        if self._took_over_at - before >= _SHORTEST_LIFE_S and not self._oom_kills.are_recent():
+            self._standby_budget = Budget(_LOST_STANDBYS, _LOST_STANDBY_INTERVAL_S)
 
     def _send_heartbeat(self) -> None:
         self._standby.beat()

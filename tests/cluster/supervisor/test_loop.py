@@ -97,6 +97,22 @@ def test_a_kill_on_request_brings_no_delay(cluster):
     assert cluster.processes.starts == [(10.0, "node-1")] * 3
 
 
+@pytest.mark.parametrize("is_out_of_memory", [False, True])
+def test_kill_9_brings_no_delay_unless_the_kernel_sent_it(cluster, monkeypatch, is_out_of_memory):
+    monkeypatch.setattr(cluster.supervisor._oom_kills, "are_recent", lambda: is_out_of_memory)
+    for _ in range(5):
+        cluster.processes.end(cluster.processes["node-1"], signal.SIGKILL)
+        cluster.clock.sleep(2)
+    assert (cluster.log().count("restart_in_s=0.0") == 5) is not is_out_of_memory
+
+
+def test_the_supervisor_has_a_standby_after_twenty_kills_in_a_row(cluster):
+    for _ in range(20):
+        assert "killed" in cluster.balsa("kill supervisor")
+        cluster.clock.sleep(0.1)
+    assert "replaced 20 times" in cluster.balsa("status")
+
+
 def test_a_member_that_was_removed_stays_stopped(cluster):
     cluster.processes.end(cluster.processes["store-1"], 4 << 8)
     cluster.clock.sleep(60)
@@ -254,9 +270,52 @@ def test_the_number_of_api_servers_follows_the_load(sim):
     sim.clock.sleep(100)
     assert sim.log() == text("""
         15.00 INFO changing process=apiserver-2 to_end=False
-        25.00 INFO changing process=apiserver-2 to_end=True
+        25.00 INFO draining process=apiserver-2
     """)
+    assert "--create-defaults=false" in set(sim.processes["apiserver-2"].argv) - set(
+        sim.processes["apiserver-1"].argv
+    )
+    sim.processes.end(sim.processes["apiserver-2"], 0)
+    sim.clock.sleep(20)
+    assert sim.processes.names() == [row["name"] for row in sim.ask("status")["processes"]][::-1]
     assert sim.processes.names() == ["apiserver-1", "store-1"]
+
+
+@pytest.fixture
+def draining(sim):
+    sim.up(f"{SMALL} --nodes 0 --apiservers 2..3")
+    sim.up("--apiservers 1..3")
+    sim.supervisor.numbers._cpu_s = lambda _: 0.0
+    sim.clock.sleep(300)
+    assert sim.row("apiserver-2")["draining"]
+    return sim
+
+
+def signals_to(sim, name):
+    return [signal_name for _, process, signal_name in sim.processes.signals if process == name]
+
+
+def test_a_server_drains_for_as_long_as_it_takes_and_up_leaves_it_alone(draining):
+    draining.up("")
+    assert signals_to(draining, "apiserver-2") == ["SIGUSR2"]
+    assert "draining" in draining.balsa("status")
+
+
+@pytest.mark.parametrize("by_load", [True, False])
+def test_a_draining_server_serves_again_when_it_is_needed(draining, by_load):
+    pid = draining.row("apiserver-2")["pid"]
+    if by_load:
+        draining.supervisor.numbers._cpu_s = lambda _: draining.clock.elapsed_s
+        draining.clock.sleep(3)
+    else:
+        draining.up("--apiservers 2")
+    assert pick(draining.row("apiserver-2"), "pid draining") == (pid, False)
+    assert signals_to(draining, "apiserver-2") == ["SIGUSR2", "SIGHUP"]
+
+
+def test_a_draining_server_does_not_outlast_its_settings(draining):
+    draining.up("--flag apiserver=--event-ttl=2h")
+    assert draining.processes.names() == ["apiserver-1", "store-1"]
 
 
 @pytest.mark.parametrize(
@@ -385,18 +444,19 @@ def days_later(monkeypatch, days):
 def test_certificates_that_are_due_are_renewed_in_a_rollout(cluster, monkeypatch):
     assert cluster.ask("renew") == {"restarted": []}
     days_later(monkeypatch, 4)
+    monkeypatch.setattr(pki, "LEAF_LIFETIME", datetime.timedelta(days=8000))  # the lasting ones are due too
     cluster.clock.sleep(55)
     assert cluster.processes.starts == [(30.0, "helper")]
     assert cluster.processes.signals == []
-    assert cluster.ask("pending") == {"processes": ["apiserver-1", "node-1", "scheduler-1"]}
+    assert cluster.ask("pending") == {"processes": ["store-1", "apiserver-1", "node-1", "scheduler-1"]}
     assert (
         cluster.balsa("up").splitlines()[0]
-        == "the certificates were renewed; restarting apiserver-1, node-1, scheduler-1"
+        == "the certificates were renewed; restarting store-1, apiserver-1, node-1, scheduler-1"
     )
 
 
 def test_with_expired_ones_everything_restarts_at_once(cluster, monkeypatch):
-    days_later(monkeypatch, 8)
+    days_later(monkeypatch, 4000)
     cluster.processes.stubborn.add("node")
     assert cluster.ask("renew") == {"restarted": ["store-1", "apiserver-1", "node-1", "scheduler-1"]}
     cluster.clock.sleep(11)
