@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cluster.supervisor import fork
-from node import subordinate_ids
+from node import linux, subordinate_ids
 from node.network import fabric
 from node.runtime.process.isolation import Isolation
 from node.runtime.process.shim.probe import probe
@@ -54,7 +54,7 @@ class Host:
 def describe() -> Host:
     """Describe this machine. The process must have one thread. Raises ClusterError."""
     allowed, isolation = fabric.capabilities(), _probe_isolation()
-    is_root = os.geteuid() == 0
+    is_root = linux.is_privileged()
     return Host(
         distributions=distributions(),
         is_root=is_root,

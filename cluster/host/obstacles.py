@@ -65,6 +65,10 @@ class Obstacle(NamedTuple):
 
 def find(host: Host) -> list[Obstacle]:
     """List all obstacles at once, also those that would show only after the first is gone."""
+    if (
+        host.is_container and host.without_namespaces
+    ):  # only another container helps, which may lack nothing else
+        return list(_namespace_obstacles(host))
     return [*_namespace_obstacles(host), *_overlay_obstacles(host), *_user_mapping_obstacles(host)]
 
 

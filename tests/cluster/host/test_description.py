@@ -27,8 +27,10 @@ def machine(tmp_path, monkeypatch):
     monkeypatch.setattr(description.fork, "call_in_child", lambda _: {"isolated": False, "reason": "no"})
 
 
-def test_all_that_a_user_lacks_is_found_although_nothing_can_be_tried(machine, monkeypatch):
-    monkeypatch.setattr(os, "geteuid", lambda: 1000)
+@pytest.mark.parametrize("uid", [1000, 0], ids=["a user", "root without capabilities"])
+def test_all_that_a_user_lacks_is_found_although_nothing_can_be_tried(machine, monkeypatch, uid):
+    monkeypatch.setattr(os, "geteuid", lambda: uid)
+    monkeypatch.setattr(description.linux, "effective_capabilities", lambda: 0)
     host = description.describe()
     assert (host.distributions, host.restrictions) == (("ubuntu", "debian"), RESTRICTED)
     assert (host.without_namespaces, host.without_network) == ("no", "not root; refused")
@@ -36,7 +38,7 @@ def test_all_that_a_user_lacks_is_found_although_nothing_can_be_tried(machine, m
 
 
 def test_root_needs_neither_user_namespaces_nor_subordinate_ids(machine, monkeypatch):
-    monkeypatch.setattr(os, "geteuid", lambda: 0)
+    monkeypatch.setattr(description.linux, "is_privileged", lambda: True)
     host = description.describe()
     assert (host.restrictions, host.has_id_helpers, host.lacking_ids) == ({}, True, None)
 
@@ -46,7 +48,7 @@ def test_root_needs_neither_user_namespaces_nor_subordinate_ids(machine, monkeyp
     [(1000, "", "newuidmap failed"), (1000, "newuidmap is not installed", ""), (0, "", "")],
 )
 def test_the_mapping_is_tried_once_nothing_is_missing(machine, monkeypatch, uid, missing, expected):
-    monkeypatch.setattr(os, "geteuid", lambda: uid)
+    monkeypatch.setattr(description.linux, "is_privileged", lambda: uid == 0)
     monkeypatch.setattr(description.fork, "call_in_child", lambda _: {"isolated": True})
     monkeypatch.setattr(subordinate_ids, "find", lambda: subordinate_ids.Ranges(missing=missing))
     monkeypatch.setattr(subordinate_ids, "run_inside", lambda _: "newuidmap failed")

@@ -47,7 +47,7 @@ def test_a_machine_that_allows_everything_has_no_obstacle():
         (Host(lacking_ids=("ann", "1-2")), f"{ONE_USER}you have no subordinate UIDs.", "--fix"),
         (Host(without_mapping="no"), f"{ONE_USER}your subordinate IDs cannot be mapped (no).", "reinstall"),
         (Host(without_mapping="no", has_changed_group=True), "cannot be mapped", "in place of `newgrp`"),
-        (replace(UBUNTU, is_container=True, has_id_helpers=True), "this container may not", "--privileged"),
+        (replace(UBUNTU, is_container=True), "this container may not", "--privileged"),
         (REFUSED, "namespaces are refused (Operation not permitted)", "An administrator"),
         (Host(without_overlays="No such device"), "overlays cannot be mounted", "5.11 or newer"),
         (Host(is_root=True, without_overlays="No such device"), "images cannot run", "modprobe overlay`."),
