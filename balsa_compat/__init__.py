@@ -4,6 +4,7 @@
     hook.py      decides whether a process gets the import hook; each of the six packages asks it
     serving.py   the import hook
     adapters.py  lets a function accept its earlier arguments beside today's
+    records.py   lets a class be used as the dataclass or named tuple that it was
 
 The other modules implement, on top of today's code, the released names that it no longer needs:
 

@@ -12,7 +12,7 @@ from types import CodeType, ModuleType
 from typing import Any
 
 from balsa_compat.hook import OURS
-from balsa_compat.table import CALLS, MODULES, NAMES
+from balsa_compat.table import CALLS, MIXINS, MODULES, NAMES
 
 Function = Callable[..., Any]
 
@@ -23,7 +23,7 @@ class Finder:
     def find_spec(self, name: str, path: Sequence[str] | None, target: object = None) -> ModuleSpec | None:
         if (today := name_today(name)) != name:
             return _moved(name, today)
-        return _completed(name, path) if name in NAMES or name in CALLS else None
+        return _completed(name, path) if name in NAMES or name in CALLS or name in MIXINS else None
 
 
 def name_today(name: str) -> str:
@@ -47,7 +47,7 @@ def _moved(name: str, today: str) -> ModuleSpec | None:
 
 
 def _completed(name: str, path: Sequence[str] | None) -> ModuleSpec | None:
-    """Make the spec of a module of today, whose import also gives it its rows of NAMES and CALLS."""
+    """Make the spec of a module of today, whose import also gives it its rows of NAMES, CALLS and MIXINS."""
     spec = PathFinder.find_spec(name, path)
     if spec is not None and spec.origin is not None:
         spec.loader = _Completing(name, spec.origin)
@@ -93,6 +93,16 @@ class _Completing(SourceFileLoader):
             owner, _, member = name.rpartition(".")
             holder = getattr(module, owner) if owner else module
             setattr(holder, member, _either(getattr(holder, member), target, member))
+        for name, target in MIXINS.get(self.name, {}).items():
+            _mix_in(getattr(module, name), resolve(target, name))
+
+
+def _mix_in(owner: type, mixin: type) -> None:
+    """Give a class the methods and properties of `mixin` that it lacks."""
+    for name, member in vars(mixin).items():
+        is_method = hasattr(member, "__get__") and name not in ("__dict__", "__weakref__")
+        if is_method and not hasattr(owner, name):
+            setattr(owner, name, member)
 
 
 def _lost_names(module: ModuleType, names: dict[str, str]) -> Callable[[str], Any]:

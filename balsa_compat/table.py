@@ -2,10 +2,13 @@
 
 Moved a module? Add `old: new` to MODULES, and rename it in the other rows. A package's row covers its modules.
 Moved or removed a function, class or method? Add it to NAMES; what today's code does not need lives here.
-Changed its parameters? Add an adapter with the old ones to CALLS. `make test-upgrade` says what is missing.
+Changed its parameters? Add an adapter with the old ones to CALLS.
+Did a class lose a base, or stop being a dataclass or a named tuple? Add what stands for that to MIXINS.
+`make test-upgrade` says what is missing.
 
-NAMES and CALLS are keyed by today's module, and a module that left a moved package by that package's new name.
-A row points to `module:attribute`, or to `module` if the name is the same there; `*` stands for every other name.
+NAMES, CALLS and MIXINS are keyed by today's module, and a module that left a moved package by that package's new
+name. A row points to `module:attribute`, or to `module` if the name is the same there; `*` stands for every
+other name.
 """
 
 MODULES = {
@@ -1064,4 +1067,37 @@ CALLS = {
     "store.raft.replication": {"Replication.__init__": "balsa_compat.store:replication"},
     "store.raft.requests": {"Requests.read": "balsa_compat.store"},
     "store.raft.storage": {"Storage.__init__": "balsa_compat.store:storage", "has_log": "balsa_compat.store"},
+}
+
+_DATACLASS = "balsa_compat.records:Dataclass"
+_BUFFERED = "component_base.transport.data_protocol:DataProtocol"
+
+# The class gets those members of the mixin that it lacks.
+MIXINS = {
+    "cluster.commands": {"Command": _DATACLASS},
+    "component_base.transport.http2_sender": {"Outgoing": _DATACLASS},
+    "component_base.transport.http_connection": {"Connection": _BUFFERED},
+    "component_base.transport.http_parser": dict.fromkeys(("Data", "End", "Head"), _DATACLASS),
+    "control_plane.apiserver.authz.interface": {"Attributes": _DATACLASS},
+    "control_plane.apiserver.handlers.options": {"WriteOptions": _DATACLASS},
+    "control_plane.apiserver.routes": {"RequestInfo": _DATACLASS},
+    "control_plane.apiserver.storage.objects": {"Also": _DATACLASS, "Stored": _DATACLASS},
+    "node.ingress.proxy.client_side": {"ClientConnection": _BUFFERED},
+    "node.ingress.proxy.server_side": {"ServerConnection": _BUFFERED},
+    "node.proxy.endpoints": {"Backend": _DATACLASS},
+    "node.proxy.rules": {"Listener": _DATACLASS},
+    "store.api.grpc.events": {
+        "ConnectionFailed": _DATACLASS,
+        "DataReceived": _DATACLASS,
+        "Drained": _DATACLASS,
+        "PingReceived": _DATACLASS,
+        "PongReceived": _DATACLASS,
+        "RequestStarted": _DATACLASS,
+        "StreamReset": _DATACLASS,
+    },
+    "store.api.grpc.server": {"GrpcConnection": _BUFFERED},
+    "store.api.http1": {"HttpConnection": _BUFFERED},
+    "store.client.types": dict.fromkeys(("Compare", "DeleteOp", "PutOp", "RangeOp", "TxnOp"), _DATACLASS),
+    "store.raft.entry": {"Group": "balsa_compat.records:NamedTuple"},
+    "store.raft.proposals": {"Proposal": _DATACLASS},
 }

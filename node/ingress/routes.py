@@ -20,8 +20,6 @@ from enum import IntEnum
 from typing import Any
 from urllib.parse import parse_qsl, unquote
 
-import msgspec
-
 from node.ingress.basic_auth import BasicAuth
 from node.ingress.cors import Cors
 
@@ -164,7 +162,8 @@ def _is_plain(part: Route | Destination) -> bool:
     return all(getattr(part, each.name) in (each.default, NO_CHANGES) for each in others)
 
 
-class Asked(msgspec.Struct):
+@dataclass(slots=True)
+class Asked:
     """The parts of a request that routes match on. `header` returns a header's value, or None if it is missing."""
 
     host: str
@@ -172,7 +171,7 @@ class Asked(msgspec.Struct):
     method: str
     header: Callable[[str], str | None]
     query: str
-    _parameters: dict[str, str] | None = None
+    _parameters: dict[str, str] | None = field(default=None, init=False)
 
     def parameter(self, name: str) -> str | None:
         """Return the first value of a query parameter, or None."""

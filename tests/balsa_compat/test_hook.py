@@ -31,6 +31,42 @@ PROGRAMS = {
         assert find_spec("cluster.ports").origin.endswith("state/ports.py")
         assert find_spec("control_plane.apiserver.cel.never") is None
     """,
+    "the functions of dataclasses take what was a dataclass": """
+        from dataclasses import MISSING, asdict, fields, replace
+        from importlib import import_module
+        from pprint import pformat
+        from balsa_compat.table import MIXINS
+        from store.client.types import PutOp
+        for module, rows in MIXINS.items():
+            for name in (name for name, mixin in rows.items() if mixin.endswith(":Dataclass")):
+                record = getattr(import_module(module), name)
+                assert record.__module__ == module, f"{name} has moved"
+                values = {each.name: each.name for each in fields(record)}
+                made = record(**values)
+                assert (asdict(made), replace(made)) == (values, made), name
+                assert pformat(made, width=1).startswith(name)
+        assert replace(PutOp(b"k", b"v"), lease=7) == PutOp(b"k", b"v", 7)
+        assert [each.default for each in fields(PutOp)][::2] == [MISSING, 0, False]
+    """,
+    "what was a named tuple is unpacked, indexed and copied": """
+        from store.raft.entry import Group, pack_commands, unpack_commands
+        session, numbers, commands = group = Group(5, (1,), (b"x",))
+        assert (session, numbers, commands) == group[:] == (5, (1,), (b"x",))
+        assert (len(group), 5 in group, group.count(5), group.index((1,))) == (3, True, 1, 1)
+        assert group._replace(session=6)._asdict() == {"session": 6, "numbers": (1,), "commands": (b"x",)}
+        assert unpack_commands(pack_commands([group])) == [group]
+    """,
+    "a connection that has lost its base receives into a buffer": """
+        from node.ingress.proxy.client_side import ClientConnection
+        from node.ingress.proxy.server_side import ServerConnection
+        for kind in ClientConnection, ServerConnection:
+            assert kind.data_received.__qualname__ == f"{kind.__name__}.data_received"
+            connection, received = kind.__new__(kind), []
+            connection.data_received = received.append
+            connection.get_buffer(-1)[:3] = b"GET"
+            connection.buffer_updated(3)
+            assert received == [b"GET"]
+    """,
     "no old name replaces one of today": """
         from functools import reduce
         from importlib import import_module

@@ -18,6 +18,21 @@ from typing import Any
 
 PACKAGES = ("component_base", "certs", "store", "control_plane", "node", "cluster", "balsa_cluster")
 POSITIONAL = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
+# What makes a class a dataclass, a named tuple, a container, a context manager or a callable.
+SPECIAL = (
+    *("__dataclass_fields__", "_asdict"),
+    *(
+        "__len__",
+        "__iter__",
+        "__next__",
+        "__contains__",
+        "__getitem__",
+        "__setitem__",
+        "__aiter__",
+        "__anext__",
+    ),
+    *("__enter__", "__exit__", "__aenter__", "__aexit__", "__await__", "__call__"),
+)
 
 Parameters = list[tuple[str, int, bool]]  # name, kind, whether it has a default
 Offers = dict[str, dict[str, Parameters | None]]  # module → `function` or `Class.method` → its parameters
@@ -39,9 +54,18 @@ def _of_module(name: str) -> Iterator[tuple[str, Parameters | None]]:
         if getattr(value, "__module__", None) != name or getattr(value, "__name__", None) != public:
             continue
         yield public, _parameters(value)
-        for member, held in _public(value) if inspect.isclass(value) else ():
+        for member, parameters in _members(value) if inspect.isclass(value) else ():
+            yield f"{public}.{member}", parameters
+
+
+def _members(owner: type) -> Iterator[tuple[str, Parameters | None]]:
+    """Yield the public members of a class, also the inherited ones, and the special ones that it has."""
+    for base in reversed(owner.__mro__[:-1]):  # an override comes later, and replaces what it overrides
+        is_ours = base.__module__.partition(".")[0] in PACKAGES
+        for member, held in _public(base):
             is_method = inspect.isfunction(held) or isinstance(held, classmethod | staticmethod)
-            yield f"{public}.{member}", _parameters(getattr(value, member)) if is_method else None
+            yield member, _parameters(getattr(owner, member)) if is_method and is_ours else None
+        yield from ((member, None) for member in SPECIAL if vars(base).get(member) is not None)
 
 
 def _constants(module: Any) -> list[str]:
@@ -100,6 +124,11 @@ def _problem(module: str, name: str, then: Parameters | None) -> str:
     holder = sys.modules[module]
     if owner and (holder := getattr(holder, owner, None)) is None:
         return ""  # said of the class
+    # `hasattr` would miss the `value` of an enum, and find the `__call__` of a metaclass.
+    if then is None and any(member in vars(base) for base in getattr(holder, "__mro__", ())):
+        return ""
+    if member in SPECIAL:
+        return "is gone"
     if not hasattr(holder, member):
         return "" if then is None and owner and _is_set_on_instances(holder, member) else "is gone"
     if then is None:

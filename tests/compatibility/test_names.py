@@ -10,6 +10,8 @@ Where the two releases contradict each other, the second one holds:
   `Outbox.flush`, `Outbox.flush_early`, `Replica.release`, and the trees of `cel.parser.parse`;
 - a program's own implementation of a protocol (`Disk`, `Runtime`, `Network`, `Additions`, a volume `Plugin`) needs
   the methods and parameters that the second release calls.
+
+`node.ingress.routes.Asked` is a dataclass, as in every release but the one in which it was a `msgspec.Struct`.
 """
 
 from __future__ import annotations
@@ -24,7 +26,7 @@ import pytest
 
 from tests import leftovers
 from tests.compatibility import release
-from tests.compatibility.release import FIRST, FOURTH, LAST, RELEASES
+from tests.compatibility.release import FIFTH, FIRST, FOURTH, LAST, RELEASES
 
 HERE = Path(__file__).parent
 
@@ -71,7 +73,8 @@ def run(program: str, source: Path, *words: str, given: object = None) -> dict:
 def test_every_name_imports_and_takes_its_arguments(sources: dict[str, Path], commit: str) -> None:
     offered = run("offers.py", sources[commit], "list")
     assert len(offered) > 700
-    assert "DEFAULT_PORT" in offered["node.agent.main"] or commit in (FOURTH, LAST)  # constants count too
+    # Constants count too.
+    assert "DEFAULT_PORT" in offered["node.agent.main"] or commit in (FOURTH, FIFTH, LAST)
     given = {"offered": offered, "by_name_from": BY_NAME_FROM if commit == FIRST else {}}
     assert run("offers.py", release.ROOT, "check", given=given) == {}
 
@@ -81,6 +84,48 @@ def test_a_lost_name_and_a_changed_call_are_noticed() -> None:
     offered = {"cluster.gone": {}, "cluster.home": {"gone": None, "Home.gone": None, "Home": [parameter]}}
     broken = run("offers.py", release.ROOT, "check", given={"offered": offered, "by_name_from": {}})
     assert set(broken) == {"cluster.gone", "cluster.home:gone", "cluster.home:Home.gone", "cluster.home:Home"}
+
+
+THEN = """
+from dataclasses import dataclass
+from typing import NamedTuple
+
+class Base:
+    def inherited(self): ...
+
+class Child(Base):
+    def __call__(self): ...
+    def _private(self): ...
+
+@dataclass
+class Record: ...
+
+class Pair(NamedTuple): ...
+"""
+TODAY = """
+class Base:
+    def inherited(self): ...
+
+class Child: ...
+
+class Record: ...
+
+class Pair(tuple): ...
+"""
+
+
+def test_a_lost_base_and_a_lost_kind_of_class_are_noticed(tmp_path: Path) -> None:
+    for name, source in {"then": THEN, "today": TODAY}.items():
+        (tmp_path / name / "certs").mkdir(parents=True)
+        (tmp_path / name / "certs" / "__init__.py").write_text(source)
+    given = {"offered": run("offers.py", tmp_path / "then", "list"), "by_name_from": {}}
+    assert run("offers.py", tmp_path / "then", "check", given=given) == {}
+    assert set(run("offers.py", tmp_path / "today", "check", given=given)) == {
+        "certs:Child.inherited",
+        "certs:Child.__call__",
+        "certs:Record.__dataclass_fields__",
+        "certs:Pair._asdict",
+    }
 
 
 def test_restored_functions_do_what_they_did(sources: dict[str, Path]) -> None:

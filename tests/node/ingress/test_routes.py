@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 
 import pytest
 
@@ -137,3 +138,9 @@ def test_paths_are_compared_as_servers_read_them(target: str, path: str) -> None
 def test_a_path_that_is_longer_than_every_prefix(path: str, name: str) -> None:
     routes = [route("short", "/ab"), route("long", "/ab/c"), route("text", "/ab/c/te", Kind.TEXT)]
     assert ask(Table({"": routes}), f"a{path}") == name
+
+
+def test_a_copy_of_a_request_parses_its_own_query() -> None:
+    asked = Asked("host", "/", "GET", {}.get, "a=1")
+    assert asked.parameter("a") == "1"
+    assert replace(asked, query="a=2").parameter("a") == "2"
