@@ -45,7 +45,7 @@ class EscalationCheck:
         """
         if PRIVILEGED_GROUP in user.groups:
             return  # Its members have every permission already.
-        if old is not None and _only_collectable(obj, old):
+        if old is not None and changes_only_owners(obj, old):
             return  # The garbage collector's changes grant nothing.
         if resource in ROLES:
             await self._check_role(user, resource, namespace, obj, old)
@@ -111,7 +111,7 @@ class EscalationCheck:
         return decision is Decision.ALLOW
 
 
-def _only_collectable(obj: Object, old: Object) -> bool:
+def changes_only_owners(obj: Object, old: Object) -> bool:
     """Tell whether an update changes only finalizers and owners, as the garbage collector must be able to on any
     object.
     """

@@ -16,6 +16,7 @@ from control_plane.api.meta import Object
 from control_plane.apiserver.admission.interface import AdmissionRequest, Operation
 from control_plane.apiserver.admission.plugin import Dependencies, Plugin, forbidden, is_resource
 from control_plane.apiserver.authn.user import PRIVILEGED_GROUP, UserInfo
+from control_plane.apiserver.authz.escalation import changes_only_owners
 from control_plane.apiserver.authz.interface import Attributes, Authorizer, Decision
 
 GROUP = "certificates.k8s.io"
@@ -52,10 +53,7 @@ class CertificateSigning(Plugin):
             await self._check_for_pod(request)
         if request.operation is not Operation.UPDATE or not is_resource(request, GROUP, RESOURCE, "status"):
             return
-        new, old = (((o or {}).get("status") or {}) for o in (request.object, request.old_object))
-        if new.get("certificate") == old.get("certificate") and _failed_conditions(new) == _failed_conditions(
-            old
-        ):
+        if _signed_fields(request.object) == _signed_fields(request.old_object):
             return
         signer = _signer_name(request.old_object)
         if not await _may(self._authorizer, request.user, "sign", signer):
@@ -88,6 +86,8 @@ class ClusterTrustBundleAttest(Plugin):
         signer = _signer_name(request.object)
         if request.old_object is not None and _signer_name(request.old_object) != signer:
             raise forbidden(request, "changing signerName is forbidden")
+        if changes_only_owners(request.object or {}, request.old_object or {}):
+            return  # The garbage collector vouches for nothing.
         if signer and not await _may(self._authorizer, request.user, "attest", signer):
             raise forbidden(request, f'user not permitted to attest for signerName "{signer}"')
 
@@ -136,5 +136,7 @@ def _signer_name(request: Object | None) -> str:
     return str(((request or {}).get("spec") or {}).get("signerName") or "")
 
 
-def _failed_conditions(status: Object) -> list[Object]:
-    return [c for c in status.get("conditions") or () if c.get("type") == "Failed"]
+def _signed_fields(request: Object | None) -> tuple[str, list[Object]]:
+    """Return the part of a signing request's status that only its signer may change."""
+    status = (request or {}).get("status") or {}
+    return status.get("certificate") or "", status.get("conditions") or []

@@ -26,8 +26,8 @@ class ExtendedResourceToleration(Plugin):
         tolerations = list(spec.get("tolerations") or ())
         known = {(t.get("key"), t.get("operator"), t.get("effect") or "") for t in tolerations}
         for name in sorted(_extended_resources(spec)):
-            if (name, "Exists", "") not in known:
-                tolerations.append({"key": name, "operator": "Exists"})
+            if (name, "Exists", "NoSchedule") not in known:
+                tolerations.append({"key": name, "operator": "Exists", "effect": "NoSchedule"})
         if tolerations:
             spec["tolerations"] = tolerations
 

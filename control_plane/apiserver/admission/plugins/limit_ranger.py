@@ -22,7 +22,7 @@ class LimitRanger(Plugin):
         self._reader = dependencies.reader
 
     async def mutate(self, request: AdmissionRequest) -> None:
-        if request.operation is Operation.CREATE and _applies_to(request) and request.resource == "pods":
+        if _applies_to(request) and request.resource == "pods":
             assert request.object is not None
             for limit_range in self._reader.list("", "limitranges", request.namespace):
                 set_defaults(request.object, limit_range)

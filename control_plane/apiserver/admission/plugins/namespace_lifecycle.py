@@ -1,5 +1,5 @@
-"""NamespaceLifecycle: rejects new objects in a missing or terminating namespace, and protects three system
-namespaces from deletion.
+"""NamespaceLifecycle: rejects writes in a missing namespace and new objects in a terminating one, and protects
+three system namespaces from deletion.
 """
 
 from __future__ import annotations
@@ -24,11 +24,13 @@ class NamespaceLifecycle(Plugin):
             if request.operation is Operation.DELETE and request.name in IMMORTAL:
                 raise errors.forbidden("", "namespaces", request.name, "this namespace may not be deleted")
             return
-        if not request.namespace or request.operation is not Operation.CREATE:
-            return  # Only new objects need a living namespace.
+        if not request.namespace or request.operation not in (Operation.CREATE, Operation.UPDATE):
+            return
         if (request.group, request.resource) == ("authorization.k8s.io", "localsubjectaccessreviews"):
             return  # An error would reveal which namespaces exist.
         namespace = await self._namespace(request.namespace)
+        if request.operation is Operation.UPDATE:
+            return  # Only new objects need a living namespace.
         if (namespace.get("status") or {}).get("phase") == "Terminating" or (
             namespace["metadata"].get("deletionTimestamp")
         ):

@@ -104,7 +104,7 @@ class NodeRestriction(Plugin):
 
     def _check_on_node(self, node: str, request: AdmissionRequest, why: str) -> None:
         name = request.name or meta.name_of(request.object or {})
-        pod = self._reader.get("", "pods", request.namespace, name)
+        pod = request.old_object or self._reader.get("", "pods", request.namespace, name)
         if pod is None:
             raise errors.not_found("", "pods", name)
         if meta.nested(pod, "spec", "nodeName") != node:
@@ -354,11 +354,12 @@ def _admit_csi_node(node: str, request: AdmissionRequest) -> None:
 
 
 def _admit_resource_slice(node: str, request: AdmissionRequest) -> None:
-    if request.operation is not Operation.CREATE:
-        return  # the Node authorizer knows whose slice exists
-    if meta.nested(request.object or {}, "spec", "nodeName") != node:
+    if request.operation is Operation.UPDATE:
+        return  # The Node authorizer knows whose slice it is, and the node's name is immutable.
+    if meta.nested(request.object or request.old_object or {}, "spec", "nodeName") != node:
+        verb = request.operation.lower()
         raise forbidden(
-            request, "can only create ResourceSlice with the same NodeName as the requesting node"
+            request, f"can only {verb} ResourceSlice with the same NodeName as the requesting node"
         )
 
 

@@ -1,7 +1,7 @@
 """OwnerReferencesPermissionEnforcement (off by default).
 
-Setting an owner decides when the object is deleted, so it needs the permission to delete the object. Blocking the
-owner's deletion needs the permission to update the owner's finalizers.
+Changing the owners decides when an existing object is deleted, so it needs the permission to delete the object.
+Blocking the owner's deletion needs the permission to update the owner's finalizers.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 from control_plane.api import meta
 from control_plane.api.meta import Object
 from control_plane.apiserver.admission.interface import AdmissionRequest, Operation
-from control_plane.apiserver.admission.plugin import Dependencies, Plugin, forbidden
+from control_plane.apiserver.admission.plugin import Dependencies, Plugin, forbidden, is_resource
 from control_plane.apiserver.authz.interface import Attributes, Decision
 
 
@@ -19,44 +19,45 @@ class OwnerReferencesPermissionEnforcement(Plugin):
     def __init__(self, dependencies: Dependencies) -> None:
         self._authorizer = dependencies.authorizer
         self._resource_of_kind = dependencies.resource_of_kind
+        self._registry = dependencies.registry
 
     async def validate(self, request: AdmissionRequest) -> None:
         if request.operation not in (Operation.CREATE, Operation.UPDATE) or request.object is None:
             return
+        if is_resource(request, "", "pods", "status"):
+            return  # A write of the status keeps the stored owners.
         new = meta.owner_references(request.object)
         old = meta.owner_references(request.old_object or {})
         if new == old:
             return
-        if not await self._is_authorized(request, "delete", request.group, request.resource, request.name):
+        if request.operation is Operation.UPDATE and not await self._may_delete(request):
             raise forbidden(request, "cannot set an ownerRef on a resource you can't delete: ")
         for owner in newly_blocking(new, old):
-            await self._check_finalizers(request, owner)
+            if not await self._may_finalize(request, owner):
+                raise forbidden(
+                    request,
+                    "cannot set blockOwnerDeletion if an ownerReference refers to a resource you can't set "
+                    "finalizers on: ",
+                )
 
-    async def _check_finalizers(self, request: AdmissionRequest, owner: Object) -> None:
-        group, _ = meta.group_version(owner.get("apiVersion", ""))
+    async def _may_delete(self, request: AdmissionRequest) -> bool:
+        what = (request.group, request.version, request.resource, request.subresource)
+        return await self._allows(Attributes(request.user, "delete", *what, request.namespace, request.name))
+
+    async def _may_finalize(self, request: AdmissionRequest, owner: Object) -> bool:
+        if await self._allows(Attributes(request.user, "update", "*", "*", "*", "finalizers", name="*")):
+            return True  # also for an owner whose kind is not served, or not any more
+        group, version = meta.group_version(owner.get("apiVersion", ""))
         resource = self._resource_of_kind(group, owner.get("kind", ""))
-        allowed = resource is not None and await self._is_authorized(
-            request, "update", group, resource, owner.get("name", ""), "finalizers"
-        )
-        if not allowed:
-            raise forbidden(
-                request,
-                "cannot set blockOwnerDeletion if an ownerReference refers to a resource you can't set "
-                "finalizers on: ",
-            )
+        if resource is None:
+            return False
+        # A right in the dependent's namespace says nothing about an owner outside all namespaces.
+        served = self._registry.find(group, resource)
+        namespace = request.namespace if served is None or served.namespaced else ""
+        what = (group, version, resource, "finalizers")
+        return await self._allows(Attributes(request.user, "update", *what, namespace, owner.get("name", "")))
 
-    async def _is_authorized(
-        self,
-        request: AdmissionRequest,
-        verb: str,
-        group: str,
-        resource: str,
-        name: str,
-        subresource: str = "",
-    ) -> bool:
-        asked = Attributes(
-            request.user, verb, group, "*", resource, subresource, namespace=request.namespace, name=name
-        )
+    async def _allows(self, asked: Attributes) -> bool:
         return (await self._authorizer.authorize(asked))[0] is Decision.ALLOW
 
 

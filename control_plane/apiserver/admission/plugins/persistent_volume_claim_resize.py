@@ -6,6 +6,7 @@ from control_plane.api import meta, quantity
 from control_plane.api.meta import Object
 from control_plane.apiserver.admission.interface import AdmissionRequest, Operation
 from control_plane.apiserver.admission.plugin import CLAIMS, Dependencies, Plugin, forbidden, is_resource
+from control_plane.apiserver.admission.plugins.default_classes import CLAIM_CLASS_ANNOTATION
 
 
 class PersistentVolumeClaimResize(Plugin):
@@ -25,7 +26,7 @@ class PersistentVolumeClaimResize(Plugin):
             return
         if (old.get("status") or {}).get("phase") != "Bound":
             raise forbidden(request, "Only bound persistent volume claims can be expanded")
-        if not self._can_grow(new):
+        if _storage_class(new) != _storage_class(old) or not self._can_grow(new):
             raise forbidden(
                 request,
                 "only dynamically provisioned pvc can be resized and the storageclass that provisions the pvc "
@@ -33,10 +34,16 @@ class PersistentVolumeClaimResize(Plugin):
             )
 
     def _can_grow(self, claim: Object) -> bool:
-        name = (claim.get("spec") or {}).get("storageClassName")
+        name = _storage_class(claim)
         found = self._reader.get("storage.k8s.io", "storageclasses", "", name) if name else None
         return bool(found and found.get("allowVolumeExpansion"))
 
 
 def _requested_storage(claim: Object) -> quantity.Quantity:
     return quantity.parse_or_zero(meta.nested(claim, "spec", "resources", "requests", "storage"))
+
+
+def _storage_class(claim: Object) -> str:
+    """Return a claim's class. The annotation of old claims wins over the field."""
+    in_spec = meta.nested(claim, "spec", "storageClassName") or ""
+    return str(meta.annotations(claim).get(CLAIM_CLASS_ANNOTATION, in_spec))

@@ -35,13 +35,14 @@ class Priority(Plugin):
         if request.operation not in (Operation.CREATE, Operation.UPDATE) or request.object is None:
             return
         if is_resource(request, GROUP, "priorityclasses") and request.object.get("globalDefault"):
-            for other in self._reader.list(GROUP, "priorityclasses"):
-                if other.get("globalDefault") and meta.name_of(other) != meta.name_of(request.object):
-                    raise forbidden(
-                        request,
-                        f"PriorityClass {meta.name_of(other)} is already marked as default. "
-                        "Only one default can exist",
-                    )
+            # Of two defaults, the one that pods get may still be changed.
+            other = self._default()
+            if other is not None and meta.name_of(other) != meta.name_of(request.object):
+                raise forbidden(
+                    request,
+                    f"PriorityClass {meta.name_of(other)} is already marked as default. "
+                    "Only one default can exist",
+                )
 
     async def _set_priority(self, request: AdmissionRequest, spec: Object) -> None:
         name = spec.get("priorityClassName") or ""

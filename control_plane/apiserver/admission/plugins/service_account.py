@@ -54,15 +54,36 @@ class ServiceAccount(Plugin):
 
     async def validate(self, request: AdmissionRequest) -> None:
         pod = request.object
-        if pod is None or not _creates_pod(request):
+        if pod is None:
             return
         spec = pod.get("spec") or {}
+        if request.operation is Operation.UPDATE and is_resource(request, "", "pods", "ephemeralcontainers"):
+            await self._check_ephemeral_containers(request, spec)
+        if not _creates_pod(request):
+            return
         if _is_mirror(pod):
             _check_mirror(request, spec)
             return
         account = await self._wait_for_account(request, spec.get("serviceAccountName") or DEFAULT_ACCOUNT)
-        if meta.annotations(account).get(ENFORCE_MOUNTABLE, "").lower() in ("1", "t", "true"):
+        if _limits_secrets(account):
             _check_secrets(request, account, spec)
+
+    async def _check_ephemeral_containers(self, request: AdmissionRequest, spec: Object) -> None:
+        """Reject ephemeral containers that use a secret which the pod's service account does not list."""
+        if not (name := spec.get("serviceAccountName")):
+            raise forbidden(
+                request, f"no service account specified for pod {request.namespace}/{request.name}"
+            )
+        account = await self._wait_for_account(request, name)
+        if not _limits_secrets(account):
+            return
+        mountable = {each.get("name") for each in account.get("secrets") or ()}
+        for container in spec.get("ephemeralContainers") or ():
+            for secret in pod_references.secrets({"ephemeralContainers": [container]}):
+                if secret not in mountable:
+                    what = f'ephemeral container {container.get("name")} referencing secret.secretName="{secret}"'
+                    why = f"service account {name} does not reference that secret"
+                    raise forbidden(request, f"{what} is not allowed because {why}")
 
     async def _wait_for_account(self, request: AdmissionRequest, name: str) -> Object:
         attempts = DEFAULT_ACCOUNT_ATTEMPTS if name == DEFAULT_ACCOUNT else 1
@@ -138,6 +159,10 @@ def _check_mirror(request: AdmissionRequest, spec: Object) -> None:
         sources = (volume.get("projected") or {}).get("sources") or ()
         if any("serviceAccountToken" in source for source in sources):
             raise forbidden(request, "a mirror pod may not use ServiceAccountToken volume projections")
+
+
+def _limits_secrets(account: Object) -> bool:
+    return meta.annotations(account).get(ENFORCE_MOUNTABLE, "").lower() in ("1", "t", "true")
 
 
 def _check_secrets(request: AdmissionRequest, account: Object, spec: Object) -> None:

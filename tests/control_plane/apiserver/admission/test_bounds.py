@@ -155,7 +155,7 @@ async def test_a_kubelet_sends_back_what_is_not_its_own_as_it_found_it(name: str
         ("serviceaccounts/token", obj("unbound"), "UPDATE DELETE CONNECT"),
         ("serviceaccounts", obj("unbound"), "CREATE UPDATE DELETE CONNECT"),
         ("nodes", obj("m", metadata={"labels": {"kubernetes.io/role": "r"}}), "UPDATE DELETE CONNECT"),
-        ("resourceslices.resource.k8s.io", obj("s"), "UPDATE DELETE CONNECT"),
+        ("resourceslices.resource.k8s.io", obj("s"), "UPDATE CONNECT"),
     ],
 )
 async def test_the_operations_that_are_left_to_the_authorizer(

@@ -107,14 +107,15 @@ class Case(NamedTuple):
 
 
 WRITES = "CREATE UPDATE"
-PULLS = f"{WRITES} CREATE/ephemeralcontainers UPDATE/ephemeralcontainers"
 SIGNED = named(spec={"signerName": certificates.CLIENT_SIGNER}, status={"certificate": "x"})
 ARMOURED = {"annotations": {"container.apparmor.security.beta.kubernetes.io/c": "runtime/default"}}
 ADMIN = {"adminAccess": True}
 GRANTED = named(status={"allocation": {"devices": {"results": [ADMIN]}}})
 CASES = [
-    Case(AlwaysPullImages, "mutate", "pods", pod(), PULLS),
-    Case(AlwaysPullImages, "validate", "pods", pod(), PULLS),
+    Case(AlwaysPullImages, "mutate", "pods", pod(), WRITES),
+    Case(AlwaysPullImages, "validate", "pods", pod(), WRITES),
+    Case(AlwaysPullImages, "mutate", "pods", pod(), "CREATE", pod()),
+    Case(AlwaysPullImages, "validate", "pods", pod(), "CREATE", pod()),
     Case(AlwaysPullImages, "mutate", "pods.example.com", pod(), ""),
     Case(AppArmorProfiles, "mutate", "pods", pod(metadata=ARMOURED), "CREATE"),
     Case(AppArmorProfiles, "mutate", "pods", pod(metadata=ARMOURED, os={"name": "linux"}), "CREATE"),
@@ -133,9 +134,10 @@ CASES = [
         certificates.CertificateSigning,
         "validate",
         CSRS,
-        named(status={"conditions": [{"type": "Approved"}, {"type": "Other"}]}),
-        "",
+        named(status={"conditions": [{"type": "Other"}]}),
+        "UPDATE/status",
     ),
+    Case(certificates.CertificateSigning, "validate", CSRS, named(status={"conditions": []}), ""),
     Case(certificates.CertificateSubjectRestriction, "validate", CSRS, SIGNED, "CREATE"),
     Case(
         certificates.CertificateSubjectRestriction, "validate", CSRS, named(spec={"signerName": "z.io/a"}), ""
@@ -149,7 +151,15 @@ CASES = [
         "clustertrustbundles.certificates.k8s.io",
         SIGNED,
         WRITES,
+        SIGNED | {"status": {}},
+    ),
+    Case(
+        certificates.ClusterTrustBundleAttest,
+        "validate",
+        "clustertrustbundles.certificates.k8s.io",
         SIGNED,
+        "CREATE",
+        SIGNED | named(metadata={"finalizers": ["orphan"]}),
     ),
     Case(default_classes.DefaultStorageClass, "mutate", CLAIMS, named(), "CREATE"),
     Case(default_classes.DefaultIngressClass, "mutate", "ingresses.networking.k8s.io", named(), "CREATE"),
@@ -171,7 +181,7 @@ CASES = [
     Case(DeviceAdminAccess, "validate", "resourceclaims.example.com", GRANTED, ""),
     Case(DeviceAdminAccess, "validate", "resourceclaims.z.io", GRANTED, ""),
     Case(ExtendedResourceToleration, "mutate", "pods", pod({"example.com/gpu": "1"}), WRITES),
-    Case(LimitRanger, "mutate", "pods", pod(), "CREATE"),
+    Case(LimitRanger, "mutate", "pods", pod(), "CREATE UPDATE/resize"),
     Case(LimitRanger, "mutate", CLAIMS, pod(), ""),
     Case(LimitRanger, "validate", "pods", pod(), "CREATE UPDATE/resize"),
     Case(LimitRanger, "validate", "pods.example.com", pod(), ""),
@@ -231,7 +241,7 @@ CASES = [
     Case(RuntimeClass, "mutate", "pods", pod(runtimeClassName="none"), "CREATE"),
     Case(RuntimeClass, "validate", "pods", pod(overhead={"cpu": "1"}), "CREATE"),
     Case(ServiceAccount, "mutate", "pods", pod(), "CREATE"),
-    Case(ServiceAccount, "validate", "pods", pod(), "CREATE"),
+    Case(ServiceAccount, "validate", "pods", pod(), "CREATE UPDATE/ephemeralcontainers"),
     Case(StorageObjectInUseProtection, "mutate", CLAIMS, named(), "CREATE"),
     Case(TaintNodesByCondition, "mutate", "nodes", named(), "CREATE"),
     Case(NodeRestriction, "mutate", "serviceaccounts", named(), "CREATE/token"),

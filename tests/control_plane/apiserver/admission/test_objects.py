@@ -33,7 +33,6 @@ from control_plane.apiserver.admission.plugins.storage_object_in_use_protection 
     StorageObjectInUseProtection,
 )
 from control_plane.apiserver.admission.plugins.taint_nodes_by_condition import TaintNodesByCondition
-from control_plane.apiserver.authz.static import AlwaysAllow
 from tests import builders
 from tests.control_plane.apiserver.admission.helpers import (
     CREATE,
@@ -291,6 +290,7 @@ class TestCertificates:
         made = [
             obj("b", spec={"signerName": each}) if each is not None else None for each in (signer, before)
         ]
+        made[0]["spec"]["trustBundle"] = "other anchors"
         asked = request(
             "clustertrustbundles.certificates.k8s.io", made[0], operation, old=made[1], namespace=""
         )
@@ -364,10 +364,10 @@ class TestOwners:
         refusal = await awaited(StatusError, plugin.validate(request("pods", new, UPDATE, old=old)))
         assert refusal is None if blocked_before else "cannot set blockOwnerDeletion" in refusal
 
-    async def test_nobody_blocks_an_owner_of_an_unknown_kind(self) -> None:
+    async def test_few_may_block_an_owner_of_an_unknown_kind(self) -> None:
         made = builders.pod(metadata={"ownerReferences": [{**self.OWNER, "blockOwnerDeletion": True}]})
         plugin = OwnerReferencesPermissionEnforcement(
-            dependencies(authorizer=AlwaysAllow(), resource_of_kind=lambda *_: None)
+            dependencies(authorizer=FakeAuthorizer("delete pods p"), resource_of_kind=lambda *_: None)
         )
         with pytest.raises(StatusError, match="cannot set blockOwnerDeletion"):
             await plugin.validate(request("pods", made))

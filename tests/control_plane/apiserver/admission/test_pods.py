@@ -335,7 +335,9 @@ async def test_extended_resources_are_tolerated() -> None:
     made = pod(containers=[{"name": "c", "resources": limits}])
     for _ in range(2):
         spec = await admit(plugin, made)
-        assert spec["tolerations"] == [{"key": "nvidia.com/gpu", "operator": "Exists"}]
+        assert spec["tolerations"] == [
+            {"key": "nvidia.com/gpu", "operator": "Exists", "effect": "NoSchedule"}
+        ]
 
 
 class TestPodNodeSelector:
