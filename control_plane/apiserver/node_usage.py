@@ -15,6 +15,7 @@ import aiohttp
 import orjson
 
 from component_base.program.overload import stretched
+from component_base.program.tasks import gather_all
 from control_plane.api import meta, remote_nodes
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
@@ -110,7 +111,7 @@ class NodeUsages:
     async def of(self, nodes: Sequence[Object], kubelet: KubeletClient) -> dict[str, NodeUsage]:
         """Return the current usage of each node that has one, by name."""
         names = [node["metadata"]["name"] for node in nodes]
-        found = await asyncio.gather(*(self._fresh_usage_of(node, kubelet) for node in nodes))
+        found = await gather_all(*(self._fresh_usage_of(node, kubelet) for node in nodes))
         return {name: each for name, each in zip(names, found, strict=True) if each is not None}
 
     def keep(self, names: Container[str]) -> None:

@@ -4,13 +4,13 @@ advance.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import lru_cache
 
 import orjson
 
+from component_base.program.tasks import gather_all
 from control_plane.api import meta
 from control_plane.api.meta import Object
 from control_plane.client.client import Client
@@ -86,7 +86,7 @@ def _is_stale(version: Object) -> bool:
 
 
 async def _fetch_discovery(client: Client) -> tuple[bytes, ...]:
-    answers = await asyncio.gather(
+    answers = await gather_all(
         *(client.request("GET", path, headers={"Accept": ACCEPT}) for path in ("/api", "/apis"))
     )
     return tuple(each.body for each in answers)

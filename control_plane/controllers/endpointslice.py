@@ -6,12 +6,12 @@ one is made. A pod on a node that does not exist (any more) is no endpoint, unle
 
 from __future__ import annotations
 
-import asyncio
 import itertools
 from collections import Counter
 from collections.abc import Awaitable, Callable, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from component_base.program.tasks import gather_all
 from control_plane.api import meta
 from control_plane.api.errors import missing_is_fine
 from control_plane.api.meta import Object
@@ -321,7 +321,7 @@ class EndpointSliceController(ServiceFollower):
         async def noted(write: Awaitable[Object]) -> None:
             self.expectations.wrote(key, await write)
 
-        await asyncio.gather(
+        await gather_all(
             *(noted(self.client.create(ENDPOINT_SLICES, each)) for each in planned.create),
             *(noted(self.client.update(ENDPOINT_SLICES, each)) for each in planned.update),
             *(self._delete(each) for each in planned.delete),

@@ -7,12 +7,12 @@ The slices belong to the Endpoints object.
 
 from __future__ import annotations
 
-import asyncio
 import itertools
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
+from component_base.program.tasks import gather_all
 from control_plane.api import meta, names
 from control_plane.api.errors import missing_is_fine
 from control_plane.api.meta import Object
@@ -209,7 +209,7 @@ class EndpointSliceMirroringController(Controller):
             self._report_skipped(wanted)
             if meta.is_deleting(wanted):
                 planned.create.clear()  # The garbage collector would delete them again each time.
-        await asyncio.gather(
+        await gather_all(
             *(self.client.create(ENDPOINT_SLICES, each) for each in planned.create),
             *(self.client.update(ENDPOINT_SLICES, each) for each in planned.update),
             *(self._delete(each) for each in planned.delete),

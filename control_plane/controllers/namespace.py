@@ -10,11 +10,11 @@ them, each request would time out, and each pod would cause writes of endpoints 
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, field
 
+from component_base.program.tasks import gather_all
 from control_plane.api import meta
 from control_plane.api.errors import StatusError, missing_is_fine
 from control_plane.api.meta import Object
@@ -122,9 +122,7 @@ class NamespaceController(Controller):
         if remaining.counts or remaining.deletion_failures:
             return remaining  # what pods still use (their network policies, their secrets) outlives them
         others = (each for each in kinds if each.gvr != PODS)
-        await asyncio.gather(
-            *(self._empty_of_each(namespace, others, remaining) for _ in range(_KINDS_AT_ONCE))
-        )
+        await gather_all(*(self._empty_of_each(namespace, others, remaining) for _ in range(_KINDS_AT_ONCE)))
         return remaining
 
     async def _empty_of_each(self, namespace: str, kinds: Iterator[Served], remaining: Remaining) -> None:

@@ -10,12 +10,12 @@ once.
 
 from __future__ import annotations
 
-import asyncio
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
+from component_base.program.tasks import gather_all
 from component_base.program.timeouts import AdaptiveTimeout
 from control_plane.api import meta, skipped_time
 from control_plane.api.errors import StatusError, is_conflict, is_not_found
@@ -317,7 +317,7 @@ class NodeLifecycleController(Controller):
     async def _unready_pods(self, node: str, now: float) -> None:
         """Mark the pods of a node that is not ready as not ready, so that they get no traffic."""
         ready = [pod for pod in self.pods.by_index(pods.BY_NODE, node) if pods.is_ready(pod)]
-        await asyncio.gather(*(self._mark_pod_not_ready(pod, now) for pod in ready))
+        await gather_all(*(self._mark_pod_not_ready(pod, now) for pod in ready))
 
     async def _mark_pod_not_ready(self, pod: Object, now: float) -> None:
         ready = {"type": "Ready", "status": "False", "lastTransitionTime": meta.rfc3339(now)}

@@ -7,11 +7,11 @@ is marked as failed first: a finalizer may keep it, and its Job waits for its en
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Collection, Iterable, Sequence
 from typing import ClassVar
 
 from component_base.program import logs
+from component_base.program.tasks import gather_all
 from control_plane.api import meta
 from control_plane.api.errors import StatusError, is_not_found, missing_is_fine
 from control_plane.api.meta import Object
@@ -105,7 +105,7 @@ class PodGarbageCollector(Controller):
         now = self.context.attention.awake_s()
         self.missing_since = {node: self.missing_since.get(node, now) for node in missing}
         young = {node for node, since in self.missing_since.items() if now - since < NODE_GONE_QUARANTINE_S}
-        answers = await asyncio.gather(*(self._node_exists(node) for node in missing - young))
+        answers = await gather_all(*(self._node_exists(node) for node in missing - young))
         return young | {node for node, exists in zip(missing - young, answers, strict=True) if exists}
 
     async def _node_exists(self, node: str) -> bool:

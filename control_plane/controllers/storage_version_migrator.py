@@ -9,9 +9,9 @@ StorageMigrating, and afterwards lists only its storage version as stored, so th
 
 from __future__ import annotations
 
-import asyncio
 from typing import ClassVar
 
+from component_base.program.tasks import gather_all
 from control_plane.api import meta
 from control_plane.api.errors import StatusError, is_conflict, is_gone, is_not_found
 from control_plane.api.meta import Object
@@ -159,7 +159,7 @@ class StorageVersionMigrator(Controller):
             listed = await self.client.list(served.gvr, limit=PAGE, continue_token=page)
             for start in range(0, len(listed.items), WRITES_AT_ONCE):
                 some = listed.items[start : start + WRITES_AT_ONCE]
-                await asyncio.gather(*(self._force_rewrite(served, each) for each in some))
+                await gather_all(*(self._force_rewrite(served, each) for each in some))
             page = listed.continue_token
             if not page:
                 return

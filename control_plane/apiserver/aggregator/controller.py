@@ -16,6 +16,7 @@ import orjson
 
 from component_base.program import logs
 from component_base.program.overload import stretched
+from component_base.program.tasks import gather_all
 from control_plane.api import errors, meta, releases
 from control_plane.api.discovery import Discovery
 from control_plane.api.meta import Object
@@ -94,7 +95,7 @@ class Controller:
         """Create the APIServices of the built-in groups. This is a post-start hook."""
         storage = SystemStorage(core)
         wanted = registration.builtin(releases.known_to(self.discovery.minor, core.registry))
-        await asyncio.gather(*(storage.ensure(each) for each in wanted))
+        await gather_all(*(storage.ensure(each) for each in wanted))
 
     async def run(self) -> None:
         await self.core.feed.synced.wait()
@@ -150,7 +151,7 @@ class Controller:
                 self._states.pop(name)
                 self._known.pop(name, None)
             gate = asyncio.Semaphore(MAX_CHECKS_AT_ONCE)
-            await asyncio.gather(*(self._check_if_due(remote, gate) for remote in remotes))
+            await gather_all(*(self._check_if_due(remote, gate) for remote in remotes))
             self._publish_discovery()
             await asyncio.sleep(COALESCE_S)
             if marks != self._cache_revisions():

@@ -7,10 +7,10 @@ that are still annotated "true" are removed.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Sequence
 from typing import Protocol
 
+from component_base.program.tasks import gather_all
 from control_plane.api import errors, meta
 from control_plane.api import flowcontrol as bootstrap
 from control_plane.api.flowcontrol import AUTO_UPDATE, GROUP, LEVELS, SCHEMAS
@@ -40,7 +40,7 @@ async def maintain(storage: Storage, levels: Sequence[Object], schemas: Sequence
         SCHEMAS: (bootstrap.mandatory_schemas(), bootstrap.suggested_schemas()),
     }
     for resource, (mandatory, suggested) in wanted.items():
-        await asyncio.gather(
+        await gather_all(
             *(_ensure(storage, resource, obj, mandatory=True) for obj in mandatory),
             *(_ensure(storage, resource, obj, mandatory=False) for obj in suggested),
         )

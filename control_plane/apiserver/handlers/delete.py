@@ -7,8 +7,11 @@ Otherwise it is a Status that names the object.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from dataclasses import replace
 
+from component_base.program.tasks import gather_all
 from control_plane.api import errors, meta
 from control_plane.api.copying import copied
 from control_plane.api.errors import StatusError
@@ -81,10 +84,17 @@ async def read_options(ctx: Context) -> DeleteOptions:
     return delete_options(ctx.request, body.parse_delete_options(ctx, raw))
 
 
-async def delete_object(ctx: Context, options: DeleteOptions, *, admitted: bool = False) -> write.Outcome:
+async def delete_object(
+    ctx: Context,
+    options: DeleteOptions,
+    *,
+    admitted: bool = False,
+    on_admitted: Callable[[], None] | None = None,
+) -> write.Outcome:
     """Delete an object, or mark it for deletion.
 
-    `admitted` skips admission, as when the server cleans up the objects of a deleted CRD.
+    `admitted` skips admission, as when the server cleans up the objects of a deleted CRD. `on_admitted` is
+    called before each attempt to write.
     """
     goes_next = False
 
@@ -93,6 +103,8 @@ async def delete_object(ctx: Context, options: DeleteOptions, *, admitted: bool 
         check_preconditions(ctx, current, options)
         if not admitted:
             await _admit(ctx, current, options)
+        if on_admitted is not None:
+            on_admitted()
         marked = write.opened(current.object, "metadata", "status")
         if mark := hooks.on_mark(ctx.resource):
             marked = copied(marked)
@@ -134,6 +146,8 @@ async def _admit(ctx: Context, current: Stored, options: DeleteOptions) -> None:
     request = write.admission_request(
         ctx, Operation.DELETE, None, current.object, options.dry_run, options.as_object()
     )
+    if ctx.info.verb == "deletecollection":
+        request.name = ""  # Admission gets the request's name, and finds the object's in the old object.
     await ctx.core.admission.mutate(request)
     await ctx.core.admission.validate(request)
 
@@ -163,27 +177,48 @@ def _success_status(ctx: Context, obj: Object) -> Object:
 
 async def delete_collection(ctx: Context) -> Response:
     """Delete the objects that the request's selectors match, and respond with their list.
-    With a `limit`, that is one page of them. One that is already gone is ignored."""
+    With a `limit`, that is one page of them. One that is already gone is ignored; any other failure ends it."""
     respond.target_of(ctx)
     options = await read_options(ctx)
     listing = list_options(ctx.request)
     check_list(listing, watch=False)
     page = await page_of(ctx, listing, selection_of(ctx, listing))
-    items = iter(page.items)
-
-    async def work() -> None:
-        for item in items:
-            await _delete_if_present(ctx, item, options)
-
-    await asyncio.gather(*(work() for _ in range(COLLECTION_WORKERS)))
+    await _delete_until_refused(ctx, iter(page.items), options)
     target = negotiate(ctx.request.headers.get("Accept", ""), offer_transforms=False)
     return await answer(ctx, target, page, listing)
 
 
-async def _delete_if_present(ctx: Context, item: str, options: DeleteOptions) -> None:
+async def _delete_until_refused(ctx: Context, items: Iterator[str], options: DeleteOptions) -> None:
+    """Delete objects in their order, up to the first that fails. Raises StatusError, StoreError.
+
+    They are admitted one at a time, so that none behind a refused one is deleted. Their writes overlap.
+    """
+    admitting, has_failed = asyncio.Lock(), False
+
+    async def work() -> None:
+        nonlocal has_failed
+        while True:
+            await admitting.acquire()
+            with ExitStack() as turn:
+                turn.callback(admitting.release)
+                if has_failed or (item := next(items, None)) is None:
+                    return
+                try:
+                    await _delete_if_present(ctx, item, options, on_admitted=turn.close)
+                except BaseException:
+                    has_failed = True
+                    raise
+
+    await gather_all(*(work() for _ in range(COLLECTION_WORKERS)))
+
+
+async def _delete_if_present(
+    ctx: Context, item: str, options: DeleteOptions, on_admitted: Callable[[], None] | None = None
+) -> None:
     namespace, _, name = item.rpartition("/")
+    of_item = replace(ctx, info=ctx.info.but(name=name, namespace=namespace))
     try:
-        await delete_object(replace(ctx, info=ctx.info.but(name=name, namespace=namespace)), options)
+        await delete_object(of_item, options, on_admitted=on_admitted)
     except StatusError as error:
         if not errors.is_not_found(error):
             raise

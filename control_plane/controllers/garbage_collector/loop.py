@@ -13,6 +13,7 @@ from functools import partial
 from typing import ClassVar
 
 from component_base.program import logs
+from component_base.program.tasks import gather_all
 from component_base.program.ticks import until_tick
 from control_plane.api import meta
 from control_plane.api.errors import StatusError, is_conflict, is_not_found
@@ -273,9 +274,7 @@ class GarbageCollector(Controller):
             self._enqueue(self.graph.remove(uid))
             return None
         references = meta.owner_references(obj)
-        states = await asyncio.gather(
-            *(self._owner_state(each, node.identity.namespace) for each in references)
-        )
+        states = await gather_all(*(self._owner_state(each, node.identity.namespace) for each in references))
         owners: dict[str, OwnerState] = {}
         for reference, state in zip(references, states, strict=True):
             if owners.get(reference["uid"]) is not OwnerState.SOLID:  # one right reference is enough
@@ -347,8 +346,8 @@ class GarbageCollector(Controller):
             return
         dependents = {each.identity for each in self.graph.dependents(uid)}
         kinds = {(each.api_version, each.kind) for each in dependents}
-        unseen = await asyncio.gather(*(self._live_dependents(node.identity, *kind) for kind in kinds))
-        await asyncio.gather(*(self._orphan(each, uid) for each in dependents.union(*unseen)))
+        unseen = await gather_all(*(self._live_dependents(node.identity, *kind) for kind in kinds))
+        await gather_all(*(self._orphan(each, uid) for each in dependents.union(*unseen)))
         await self._drop_finalizer(node.identity, ORPHAN)
 
     async def _live_dependents(self, owner: Identity, api_version: str, kind: str) -> set[Identity]:

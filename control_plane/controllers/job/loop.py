@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Sequence
 from typing import Any
 
+from component_base.program.tasks import gather_all
 from control_plane.api import meta
 from control_plane.api.errors import StatusError, missing_is_fine
 from control_plane.api.meta import Object
@@ -165,7 +165,7 @@ class JobController(Controller):
             raise first
 
     async def _remove_finalizers(self, finished: Any) -> None:
-        await asyncio.gather(
+        await gather_all(
             *(self._drop_finalizer(pod) for pod in finished if FINALIZER in meta.finalizers(pod))
         )
 

@@ -4,9 +4,8 @@ is returned.
 
 from __future__ import annotations
 
-import asyncio
-
 from component_base.program import logs
+from component_base.program.tasks import gather_all
 from control_plane.api.errors import StatusError
 from control_plane.apiserver.admission import resource_rules
 from control_plane.apiserver.admission.interface import AdmissionRequest
@@ -35,7 +34,7 @@ class ValidatingAdmissionWebhook(Plugin):
         invocations = [invocation for invocation in matched if invocation is not None]
         if not invocations:
             return
-        outcomes = await asyncio.gather(
+        outcomes = await gather_all(
             *(
                 self._call_for_denial(invocation, request, index)
                 for index, invocation in enumerate(invocations)

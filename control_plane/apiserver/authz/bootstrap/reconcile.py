@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import Sequence
 from typing import Protocol
 
+from component_base.program.tasks import gather_all
 from control_plane.api import errors, meta
 from control_plane.api.meta import Object
 from control_plane.apiserver.authz.bootstrap import policy
@@ -50,7 +51,7 @@ async def _ensure_all(storage: Storage, resource: str, wanted: Sequence[Object])
         async with slots:
             await ensure(storage, resource, obj)
 
-    await asyncio.gather(*(one(obj) for obj in wanted))
+    await gather_all(*(one(obj) for obj in wanted))
 
 
 async def ensure(storage: Storage, resource: str, wanted: Object) -> None:

@@ -1,0 +1,22 @@
+"""Runs coroutines side by side, so that none of them outlives its caller."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable
+from typing import TypeVar, cast
+
+_T = TypeVar("_T")
+
+
+async def gather_all(*work: Awaitable[_T]) -> list[_T]:
+    """Return the results in order, or raise the first exception in that order, once all of `work` has ended.
+
+    `asyncio.gather` raises at once and leaves the others running. Their writes would then arrive after the answer
+    to a request, or during the next reconcile of the same key.
+    """
+    results = await asyncio.gather(*work, return_exceptions=True)
+    for each in results:
+        if isinstance(each, BaseException):
+            raise each
+    return cast(list[_T], results)
