@@ -4,7 +4,8 @@ the process        main, config and config_access (flags), wiring, bootstrap, fo
                    serving_certificate
 several servers    siblings, acceptor, balancer with balancing (pure), retirement, store_leader
 HTTP               server, http1/, channel, messages, negotiation, codecs, compression, warning_headers, websocket
-every request      pipeline: routes (RequestInfo), authn/, flowcontrol/ and limits, authz/, audit/, router
+every request      pipeline: routes (RequestInfo), authn/, flowcontrol/ and limits, authz/, audit/, router,
+                   stale_refusals
 the verbs          handlers/, subresources/, patch/ with patch_schema, admission/; they share core, rules (defaults
                    and validation), hooks, conversion, selection, tables and turns
 storage            storage/, watch_cache/, reader, system_storage; recording/ and past/ for the journal

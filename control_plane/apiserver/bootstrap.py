@@ -12,6 +12,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from component_base.program import logs
+from component_base.program.tasks import gather_all
 from control_plane.api import legacy_tokens, shared_volumes
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
@@ -82,7 +83,7 @@ async def _found(core: Core) -> Founding | None:
 
 async def ensure_all(core: Core, objects: Sequence[Object]) -> None:
     storage = SystemStorage(core)
-    await asyncio.gather(*(storage.ensure(obj) for obj in objects))
+    await gather_all(*(storage.ensure(obj) for obj in objects))
 
 
 async def nothing(_: Core) -> None:

@@ -13,7 +13,7 @@ from functools import partial
 
 import orjson
 
-from control_plane.api import errors
+from control_plane.api import errors, resources
 from control_plane.api.discovery import Discovery, Rendered
 from control_plane.api.openapi.served import V2_PROTOBUF_CONTENT_TYPE, V2_PROTOBUF_TYPE, OpenAPI
 from control_plane.api.version import GIT_VERSION, MINOR
@@ -23,9 +23,11 @@ from control_plane.apiserver.health import Health, slis
 from control_plane.apiserver.messages import JSON, TEXT, Request, Response, Write
 from control_plane.apiserver.negotiation import Packer, accepts_gzip, gzip_packer
 from control_plane.apiserver.routes import RequestInfo
+from control_plane.apiserver.watch_cache.freshness import briefly
 
 DISCOVERY_GROUP = "apidiscovery.k8s.io"
 _AGGREGATED = f"{JSON};g={DISCOVERY_GROUP};v=%s;as=APIGroupDiscoveryList"
+_BUILT_IN_GROUPS = frozenset(group for group, _ in resources.TABLE)
 
 Page = Callable[[Request], Response | Awaitable[Response]]
 
@@ -60,12 +62,15 @@ class Documents:
         issuer: Mapping[str, Callable[[], bytes]] | None = None,
         debug: Mapping[str, Page] | None = None,
         own_address: str = "",
+        refresh: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
         """Set up the non-resource endpoints.
 
         `own_address` is the address at which this server's metrics are scraped, if each server has its own.
+        `refresh` starts serving the custom resources whose definitions were written before the call.
         """
         self._own_address = own_address
+        self._refresh = refresh
         self._discovery = discovery
         self._openapi = openapi
         self._health = health
@@ -78,6 +83,9 @@ class Documents:
         if request.method not in ("GET", "HEAD"):
             raise errors.path_not_found() if info.is_resource else errors.method_not_allowed()
         parts = [part for part in request.path.split("/") if part]
+        # A client refuses a kind that discovery lacks, so here the stale answer is the refusal.
+        if self._refresh is not None and _may_list_custom_resources(parts):
+            await briefly(self._refresh())
         match parts:
             case ["api" | "apis" as root]:
                 return self._serve_discovery(request, core=root == "api")
@@ -164,6 +172,15 @@ class Documents:
         ]
         named = [f"/apis/{group['name']}" for group in groups]
         return sorted(["/api", "/api/v1", "/apis", *named, *(f"/apis/{each}" for each in versions), *fixed])
+
+
+def _may_list_custom_resources(parts: list[str]) -> bool:
+    match parts:
+        case ["apis"]:
+            return True
+        case ["apis", group] | ["apis", group, _]:
+            return group not in _BUILT_IN_GROUPS
+    return False
 
 
 async def _send(pieces: Iterator[bytes], packer: Packer | None, write: Write) -> None:

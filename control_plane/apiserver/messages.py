@@ -71,6 +71,7 @@ class Request:
     on_end: list[Callable[[], None]] = field(default_factory=list)
     begun: Callable[[], None] = lambda: None  # called once a watch has sent its initial events
     _query: Query | None = None
+    body: bytes | None = field(default=None, kw_only=True)  # once a handler has read it
 
     @property
     def query(self) -> Query:

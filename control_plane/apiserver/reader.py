@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
 
 from control_plane.api import errors, field_order, meta
 from control_plane.api.meta import Object
@@ -14,8 +13,7 @@ from control_plane.apiserver.storage import keys
 from control_plane.apiserver.storage.objects import Changed, Objects
 from control_plane.apiserver.system_storage import MANAGER
 from control_plane.apiserver.watch_cache.feed import Feed
-from control_plane.apiserver.watch_cache.freshness import Freshness
-from store.client.errors import StoreError
+from control_plane.apiserver.watch_cache.freshness import Freshness, briefly
 
 
 class CacheReader:
@@ -50,8 +48,7 @@ class CacheReader:
         return stored.object if stored else None
 
     async def catch_up(self) -> None:
-        with suppress(StoreError):  # without the store, the cache's current state has to do
-            await self._freshness.caught_up()
+        await briefly(self._freshness.caught_up())
 
     async def update_status(self, group: str, resource: str, obj: Object) -> Object:
         """Write an object's status if its resourceVersion is still current.

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 
 from control_plane.api import errors
 from control_plane.api.registry import Resource
-from control_plane.apiserver import metrics_api, reviews, subresources
+from control_plane.apiserver import metrics_api, reviews, stale_refusals, subresources
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers.create import create
 from control_plane.apiserver.handlers.delete import delete, delete_collection
@@ -37,8 +38,12 @@ _VERBS: Mapping[str, Handler] = {
 def resource_handler(ctx: Context) -> Handler:
     """Return the handler for a resource request.
 
-    Raises StatusError: 404 for an unknown path, and 405 for an unsupported verb.
+    This or the handler raises StatusError: 404 for an unknown path, and 405 for an unsupported verb.
     """
+    return _UNLESS_STALE if stale_refusals.applies_to(ctx) else _route(ctx)
+
+
+def _route(ctx: Context) -> Handler:
     info, resource = ctx.info, ctx.resource
     _check_scope(ctx)
     if info.subresource:
@@ -49,6 +54,9 @@ def resource_handler(ctx: Context) -> Handler:
     if handler is None or info.verb not in resource.verbs or bool(info.name) is not _names_one(info):
         raise errors.method_not_allowed()
     return handler
+
+
+_UNLESS_STALE = partial(stale_refusals.handle, _route)
 
 
 def _handler_without_storage(resource: Resource) -> Handler | None:

@@ -190,7 +190,13 @@ def build(config: Config) -> Server:
     metrics.AvailabilityCollector(lambda: feed.cache("apiregistration.k8s.io", "apiservices").objects())
     own_address = config.advertise_address if config.listens_on_advertised else ""
     documents = Documents(
-        discovery, openapi, Health(live, ready), _issuer(authentication), debug, own_address
+        discovery,
+        openapi,
+        Health(live, ready),
+        _issuer(authentication),
+        debug,
+        own_address,
+        custom.follower.refresh,
     )
     audit = _build_audit_or_exit(config)
     auditor = audit.auditor if audit is not None else None

@@ -12,6 +12,7 @@ import hmac
 import re
 import time
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from typing import Any
 
 from control_plane.api import meta
@@ -39,6 +40,13 @@ class BootstrapTokenAuthenticator:
         if match is None:
             return None
         token_id, token_secret = match.groups()
+        with suppress(Unauthenticated):
+            if (result := self._check(token_id, token_secret)) is not None:
+                return result
+        await self._reader.catch_up()  # The Secret may have been written through another API server just now.
+        return self._check(token_id, token_secret)
+
+    def _check(self, token_id: str, token_secret: str) -> TokenResult | None:
         secret = self._reader.get("", "secrets", SECRET_NAMESPACE, SECRET_PREFIX + token_id)
         if secret is None:
             return None

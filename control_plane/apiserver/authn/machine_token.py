@@ -19,6 +19,13 @@ class MachineTokenAuthenticator:
     async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenResult | None:
         if not (name := machines.name_in(token)):
             return None
+        try:
+            return self._check(name, token)
+        except Unauthenticated:
+            await self._reader.catch_up()  # The machine may have joined through another API server just now.
+        return self._check(name, token)
+
+    def _check(self, name: str, token: str) -> TokenResult:
         node = self._reader.get("", "nodes", "", name)
         secret = self._reader.get("", "secrets", machines.NAMESPACE, machines.secret_name(name))
         if node is None or secret is None:

@@ -11,7 +11,7 @@ import base64
 import binascii
 import hmac
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any
 
 from component_base.program import faults
@@ -62,9 +62,18 @@ class ServiceAccountAuthenticator:
         if claims is None:
             raise Unauthenticated("invalid signature of a service account token")
         wanted = tuple(audiences) or self._api_audiences
-        if issuer == LEGACY_ISSUER:
-            return await self._authenticate_legacy(token, claims, wanted)
-        return await self._authenticate_bound(claims, wanted)
+        try:
+            return await self._authenticate_signed(token, claims, wanted)
+        except Unauthenticated:
+            await self._reader.catch_up()  # The cache may have the predecessor of what the token names.
+        return await self._authenticate_signed(token, claims, wanted)
+
+    def _authenticate_signed(
+        self, token: str, claims: Mapping[str, Any], wanted: Sequence[str]
+    ) -> Awaitable[TokenResult]:
+        if claims.get("iss") == LEGACY_ISSUER:
+            return self._authenticate_legacy(token, claims, wanted)
+        return self._authenticate_bound(claims, wanted)
 
     async def _authenticate_bound(self, claims: Mapping[str, Any], wanted: Sequence[str]) -> TokenResult:
         now_s = self._clock()

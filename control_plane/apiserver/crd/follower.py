@@ -70,8 +70,7 @@ class Follower:
 
     async def _sync(self) -> None:
         cache, turns = self.cache, Turns()
-        self._seen_at = cache.changed_at
-        there = dict(cache.entries())
+        changed_at, there = cache.changed_at, dict(cache.entries())
         for name in [name for name in self._seen if name not in there]:
             del self._seen[name]
             self._replace_served(name, None)
@@ -80,6 +79,7 @@ class Follower:
                 self._seen[name] = entry.revision
                 self._serve_definition(name, cache.object(name) or {}, entry.raw)
                 await turns.spend(len(entry.raw))
+        self._seen_at = changed_at  # only now, since the request that waits for this may be cancelled
 
     def _serve_definition(self, name: str, definition: Object, raw: bytes) -> None:
         if not is_served(definition):

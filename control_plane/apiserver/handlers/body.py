@@ -27,11 +27,14 @@ GVK = tuple[str, str, str]
 
 
 async def read_body(ctx: Context) -> bytes:
-    """Read the request's body. Raises StatusError RequestEntityTooLarge."""
-    try:
-        return await ctx.request.read(MAX_BODY_SIZE_BYTES)
-    except BodyTooLarge as error:
-        raise errors.too_large(MAX_BODY_SIZE_BYTES) from error
+    """Read the request's body, and keep it for a second attempt. Raises StatusError RequestEntityTooLarge."""
+    request = ctx.request
+    if request.body is None:
+        try:
+            request.body = await request.read(MAX_BODY_SIZE_BYTES)
+        except BodyTooLarge as error:
+            raise errors.too_large(MAX_BODY_SIZE_BYTES) from error
+    return request.body
 
 
 async def read_object(ctx: Context, gvk: GVK, field_validation: str) -> Object:

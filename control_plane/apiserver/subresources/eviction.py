@@ -21,6 +21,7 @@ from control_plane.apiserver.handlers.get import not_found
 from control_plane.apiserver.handlers.options import DeleteOptions, delete_options, write_options
 from control_plane.apiserver.messages import Response
 from control_plane.apiserver.storage.objects import Stored
+from control_plane.apiserver.watch_cache.freshness import briefly
 
 EVICTION_GVK = ("policy", "v1", "Eviction")
 MAX_DISRUPTED_PODS = 2000
@@ -40,6 +41,8 @@ async def create(ctx: Context) -> Response:
     options = delete_options(ctx.request, eviction.get("deleteOptions") or {})
     options = replace(options, dry_run=options.dry_run or query.dry_run)
     request = write.admission_request(ctx, Operation.CREATE, eviction, None, options.dry_run)
+    # Budgets are selected from the cache, and one that was just created or deleted counts.
+    await briefly(ctx.core.freshness.caught_up())
     await ctx.core.admission.mutate(request)
     await ctx.core.admission.validate(request)
     for _ in range(_MAX_CHECKS):

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from control_plane.api import defaults, errors, field_order, meta, schema
 from control_plane.apiserver.admission.interface import Operation
+from control_plane.apiserver.authz.node import node_name_of
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers import body, managers, respond, write
 from control_plane.apiserver.handlers.get import not_found
 from control_plane.apiserver.handlers.options import write_options
 from control_plane.apiserver.messages import Response
+from control_plane.apiserver.watch_cache.freshness import briefly
 
 TOKEN_REQUEST_GVK = ("authentication.k8s.io", "v1", "TokenRequest")
 
@@ -24,6 +26,10 @@ async def create(ctx: Context) -> Response:
     request = write.admission_request(ctx, Operation.CREATE, wanted, None, options.dry_run)
     await ctx.core.admission.mutate(request)
     await ctx.core.admission.validate(request)
+    # A token that names the predecessor of an account is refused wherever it is used. Nodes are spared the wait,
+    # since they ask once for each pod, and name its UID.
+    if node_name_of(ctx.user) is None:
+        await briefly(ctx.core.freshness.caught_up())
     account, _ = await write.current_object(ctx)
     if account is None:
         raise not_found(ctx)

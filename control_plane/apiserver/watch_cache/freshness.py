@@ -7,15 +7,19 @@ share the answer of a read that was *sent* after the request arrived, never of o
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable
+from contextlib import suppress
 from itertools import filterfalse
 
 from control_plane.api.errors import StatusError, resource_version_too_large
 from control_plane.apiserver.watch_cache.feed import Feed
 from store.client.client import StoreClient
+from store.client.errors import StoreError
 
 _PROBE_KEY = b"/registry/health"
 FRESH_TIMEOUT_S = 1.0  # how long a consistent read waits for the cache before it goes to the store
 NOT_OLDER_TIMEOUT_S = 3.0
+CATCH_UP_TIMEOUT_S = 3.0  # how long an answer that the cache can give waits for a better one
 
 
 class Freshness:
@@ -64,3 +68,10 @@ class Freshness:
                 for answer in filterfalse(asyncio.Future.done, waiting):
                     answer.set_result(revision)
         self._asking = None
+
+
+async def briefly(catching_up: Awaitable[object]) -> None:
+    """Wait a limited time for the cache to catch up. Without the store, its current state has to do."""
+    with suppress(StoreError, TimeoutError):
+        async with asyncio.timeout(CATCH_UP_TIMEOUT_S):
+            await catching_up

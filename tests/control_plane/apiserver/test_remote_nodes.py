@@ -277,12 +277,18 @@ def test_tokens_and_machines_are_bound_to_these_roles_alone():
 TOKEN = machines.new_token("m2")
 
 
-async def authenticated(token, uid="uid-of-m2", kind=machines.SIGNER, nodes=(NODES["m2"], NODES["m3"])):
+async def authenticated(
+    token, uid="uid-of-m2", kind=machines.SIGNER, nodes=(NODES["m2"], NODES["m3"]), late=()
+):
     data = {"credential": base64.b64encode(f"{uid} {machines.hash_of(TOKEN)}".encode()).decode()}
     secret = obj(machines.secret_name("m2"), machines.NAMESPACE, type=kind, data=data)
-    return await MachineTokenAuthenticator(FakeReader(nodes=nodes, secrets=[secret])).authenticate_token(
-        token, ()
-    )
+    reader = FakeReader(nodes=nodes, secrets=[secret])
+    reader.late = [("nodes", each) for each in late]
+    return await MachineTokenAuthenticator(reader).authenticate_token(token, ())
+
+
+async def test_a_machine_that_the_cache_does_not_have_yet_is_known():
+    assert (await authenticated(TOKEN, nodes=(), late=[NODES["m2"]])).user == user("m2")
 
 
 async def test_a_machine_is_known_by_its_token():

@@ -101,6 +101,27 @@ async def test_a_definition_is_taken_in_without_a_look_at_the_others(monkeypatch
     assert len(documents.v3_hashes()) == 40
 
 
+async def test_a_cancelled_request_leaves_no_definition_unserved(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("control_plane.apiserver.turns.Turns.spend", lambda *_: asyncio.sleep(0))
+    store: Any = Store()
+    names = []
+    for made in map(named, range(3)):
+        made["status"] = {
+            "conditions": [{"type": "Established", "status": "True"}],
+            "acceptedNames": made["spec"]["names"],
+        }
+        store.put(made)
+        names.append(made["metadata"]["name"])
+    follower = Follower(store, lambda name, conversion: None, lambda before, after: None)
+    request = asyncio.create_task(follower.sync())
+    await asyncio.sleep(0)
+    request.cancel()
+    await asyncio.wait([request])
+    assert [bool(follower.find(name)) for name in names] == [True, False, False]
+    await follower.sync()
+    assert all(map(follower.find, names))
+
+
 def test_schemas_that_are_not_used_are_not_kept() -> None:
     crds = [orjson.dumps(named(number)) for number in range(3)]
     sources, in_use = [Source(raw) for raw in crds], InUse(max_bytes=2 * len(crds[0]) + 100)
