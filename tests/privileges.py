@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -10,6 +11,7 @@ from functools import cache
 
 import pytest
 
+CONTAINER_VARIABLE = "BALSA_TEST_CONTAINER"  # names the kind, in a container that tests/imitation made
 NO_CHOWN = "files cannot be given to another user here"
 _OTHER_ID = 54321
 _TRY_NAMESPACES = """\
@@ -37,6 +39,12 @@ def may_make_namespaces() -> bool:
     """Tell whether this process can mount and make network namespaces without entering a user namespace."""
     command = [sys.executable, "-c", _TRY_NAMESPACES]
     return subprocess.run(command, capture_output=True, check=False).returncode == 0
+
+
+def need_user_namespaces() -> None:
+    command = ["unshare", "--user", "--map-root-user", "--net", "true"]
+    if not shutil.which("unshare") or subprocess.run(command, capture_output=True, check=False).returncode:
+        pytest.skip("user namespaces are refused here, or unshare is missing")
 
 
 def need_chown() -> None:

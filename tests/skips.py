@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests import tiers
+from tests import privileges, tiers
 
 ALLOWED = {
     "there the proxy has the port": "the case does not exist in that mode of the service proxy",
@@ -27,6 +27,13 @@ ALLOWED_WITHOUT_ROOT = {
     "overlays are mounted": "likewise",
     "namespaces need root or a user namespace": "likewise, and in a user namespace",
     "one user": "likewise; tests/node/test_as_user.py also lends subordinate IDs",
+}
+_ALLOWED_IN_A_CONTAINER = {
+    "can be mounted": "a container may not; CI also runs it outside",
+    "namespaces are refused here": "likewise",
+    "no namespaces can be made here": "likewise",
+    privileges.NO_CHOWN: "likewise, without CAP_CHOWN",
+    "the C extension was not compiled": "a bare container has no compiler",
 }
 MOST_REASONS = 3  # in the last line
 
@@ -84,7 +91,8 @@ def _is_allowed(reason: str) -> bool:
         str(2**32 - 1),
     ]
     by_user = ALLOWED_FOR_ROOT if is_root else ALLOWED_WITHOUT_ROOT
-    return _names_any(reason, ALLOWED | by_user)
+    by_place = _ALLOWED_IN_A_CONTAINER if privileges.CONTAINER_VARIABLE in os.environ else {}
+    return _names_any(reason, ALLOWED | by_user | by_place)
 
 
 def _names_any(reason: str, parts: dict[str, str]) -> bool:

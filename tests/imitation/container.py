@@ -21,7 +21,7 @@ from typing import NamedTuple
 from node import linux
 from node.runtime.process.seccomp import profile
 from node.runtime.process.shim import capabilities
-from tests import isolation, ordinary_user
+from tests import isolation, ordinary_user, privileges
 
 
 class Kind(NamedTuple):
@@ -36,7 +36,6 @@ KINDS = {
     "no-capabilities": Kind("root", frozenset()),  # docker run --cap-drop=ALL
     "user": Kind(ordinary_user.USER, capabilities.DEFAULT),  # docker run --user=nobody
 }
-VARIABLE = "BALSA_TEST_CONTAINER"  # names the kind, inside
 COMPILERS = ("cc", "gcc*", "*-gcc*", "c++", "g++*", "*-g++*", "clang*")
 _NAMESPACES = linux.CLONE_NEWPID | linux.CLONE_NEWNS
 _READ_ONLY = ("/sys", "/proc/sys")
@@ -111,9 +110,9 @@ def _environment(kind: str, scratch: Path) -> dict[str, str]:
     (home := scratch / "home").mkdir()
     give_away(home, kind)
     kept = {name: value for name, value in os.environ.items() if not name.startswith(("XDG_", "DBUS_"))}
-    user = KINDS[kind].user
+    own = {"HOME": str(home), "USER": KINDS[kind].user, "LOGNAME": KINDS[kind].user}
     # `container` stands in for /.dockerenv, which would have to be made on the machine.
-    return {**kept, "HOME": str(home), "USER": user, "LOGNAME": user, "container": "oci", VARIABLE: kind}
+    return kept | own | {"container": "oci", privileges.CONTAINER_VARIABLE: kind}
 
 
 def _confine(kind: str) -> None:
