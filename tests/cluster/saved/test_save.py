@@ -64,7 +64,7 @@ def test_progress_is_shown_every_four_mib() -> None:
 
 
 def test_a_named_draft_is_new_and_private(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(os, "O_TMPFILE", os.O_DIRECTORY)  # what a kernel without it makes of the flag
+    monkeypatch.setattr(save, "_O_TMPFILE", os.O_DIRECTORY)  # what a kernel without it makes of the flag
     with os.fdopen(save._open_draft(tmp_path / "draft"), "r+b", buffering=0) as file:
         for text in (b"one ", b"two"):
             file.write(text)
@@ -208,5 +208,5 @@ def test_images_that_are_missing_or_not_whole_and_flags_are_named(running, tmp_p
 
 
 def test_a_named_draft_becomes_the_file(running, monkeypatch):
-    monkeypatch.setattr(os, "O_TMPFILE", os.O_DIRECTORY)
+    monkeypatch.setattr(save, "_O_TMPFILE", os.O_DIRECTORY)
     assert running.save()[1].revision == running.revision
