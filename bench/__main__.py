@@ -22,7 +22,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(
         prog="python -m bench",
         description="Take the project's own measurements. To measure your cluster, use `balsa bench`.",
-        epilog="drivers:\n" + "\n".join(f"  {name:<22}{text}" for name, (_, text) in DRIVERS.items()),
+        epilog="drivers:\n" + "\n".join(f"  {name:<27}{text}" for name, (_, text) in DRIVERS.items()),
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument(

@@ -1,6 +1,8 @@
-"""The drivers by name, and what became of those that earlier releases had."""
+"""The drivers by name, and the other names that earlier releases had for them."""
 
 from __future__ import annotations
+
+import os
 
 from bench.versions import BASELINE_COMMIT
 
@@ -75,16 +77,81 @@ DRIVERS = {  # name: module or module:function, and what it measures
         "bench.cluster.machine_loss",
         "three control-plane machines, switched off in turn, beside kube-apiserver on etcd",
     ),
+    "scheduling": (
+        "bench.cluster.scheduling:run",
+        "pods per second on 100 simulated nodes, and the failover of the scheduler",
+    ),
+    "scale": ("bench.cluster.scheduling:run_scale", "10,000 pods on 5,000 simulated nodes"),
+    "growth": (
+        "bench.cluster.growth:run",
+        "CPU time of a request as objects, definitions, watchers and nodes grow",
+    ),
+    "apiserver-layers": (
+        "bench.apiserver.layers:run",
+        "where the CPU time of a create and of a watch event goes",
+    ),
+    "ceilings": (
+        "bench.cluster.memory:run_ceilings",
+        "the most memory of each process in twenty minutes of load",
+    ),
+    "after-load": (
+        "bench.cluster.memory:run_after_load",
+        "memory five minutes after an hour of `balsa bench`",
+    ),
+    "busy-rollout": (
+        "bench.cluster.busy_rollout:run",
+        "requests that a rolling update loses in a busy cluster",
+    ),
+    "saved": (
+        "bench.cluster.archives:run_saved",
+        "`balsa up --from` with 1,000 objects and 200 MiB, beside a plain start",
+    ),
+    "snapshot": (
+        "bench.cluster.archives:run_snapshot",
+        "`balsa open` of a large etcd snapshot; it needs etcdctl",
+    ),
+    "journal": (
+        "bench.cluster.archives:run_journal",
+        "what the journal costs, and how quickly `balsa at` answers",
+    ),
+    "kit": ("bench.cluster.testing:run_kit", "the time that the test kit adds to a test"),
+    "sweep": ("bench.cluster.testing:run_sweep", "`balsa test-operator` on an operator that makes 20 writes"),
+    "dashboard": (
+        "bench.cluster.dashboard:run",
+        "the dashboard's first view and its frames; it needs Chromium",
+    ),
+    "store-steady": ("bench.store.steady:run", "ten minutes of puts at full load"),
+    "baseline-stall": (
+        "bench.store.stall:run_in_turns",
+        "store-stall with a quarter of the data, in turns with a baseline",
+    ),
+    "images": (
+        "bench.node.images:run_pulls",
+        "pulling and unpacking an image, beside containerd; it needs root",
+    ),
+    "image-pods": ("bench.node.images:run_pods", "time, memory and disk of pods that run an image"),
+    "service-changes": (
+        "bench.node.service_changes:run",
+        "how soon a changed endpoint takes effect, with nftables",
+    ),
+    "service-changes-userspace": (
+        "bench.node.service_changes:run_userspace",
+        "the same with the userspace proxy",
+    ),
+    "agreement": ("bench.agreement:run", "`balsa bench` in turns with wrk and h2load, on the same loads"),
 }
 
 _WITH_BASELINE = {"BENCH_BASELINE": BASELINE_COMMIT}
+_FIRST_WITH_SWEEPS = "295a40f3"  # the usual baseline has no `balsa test-operator`
 _MERGED: dict[str, tuple[str, dict[str, str]]] = {  # name: the drivers that measure it, and their variables
     "apiserver": ("loads", {"BENCH_LOADS": "requests", "BENCH_SIDES": "balsa"}),
     "baseline-apiserver": ("loads", {"BENCH_LOADS": "requests", **_WITH_BASELINE}),
     "baseline-idle": ("idle", _WITH_BASELINE),
+    "baseline-stall": ("baseline-stall", _WITH_BASELINE),
     "baseline-start": ("start", _WITH_BASELINE),
     "baseline-start-brief": ("start", _WITH_BASELINE),
     "baseline-store": ("store", _WITH_BASELINE),
+    "baseline-sweep": ("sweep", {"BENCH_BASELINE": os.environ.get("BENCH_FORMER", _FIRST_WITH_SWEEPS)}),
     "cluster-load": ("loads", {"BENCH_LOADS": "pods"}),
     "definitions": ("loads", {"BENCH_LOADS": "crds", "BENCH_SIDES": "balsa"}),
     "peers-apiserver": ("loads", {"BENCH_LOADS": "requests"}),
@@ -98,20 +165,11 @@ _MERGED: dict[str, tuple[str, dict[str, str]]] = {  # name: the drivers that mea
     "store-requests": ("store", {}),
     "way-out": ("egress", {}),
 }
-_REMOVED = (
-    "after-load agreement apiserver-layers baseline-stall baseline-sweep busy-rollout ceilings dashboard growth "
-    "image-pods images journal kit saved scale scheduling service-changes service-changes-userspace snapshot "
-    "store-steady sweep"
-)
 
 
 def called(name: str) -> list[tuple[str, dict[str, str]]]:
     """List the drivers that a name stands for, each with the defaults of its variables. Raises LookupError."""
     known = name.replace("former-", "baseline-")  # as the first releases called them
-    if known in _REMOVED.split():
-        raise LookupError(
-            f"the driver {name} was removed, and no other measures the same; Balsa 0.3.0 has it"
-        )
     drivers, variables = _MERGED.get(known, (known, {}))
     if known not in _MERGED and known not in DRIVERS:
         raise LookupError(f"no such driver: {name}")

@@ -15,7 +15,8 @@ from operator import truediv
 from pathlib import Path
 from typing import TypeVar
 
-from bench.versions import TODAY
+from bench import sizes, versions
+from bench.versions import TODAY, Code
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -36,6 +37,14 @@ def compare(
             for figure, value in figures.items():
                 taken.setdefault(figure, {}).setdefault(name, []).append(value)
     return {figure: _medians(values) for figure, values in taken.items()}
+
+
+def of_versions(measure: Callable[[Code], Figures], rounds: int = 1) -> dict[str, Figures]:
+    """Measure today's code, in turns with the commit that BENCH_BASELINE names if it is set. A driver with a
+    single round takes too long to be repeated for a disturbance."""
+    with versions.chosen() as codes:
+        count = sizes.rounds(rounds)
+        return compare(codes, measure, count, math.inf if count > 1 else 0)
 
 
 def _quietest(take: Callable[[], tuple[float, R]], rounds: int, repeat_until_s: float) -> list[R]:

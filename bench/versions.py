@@ -60,7 +60,7 @@ def chosen() -> AbstractContextManager[dict[str, Code]]:
 @contextmanager
 def both() -> Iterator[dict[str, Code]]:
     """Unpack the baseline beside today's code."""
-    archive = ["git", "-C", str(ROOT), "archive", BASELINE_COMMIT]
+    archive = ["git", "-C", str(ROOT), "archive", os.environ.get("BENCH_BASELINE") or BASELINE_COMMIT]
     packed = subprocess.run(archive, capture_output=True, check=True).stdout
     with tempfile.TemporaryDirectory(prefix=".bench-", dir=ROOT) as directory:
         subprocess.run(["tar", "-x", "-C", directory], input=packed, check=True)
@@ -80,7 +80,7 @@ def _compile_extension(source: Path) -> None:
     if "compile_extension" in build:
         folder = source / build["FOLDER"]
         if why := build["compile_extension"](folder, folder / build["BINARY"]):
-            raise RuntimeError(f"the C extension of {BASELINE_COMMIT} was not compiled: {why}")
+            raise RuntimeError(f"the C extension of the baseline was not compiled: {why}")
 
 
 def _compiled(source: Path) -> Code:

@@ -46,15 +46,15 @@ def start(stack: ExitStack, command: list[str]) -> int:
 
 
 def wait_ready(home: Home, spec: ClusterSpec, name: str) -> None:
-    _wait(name, lambda: ClusterClient(home, spec).not_ready(spec.ports[name]))
+    wait(name, lambda: ClusterClient(home, spec).not_ready(spec.ports[name]))
 
 
 def wait_for_controllers(home: Home, spec: ClusterSpec) -> None:
     account = "/api/v1/namespaces/default/serviceaccounts/default"
-    _wait("kube-controller-manager", lambda: ClusterClient(home, spec).api(account)[1])
+    wait("kube-controller-manager", lambda: ClusterClient(home, spec).api(account)[1])
 
 
-def _wait(name: str, why_not: Callable[[], str | None]) -> None:
+def wait(name: str, why_not: Callable[[], str | None]) -> None:
     deadline = time.monotonic() + START_TIMEOUT_S
     while why := why_not():
         assert time.monotonic() < deadline, f"{name} is not ready: {why}"

@@ -89,8 +89,10 @@ async def start_one(client: Client, watcher: Watcher, name: str, image: str) -> 
     return ran - began
 
 
-async def start_many(client: Client, watcher: Watcher, prefix: str, image: str) -> float:
-    names = [f"{prefix}-{number}" for number in range(AT_ONCE)]
+async def start_many(
+    client: Client, watcher: Watcher, prefix: str, image: str, count: int = AT_ONCE
+) -> float:
+    names = [f"{prefix}-{number}" for number in range(count)]
     began = time.monotonic()
     await asyncio.gather(*(client.create(PODS, sleeping_pod(name, image, node="node-1")) for name in names))
     ran = await asyncio.wait_for(asyncio.gather(*(watcher.running(name) for name in names)), TIMEOUT_S)
@@ -104,9 +106,9 @@ async def delete_all(client: Client) -> None:
         await asyncio.sleep(0.5)
 
 
-def sleeping_pod(name: str, image: str, node: str = "") -> dict[str, Any]:
+def sleeping_pod(name: str, image: str, node: str = "", seconds: int = 1000) -> dict[str, Any]:
     spec: dict[str, Any] = {
-        "containers": [{"name": "c", "image": image, "command": ["sleep", "1000"]}],
+        "containers": [{"name": "c", "image": image, "command": ["sleep", str(seconds)]}],
         "terminationGracePeriodSeconds": 0,
     }
     if node:

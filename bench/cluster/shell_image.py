@@ -9,6 +9,7 @@ import json
 import subprocess
 import tarfile
 import tempfile
+from collections.abc import Sequence
 from pathlib import Path
 
 from node.images import archive, store
@@ -18,9 +19,10 @@ NAME = "bench/shell:1"
 PROGRAMS = ("/bin/sh", "/bin/sleep")
 
 
-def load() -> None:
+def load(name: str = NAME, layer: bytes = b"") -> None:
+    """Load the shell's image, or another one of this layer."""
     with tempfile.NamedTemporaryFile(suffix=".tar") as file:
-        file.write(_archive())
+        file.write(_archive(name, layer or programs()))
         file.flush()
         asyncio.run(archive.load(store.Store(store.directory()), Path(file.name)))
 
@@ -30,17 +32,20 @@ def programs() -> bytes:
     return tar({path: Path(path).read_bytes() for path in _files()})
 
 
-def _archive() -> bytes:
+def digest(data: bytes) -> str:
+    return f"sha256:{hashlib.sha256(data).hexdigest()}"
+
+
+def config(layers: Sequence[bytes]) -> bytes:
+    """Return the configuration of an image that has these uncompressed layers."""
+    rootfs = {"type": "layers", "diff_ids": list(map(digest, layers))}
+    return json.dumps({"architecture": architecture(), "os": "linux", "rootfs": rootfs}).encode()
+
+
+def _archive(name: str, layer: bytes) -> bytes:
     """As `docker save` writes it."""
-    layer = programs()
-    diff_ids = [f"sha256:{hashlib.sha256(layer).hexdigest()}"]
-    config = {
-        "architecture": architecture(),
-        "os": "linux",
-        "rootfs": {"type": "layers", "diff_ids": diff_ids},
-    }
-    manifest = [{"Config": "config.json", "RepoTags": [NAME], "Layers": ["layer.tar"]}]
-    documents = {"config.json": json.dumps(config).encode(), "manifest.json": json.dumps(manifest).encode()}
+    manifest = [{"Config": "config.json", "RepoTags": [name], "Layers": ["layer.tar"]}]
+    documents = {"config.json": config([layer]), "manifest.json": json.dumps(manifest).encode()}
     return tar({**documents, "layer.tar": layer})
 
 

@@ -67,13 +67,13 @@ def _idle(codes: dict[str, Code], idle_s: float) -> dict[str, Any]:
 
 def _used(version: Code, home: Home) -> tuple[int, int, Figures]:
     """Return nanoseconds of CPU time, how often threads were run, and memory."""
-    mib = _pss_mib(version, home)
+    mib = pss_mib(version, home)
     threads = [each for pid in version.pids(home).values() for each in Path(f"/proc/{pid}/task").iterdir()]
     rows = [(each / "schedstat").read_text().split() for each in threads]
     return sum(int(row[0]) for row in rows), sum(int(row[2]) for row in rows), mib
 
 
-def _pss_mib(version: Code, home: Home) -> Figures:
+def pss_mib(version: Code, home: Home) -> Figures:
     pids = version.pids(home)
     everything = [pids["supervisor"], *process_table.descendants(pids["supervisor"])]
     mib = {pid: process_table.pss_bytes(pid) / 2**20 for pid in everything}

@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ssl
+import statistics
 import sys
 import tempfile
 import time
@@ -121,6 +122,18 @@ class Cluster:
             line.split(":", 1) for line in lines if line.startswith(("VmRSS", "RssAnon", "RssFile"))
         )
         return {name: round(int(value.split()[0]) / 1024, 1) for name, value in fields.items()}
+
+    def disk_mib(self) -> float:
+        """Return what the median member's files take, with those that are open and have no name."""
+        sizes = []
+        for directory, process in zip(self.directories, self.processes, strict=True):
+            blocks = {}
+            for path in (*directory.rglob("*"), *Path(f"/proc/{process.pid}/fd").iterdir()):
+                with contextlib.suppress(FileNotFoundError):
+                    if path.resolve().is_relative_to(directory):
+                        blocks[path.stat().st_ino] = path.stat().st_blocks
+            sizes.append(sum(blocks.values()) * 512 / 2**20)
+        return statistics.median(sizes)
 
     async def wait_ready(self) -> None:
         async with asyncio.timeout(START_TIMEOUT_S):

@@ -10,7 +10,6 @@ import subprocess
 import sys
 import tempfile
 import time
-from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -85,7 +84,7 @@ async def _large(kind: str, values: str) -> dict[str, float]:
         figures = {
             "CPU to fill, s": fill_s,
             **_memory(cluster, ""),
-            "disk of a member, MiB": _disk_mib(cluster),
+            "disk of a member, MiB": cluster.disk_mib(),
         }
         await _load(cluster, 0, "--work=scan", *flags)
         figures |= {"CPU to read all, s": cluster.cpu_s() - fill_s, **_memory(cluster, " after reading all")}
@@ -104,19 +103,6 @@ def _memory(cluster: Cluster, when: str) -> dict[str, float]:
         f"{name} of a member{when}, MiB": statistics.median(each[field] for each in members)
         for name, field in (("memory", "VmRSS"), ("anonymous memory", "RssAnon"))
     }
-
-
-def _disk_mib(cluster: Cluster) -> float:
-    """Return what the median member's files take, with those that are open and have no name."""
-    sizes = []
-    for directory, process in zip(cluster.directories, cluster.processes, strict=True):
-        blocks = {}
-        for path in (*directory.rglob("*"), *Path(f"/proc/{process.pid}/fd").iterdir()):
-            with suppress(FileNotFoundError):
-                if path.resolve().is_relative_to(directory):
-                    blocks[path.stat().st_ino] = path.stat().st_blocks
-        sizes.append(sum(blocks.values()) * 512 / 2**20)
-    return statistics.median(sizes)
 
 
 async def _start_etcd() -> float:

@@ -1,0 +1,192 @@
+"""The driver `agreement`: whether `balsa bench` measures what other generators do.
+
+It takes turns with wrk for the API, with h2load for gRPC, and with a plain aiohttp script for watches. Each gets
+the same requests, credentials and number of connections. The servers are Balsa's, and Kubernetes' and etcd where
+they are installed. Debian has the two programs in `wrk` and `nghttp2-client`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import re
+import shutil
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import aiohttp
+import uvloop
+
+from bench import sizes, turns, versions
+from bench.cluster import kubernetes, target
+from bench.cluster.target import API_ONLY, RUN, Target
+from bench.store.clusters import PROGRAMS
+from bench.turns import Figures
+from bench.versions import TODAY, Code
+from cluster.bench import etcd, key_space, loads, objects, targets
+from cluster.bench.generator import Load, Pace, cancel
+from cluster.bench.grpc import GrpcClient
+from cluster.bench.http1 import JSON, HttpClient
+from cluster.bench.key_space import KeySpace
+from cluster.bench.namespace import ask
+from cluster.bench.plan import Step
+from cluster.state.ports import free_ports
+
+_SECONDS, _WARM_UP_S = 2, 0.2
+_GET, _CREATE = target.of_config_maps("api-get", objects=1), target.of_config_maps("api-create")
+_WATCH, _PUT = target.of_config_maps("api-watch", watchers=100), target.step("store-put", objects=1)
+_WRK_CREATE = """
+local number = {first}
+wrk.headers["Content-Type"] = "application/json"
+function request()
+  number = number + 1
+  return wrk.format("POST", nil, nil, (string.gsub([[{body}]], "{name}", string.format("other-%010d", number))))
+end
+"""
+
+
+def run() -> dict[str, Any]:
+    if missing := [each for each in ("wrk", "h2load") if not shutil.which(each)]:
+        raise SystemExit(f"this driver needs {' and '.join(missing)}")
+    found = {}
+    with versions.alone() as codes:
+        for name, cluster in _api_servers(codes[TODAY]):
+            _use_a_token(cluster)
+            for step, other in ((_GET, _wrk), (_CREATE, _wrk), (_WATCH, _plain_reader)):
+                theirs = partial(other, cluster, step)
+                found[f"{name}: {step}"] = _in_turns(
+                    partial(cluster.load, step), step, other.__name__, theirs
+                )
+        for name in ("balsa", "etcd") if shutil.which("etcd") else ("balsa",):
+            with codes[TODAY].home() as home, ExitStack() as stack:
+                space = _start_member(stack, PROGRAMS[name], home.root)
+                theirs = partial(_h2load, space, home.root)
+                found[f"{name}: {_PUT}"] = _in_turns(partial(loads.of, _PUT, space), _PUT, "h2load", theirs)
+    return found
+
+
+def _in_turns(make: Callable[[], Load[Any]], step: Step, name: str, theirs: Callable[[], float]) -> Figures:
+    """Compare only the rates, since wrk corrects its percentiles for coordinated omission."""
+
+    async def ours() -> float:
+        async with make() as load:
+            found = await target.measure(load, step, Pace(step.clients, _SECONDS, _WARM_UP_S))
+        if found.errors:
+            raise RuntimeError(f"{step}: {found.errors}")
+        return found.per_s
+
+    generators = {TODAY: lambda: uvloop.run(ours()), name.lstrip("_"): theirs}
+    return turns.compare(generators, lambda each: {"per s": each()}, sizes.rounds(7))["per s"]
+
+
+def _api_servers(today: Code) -> Iterator[tuple[str, Target]]:
+    # Between two API servers, chance would divide each generator's connections in another way.
+    with target.started(today, *API_ONLY) as cluster:
+        yield "balsa", cluster
+    if kubernetes.is_installed():
+        with kubernetes.running(today) as home:
+            yield "Kubernetes", Target(today, home)
+
+
+def _use_a_token(cluster: Target) -> None:
+    """Change from the client certificate to a token, since wrk can show no certificate."""
+    namespace = cluster.namespace
+    account = {"kind": "ServiceAccount", "name": objects.SERVICE_ACCOUNT, "namespace": namespace.name}
+    role = {"kind": "ClusterRole", "name": "cluster-admin", "apiGroup": "rbac.authorization.k8s.io"}
+    binding = {"metadata": {"name": "bench"}, "subjects": [account], "roleRef": role}
+
+    async def token() -> str:
+        with HttpClient(namespace.server) as client:
+            await ask(client, "POST", "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", binding)
+            path = f"{namespace.collection('serviceaccount')}/{objects.SERVICE_ACCOUNT}/token"
+            return str((await ask(client, "POST", path, {"spec": {}}))["status"]["token"])
+
+    namespace.server = targets.api_server(replace(cluster.config, cert_data=b"", token=uvloop.run(token())))
+
+
+def _wrk(cluster: Target, step: Step) -> float:
+    server, path = cluster.namespace.server, f"{cluster.config_maps}/{objects.name(0)}"
+    words = ["wrk", "-t1", f"-c{step.clients}", f"-d{_SECONDS}s", "--timeout=10s"]
+    words += ["-H", f"Authorization: {server.token}", "-H", f"Accept: {JSON}"]
+    if step == _CREATE:
+        script, path = cluster.home.root / "create.lua", cluster.config_maps
+        body, name = cluster.config_map.body(0).decode(), objects.name(0).replace("-", "%-")
+        script.write_text(_WRK_CREATE.format(first=next(cluster.numbers) * 100, body=body, name=name))
+        words += ["-s", str(script)]
+    printed = subprocess.check_output([*words, server.urls[0] + path], text=True)
+    if "Non-2xx" in printed:
+        raise RuntimeError(printed)
+    return float(re.findall(r"Requests/sec:\s+(\S+)", printed)[0])
+
+
+def _plain_reader(cluster: Target, step: Step) -> float:
+    return asyncio.run(_events_per_s(cluster, step.watchers))
+
+
+async def _events_per_s(cluster: Target, watchers: int) -> float:
+    server, events = cluster.namespace.server, 0
+    url = server.urls[0] + cluster.config_maps
+
+    async def read(answer: aiohttp.ClientResponse) -> None:
+        nonlocal events
+        async for line in answer.content:
+            events += json.loads(line)["type"] == "ADDED"
+
+    async def write() -> None:
+        for number in cluster.numbers:
+            async with session.post(url, data=cluster.config_map.body(number)) as answer:
+                await answer.read()
+
+    headers = {"Authorization": server.token, "Content-Type": JSON}
+    connector = aiohttp.TCPConnector(ssl=server.make_tls(), limit=0)
+    async with aiohttp.ClientSession(connector=connector, headers=headers, raise_for_status=True) as session:
+        version = (await (await session.get(f"{url}?limit=1")).json())["metadata"]["resourceVersion"]
+        answers = [await session.get(f"{url}?watch=true&resourceVersion={version}") for _ in range(watchers)]
+        tasks = [asyncio.create_task(each) for each in (*map(read, answers), write())]
+        await asyncio.sleep(_WARM_UP_S)
+        before, began_s = events, time.monotonic()
+        await asyncio.sleep(_SECONDS)
+        rate = (events - before) / (time.monotonic() - began_s)
+        await cancel(*tasks)
+    return rate
+
+
+def _start_member(stack: ExitStack, program: list[str], directory: Path) -> KeySpace:
+    """Start a store of one member without TLS, since h2load can show no client certificate."""
+
+    async def answer() -> None:
+        with GrpcClient(space.server) as client:
+            await key_space.ask(client, etcd.RANGE, etcd.range_(b"ready"))
+
+    url, peer_url = (f"http://127.0.0.1:{port}" for port in free_ports(2))
+    flags = ["--name=m", f"--data-dir={directory / 'data'}", f"--initial-cluster=m={peer_url}"]
+    flags += [f"--listen-client-urls={url}", f"--advertise-client-urls={url}"]
+    flags += [f"--listen-peer-urls={peer_url}", f"--initial-advertise-peer-urls={peer_url}"]
+    kubernetes.start(stack, [*program, *flags])
+    space = KeySpace(targets.etcd([url]), RUN)
+    uvloop.run(answer())
+    return space
+
+
+def _h2load(space: KeySpace, directory: Path) -> float:
+    message = etcd.put(space.key(0), os.urandom(_PUT.size_bytes))
+    (body := directory / "put").write_bytes(b"\0" + len(message).to_bytes(4, "big") + message)
+    words = [
+        "h2load",
+        f"-c{_PUT.clients}",
+        "-m1",
+        f"-D{_SECONDS}",
+        f"--warm-up-time={_WARM_UP_S * 1e3:.0f}ms",
+    ]
+    words += [f"--data={body}", "-H", "content-type: application/grpc", "-H", "te: trailers"]
+    printed = subprocess.check_output([*words, space.server.urls[0] + etcd.PUT], text=True)
+    if " 0 failed" not in printed:
+        raise RuntimeError(printed)
+    return float(re.findall(r"(\S+) req/s", printed)[0])

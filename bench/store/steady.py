@@ -1,0 +1,58 @@
+"""The driver `store-steady`: ten minutes of puts at full load, compacted as by an API server. No member should
+become leader meanwhile, and the last minute should be as fast as the first."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+import uvloop
+
+from bench import turns
+from bench.cluster import target
+from bench.sizes import scaled
+from bench.store.clusters import NAMES, Cluster, running
+from bench.turns import Figures
+from bench.versions import Code
+from cluster.bench import loads
+from cluster.bench.generator import Pace
+from cluster.bench.key_space import KeySpace
+from store.client import StoreClient
+
+_PARTS, _PART_S = 20, 30
+_STEP = target.step("store-put", clients=64)
+
+
+def run() -> dict[str, Any]:
+    return turns.of_versions(lambda code: uvloop.run(_measure(code)))
+
+
+async def _measure(code: Code) -> Figures:
+    async with running(["balsa"], {"balsa": code.program("store.api")}) as clusters:
+        cluster = clusters["balsa"]
+        term = await cluster.leader_term()
+        found = await _puts(cluster)
+        return found | {
+            "elections": await cluster.leader_term() - term,
+            "memory of the largest member (MiB)": max(
+                cluster.memory_mib(n)["VmRSS"] for n in range(len(NAMES))
+            ),
+            "disk of the median member (MiB)": cluster.disk_mib(),
+        }
+
+
+async def _puts(cluster: Cluster) -> Figures:
+    """Measure part by part, and compact during each part what is older than the one before."""
+    found, revisions, pace = Figures(), list[int](), Pace(_STEP.clients, scaled(_PART_S))
+    async with (
+        StoreClient(cluster.urls, cluster.client_context()) as client,
+        loads.of(_STEP, KeySpace(cluster.server(), target.RUN)) as load,
+    ):
+        for number in range(_PARTS):
+            revisions.append((await client.range(b"ready")).revision)
+            async with asyncio.TaskGroup() as tasks:
+                if number:
+                    tasks.create_task(client.compact(revisions[-2]))
+                part = await target.measure(load, _STEP, pace)
+            found |= target.figures(f"from {number * pace.seconds} s", part)
+    return found
