@@ -34,7 +34,7 @@ def run(tmp_path):
         for name, text in (SUITE | (more or {})).items():
             (tmp_path / "tests" / name).parent.mkdir(parents=True, exist_ok=True)
             (tmp_path / "tests" / name).write_text(text)
-        for name in ("tiers.py", "skips.py", "audit.py", "workers.py"):
+        for name in ("tiers.py", "skips.py", "privileges.py", "audit.py", "workers.py"):
             shutil.copy(HERE / name, tmp_path / "tests")
         command = [sys.executable, "-m", "pytest", "-v", "--disable-plugin-autoload", "tests", *words]
         return subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
