@@ -67,6 +67,7 @@ class Candidacy:
         self._send = send
         self._leader_gone = False
         self._asked_term = 0
+        self._stood_at: float | None = None  # until it has won that election
 
     @property
     def wake_at(self) -> float:
@@ -105,7 +106,16 @@ class Candidacy:
             if has_won and self._knows_voters():
                 self._stand_for_election(now)
                 return
+        elif self._stood_at is not None:
+            self._await_first_answers(now - self._stood_at)
         core.tick(may_campaign=False)
+
+    def _await_first_answers(self, vote_s: float) -> None:
+        """Give a new leader's followers as much longer for their first answers as a slow vote took. Later answers
+        follow each other as the heartbeats do, however late they are."""
+        self._stood_at = None
+        if vote_s > self._timeout_s / 4:
+            self._core.forgive_stall(vote_s)
 
     def _check_not_alone(self) -> None:
         """Raise EntriesLost if there is no other voter to wait for."""
@@ -254,6 +264,7 @@ class Candidacy:
         core = self._core
         self._events.add("standing for election", term=core.term + 1, handed_over=core.asked_to_lead)
         self._elections.stood(now)
+        self._stood_at = now
         core.campaign()
 
     def _log_end_of(self, candidate: int, message: Message) -> tuple[int, int]:

@@ -58,6 +58,20 @@ def test_a_dead_leader_is_replaced_within_a_few_round_trips(names, delay_s, seed
     cluster.run(4 * delay_s + 1.0, until=lambda: cluster.leader)
 
 
+@pytest.mark.parametrize("names", ["ABC", "ABCDE"])
+@pytest.mark.parametrize("delay_s", [0.6, 0.9, 1.2, 3.0])
+@pytest.mark.parametrize("seed", range(2))
+def test_a_leader_is_found_and_stays_when_a_round_trip_outlasts_the_election_timeout(names, delay_s, seed):
+    cluster = SlowCluster(names, seed=seed)
+    cluster.elect("A")
+    cluster.delays_s = dict.fromkeys(names, delay_s)
+    cluster.run(5 + 8 * delay_s)
+    terms = [member.core.term for member in cluster.members.values()]
+    ends = [end for member in cluster.members.values() for end in (member.read(), member.propose(b"x"))]
+    cluster.run(6 * delay_s + 0.5, until=lambda: all(each.succeeded for each in ends))
+    assert [member.core.term for member in cluster.members.values()] == terms
+
+
 @pytest.mark.parametrize("delay_s", [0.4, 3.0])
 def test_a_slow_follower_receives_a_snapshot_of_many_windows(delay_s):
     limits = Limits(snapshot_chunk_bytes=64, snapshot_window=2)
