@@ -27,6 +27,7 @@ VARIABLE = "BALSA_FAULTS"
 SIGNAL = signal.SIGURG  # a process that has no handler yet ignores it
 CUT_INTERVAL_S = 0.05
 CORDON_ANNOTATION = "balsa.dev/cordoned-by-chaos"  # a Node has it while the fault `drain` keeps it cordoned
+_DELAY_STEP_S = 0.5
 _MAX_NOTES = 64  # for one pod in one renewal; further subjects are not noted
 
 Notes = dict[str, Any]  # what was seen of one pod, by subject
@@ -223,8 +224,11 @@ def _wall_ns() -> int:
 
 async def cross() -> None:
     """Simulate the injected network faults for TCP data: wait while either direction is cut, and then for the
-    delay.
+    delay, or until that fault ends.
     """
     while now.deaf or now.mute:  # noqa: ASYNC110 - an event would belong to one loop
         await asyncio.sleep(CUT_INTERVAL_S)
-    await asyncio.sleep(now.delay_s)
+    left_s = now.delay_s
+    await asyncio.sleep(min(left_s, _DELAY_STEP_S))
+    while (left_s := left_s - _DELAY_STEP_S) > 0 and now.delay_s:  # noqa: ASYNC110
+        await asyncio.sleep(min(left_s, _DELAY_STEP_S))

@@ -211,8 +211,10 @@ class DiskFaults:
             raise OSError(failure, os.strerror(failure))
 
     def wait(self) -> None:
-        if delay_s := self.delay_s or of_process.now.sync_delay_s:
-            time.sleep(delay_s)
+        left_s = self.delay_s or of_process.now.sync_delay_s
+        while left_s > 0 and (self.delay_s or of_process.now.sync_delay_s):  # the wait ends with its fault
+            time.sleep(step_s := min(left_s, 1.0))
+            left_s -= step_s
 
 
 class _FaultyFile:

@@ -1,4 +1,7 @@
-"""Delays the messages of one connection to simulate a slow network, and keeps their order."""
+"""Delays the messages of one connection to simulate a slow network, and keeps their order.
+
+When the fault ends, so does the wait of the messages that it has delayed.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +9,7 @@ import asyncio
 from collections import deque
 from collections.abc import Callable
 
+from component_base.program import faults
 from store.raft.codec import Message
 from store.raft.errors import ProtocolError
 
@@ -24,11 +28,11 @@ class LateMessages:
         loop = asyncio.get_running_loop()
         self.waiting.append((loop.time() + delay_s, message))
         if len(self.waiting) == 1:
-            loop.call_later(delay_s, self._deliver_due)
+            loop.call_later(min(delay_s, faults.CUT_INTERVAL_S), self._deliver_due)
 
     def _deliver_due(self) -> None:
         loop = asyncio.get_running_loop()
-        while self.waiting and self.waiting[0][0] <= loop.time():
+        while self.waiting and (self.waiting[0][0] <= loop.time() or not faults.now.delay_s):
             self._deliver(self.waiting.popleft()[1])
         if self.waiting:
-            loop.call_at(self.waiting[0][0], self._deliver_due)
+            loop.call_at(min(self.waiting[0][0], loop.time() + faults.CUT_INTERVAL_S), self._deliver_due)

@@ -54,6 +54,15 @@ async def test_data_waits_for_both_directions_and_then_for_the_delay(cut: str) -
     assert (await asyncio.wait([crossing], timeout=0.2))[0]
 
 
+@pytest.mark.usefixtures("virtual_time")
+async def test_a_delay_ends_with_its_fault() -> None:
+    faults.obey(faults.Faults(delay_s=60))
+    crossing = asyncio.create_task(faults.cross())
+    await asyncio.sleep(5)
+    faults.obey(faults.Faults())
+    assert (await asyncio.wait([crossing], timeout=1))[0]
+
+
 @pytest.mark.parametrize(
     ("document", "form", "is_record", "expected"),
     [

@@ -60,7 +60,17 @@ def test_a_disk_obeys_its_own_faults_and_those_of_the_process(tmp_path, synced, 
             own.fail()
         with pytest.raises(OSError, match="Input/output error"):
             file.sync()
-    assert (slept, len(synced)) == ([3], 1)
+    assert (sum(slept), len(synced)) == (3, 1)
+
+
+def test_a_slow_sync_ends_with_its_fault(monkeypatch):
+    slept = []
+    monkeypatch.setattr(faults, "now", faults.Faults(sync_delay_s=60))
+    monkeypatch.setattr(
+        disk.time, "sleep", lambda s: (slept.append(s), setattr(faults, "now", faults.Faults()))
+    )
+    DiskFaults().wait()
+    assert slept == [1]
 
 
 @pytest.mark.parametrize(("folder", "counts"), [("wal", (4, 1, 0)), ("snap", (0, 0, 1))])

@@ -233,12 +233,22 @@ async def test_a_slow_network_keeps_the_order(pair, caplog) -> None:
     await pair.start()
     seen = []
     for term, fault in enumerate(({"delay_s": 3}, {"delay_s": 3}, {"deaf": True}, {"mute": True}, {}, {})):
-        faults.now = faults.Faults(**fault)
+        faults.now = faults.Faults(**{"delay_s": 0.01} | fault)
         pair.low.transport.send(2000, stale(term))
         await asyncio.sleep(0.9)
         seen.append(pair.high.heard[1:])
     assert seen == [[], [], [], [0], [0, 1, 4], [0, 1, 4, 5]]
     assert caplog.records == []
+
+
+async def test_a_delayed_message_arrives_when_the_fault_ends(pair) -> None:
+    await pair.start()
+    faults.now = faults.Faults(delay_s=60)
+    pair.low.transport.send(2000, stale(1))
+    await asyncio.sleep(2)
+    before, faults.now = list(pair.high.heard), faults.Faults()
+    await asyncio.sleep(0.1)
+    assert len(pair.high.heard) == len(before) + 1
 
 
 async def test_too_many_delayed_messages_end_the_connection(pair, monkeypatch) -> None:
