@@ -18,10 +18,10 @@ pytestmark = pytest.mark.usefixtures("virtual_time")
 class Store:
     """Its members answer after `answer_s`, or say that they have no leader if that is None."""
 
-    def __init__(self, answer_s, slowdown=1):
+    def __init__(self, answer_s):
         self.answer_s = answer_s
         self.failover = Failover(Endpoints([f"http://127.0.0.1:{port}" for port in (1, 2, 3)], None), 5, 25)
-        self.failover.outage = Outage(lambda seconds: seconds * slowdown)
+        self.failover.outage = Outage()
 
     async def attempt(self, endpoint, number, sent, limit):
         if self.answer_s is None:
@@ -50,18 +50,17 @@ class Store:
 
 
 @pytest.mark.parametrize(
-    ("answer_s", "slowdown", "kind", "expected"),
+    ("answer_s", "kind", "expected"),
     [
-        (None, 1, "read", NoMajority),
-        (None, 1, "write", NoMajority),
-        (None, 1, "unnamed write", NoMajority),
-        (None, 20, "write", NoMajority),
-        (999, 1, "read", NoMajority),
-        (999, 1, "write", UnknownWithoutMajority),
+        (None, "read", NoMajority),
+        (None, "write", NoMajority),
+        (None, "unnamed write", NoMajority),
+        (999, "read", NoMajority),
+        (999, "write", UnknownWithoutMajority),
     ],
 )
-async def test_the_missing_majority_is_named_within_15_s(answer_s, slowdown, kind, expected):
-    store, began = Store(answer_s, slowdown), now()
+async def test_the_missing_majority_is_named_within_15_s(answer_s, kind, expected):
+    store, began = Store(answer_s), now()
     error = await store.as_kubectl(kind)
     assert (type(error), now() - began < 15) == (expected, True)
     assert "no majority" in status_error(error).message
@@ -75,11 +74,6 @@ async def test_long_failovers_fail_no_request(kind):
         store.answer_s = None
         asyncio.get_running_loop().call_later(7, setattr, store, "answer_s", 0.01)
         assert await store.as_kubectl(kind) is None
-
-
-async def test_silence_is_given_longer_on_a_busy_machine():
-    store = Store(999, slowdown=5)
-    assert type(await store.call("write")) is OutcomeUnknown
 
 
 async def test_an_old_failure_says_nothing_about_the_next():
