@@ -28,6 +28,7 @@ DEFAULT_PORT = KUBELET_PORT
 LOOPBACK = "127.0.0.1"
 MAX_PORT = 65535
 CONNECT_TIMEOUT_S = 10.0
+_ANSWER_TIMEOUT_S = 20.0  # for a response's head: a frozen agent keeps its connections open
 CHUNK_SIZE_BYTES = 64 * 1024
 MAX_ERROR_SIZE_BYTES = 64 * 1024
 
@@ -98,7 +99,7 @@ class KubeletClient:
                 connected = await self._connect(url.hostname or "", url.port or 0)
                 return await over_tls(connected, context, url.hostname or ""), url.netloc
         except (OSError, TimeoutError) as error:
-            raise errors.internal(f"error dialing backend: {error or 'i/o timeout'}") from error
+            raise errors.internal(f"error dialing backend: {str(error) or 'i/o timeout'}") from error
 
     async def open(
         self, node: Object, path: Sequence[str], query: Mapping[str, str]
@@ -112,8 +113,11 @@ class KubeletClient:
             url += f"?{urlencode(query)}"
         session = self.session()
         try:
-            return await session.get(url, allow_redirects=False)
-        except (aiohttp.ClientError, TimeoutError) as error:
+            async with asyncio.timeout(stretched(_ANSWER_TIMEOUT_S)):
+                return await session.get(url, allow_redirects=False)
+        except TimeoutError as error:
+            raise errors.internal(f"Get {errors.quote(url)}: i/o timeout") from error
+        except aiohttp.ClientError as error:
             raise errors.internal(f"Get {errors.quote(url)}: {describe(error)}") from error
 
     def session(self) -> aiohttp.ClientSession:

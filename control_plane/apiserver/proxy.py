@@ -108,7 +108,7 @@ async def hand_on(session: aiohttp.ClientSession, request: Request, target: Targ
         raise _unreachable(backend, error.os_error) from error
     except (aiohttp.ClientError, TimeoutError) as error:
         raise errors.service_unavailable(
-            f"error trying to reach service: {error or 'i/o timeout'}"
+            f"error trying to reach service: {str(error) or 'i/o timeout'}"
         ) from error
     return _answered(request, answer, target)
 

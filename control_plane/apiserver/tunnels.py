@@ -78,7 +78,7 @@ class Tunnels:
                     return await _refusal(head, backend)
         except (OSError, TimeoutError, ValueError, BadMessage) as error:
             backend.close()
-            raise errors.internal(f"error dialing backend: {error or 'i/o timeout'}") from error
+            raise errors.internal(f"error dialing backend: {str(error) or 'i/o timeout'}") from error
         except BaseException:
             backend.close()
             raise

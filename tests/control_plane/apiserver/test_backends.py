@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 from aiohttp import web
 
@@ -18,6 +20,8 @@ POD_IP = "127.1.0.5"
 class World(Local):
     """One node with the pods `one` and `two`. Each backend says what it was asked, unless `answer` is set."""
 
+    is_frozen = False
+
     def prepare(self) -> None:
         self.answer, self.summaries, self.began_s = None, 0, self.now_s
         context = server_context(self.pki / "node-1.crt", self.pki / "node-1.key")
@@ -25,6 +29,8 @@ class World(Local):
             self.serve(port, self._handle, tls)
 
     async def _handle(self, request: web.Request) -> web.StreamResponse:
+        if self.is_frozen:
+            await asyncio.sleep(100)
         if answer := self.answer:
             self.answer = None
             return answer
@@ -326,3 +332,12 @@ def test_the_proxy_takes_the_first_family_of_a_service(api, monkeypatch) -> None
     }
     api.create("/apis/discovery.k8s.io/v1/namespaces/default/endpointslices", second_family)
     assert outcome(api, f"{SERVICES}/s:web/proxy/x") == f"http://{POD_IP}:8080/x"
+
+
+def test_the_log_of_a_frozen_node_ends_with_a_timeout(api):
+    api.is_frozen = True
+    try:
+        answer = api.request("GET", f"{PODS}/one/log")
+    finally:
+        api.is_frozen = False
+    assert (answer.status, answer.body["message"].rpartition(": ")[2]) == (500, "i/o timeout")
