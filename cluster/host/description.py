@@ -44,11 +44,11 @@ class Host:
     without_overlays: str = ""
     has_id_helpers: bool = True
     lacking_ids: tuple[str, str] | None = None  # the user without subordinate IDs, and a range that is free
-    without_mapping: str = ""  # why newuidmap fails, although it and the subordinate IDs are there
-    has_changed_group: bool = False  # as after `newgrp`
     has_apparmor_4: bool = False
     uid: int = 1000
     routes: tuple[Route, ...] = ()
+    without_mapping: str = ""  # why newuidmap fails, although it and the subordinate IDs are there
+    has_changed_group: bool = False  # as after `newgrp`
 
 
 def describe() -> Host:
