@@ -1,4 +1,4 @@
-"""Plugins judge the update of an object as Kubernetes' do, also if the object is older than the plugin."""
+"""Plugins validate the update of an object as Kubernetes' do, also if the object is older than the plugin."""
 
 from __future__ import annotations
 
@@ -117,8 +117,8 @@ async def test_an_ephemeral_container_uses_only_the_secrets_of_its_account(
         ephemeralContainers=[{"name": "debug", "envFrom": [{"secretRef": {"name": secret}}]}],
     )
     plugin = ServiceAccount(dependencies(FakeReader(serviceaccounts=accounts)))
-    said = await refusal(plugin, request("pods/ephemeralcontainers", pod, UPDATE, old=pod))
-    assert expected in said if expected else said == ""
+    message = await refusal(plugin, request("pods/ephemeralcontainers", pod, UPDATE, old=pod))
+    assert expected in message if expected else message == ""
 
 
 class Rights:
