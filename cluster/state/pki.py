@@ -96,6 +96,12 @@ def _is_lasting(leaf: Leaf) -> bool:
     return leaf.authority != "store-ca" and leaf.file != "admin"
 
 
+def _is_weekly(cert: Path) -> bool:
+    """Tell whether a certificate has the short life that earlier releases gave to all."""
+    dates = Validity.of(cert.read_bytes())
+    return dates.not_after - dates.not_before < CA_LIFETIME / 2
+
+
 def _common_validity(home: Home, names: Iterable[str]) -> Validity:
     found = Validity()
     for name in names:
@@ -160,7 +166,7 @@ def _ensure_authority(directory: Path, name: str, common_name: str) -> Certifica
 def _ensure_leaf(home: Home, authority: CertificateAuthority, leaf: Leaf, server: str) -> None:
     cert, key = home.pki / f"{leaf.file}.crt", home.pki / f"{leaf.file}.key"
     config = home.pki / f"{leaf.file}.kubeconfig"
-    if not _is_fresh(cert, key, authority, leaf.sans):
+    if not _is_fresh(cert, key, authority, leaf.sans) or (_is_lasting(leaf) and _is_weekly(cert)):
         if not key.exists():
             # Otherwise a kill could leave the old certificate, still fresh, beside a new key.
             cert.unlink(missing_ok=True)

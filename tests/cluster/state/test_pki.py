@@ -86,6 +86,14 @@ def test_what_is_due_is_renewed_and_an_authority_keeps_its_key(home, monkeypatch
     assert set(written_by_a_start(home)) == leaves | {f"{each}.crt" for each in authorities}
 
 
+def test_a_start_replaces_the_weekly_certificate_of_an_earlier_release(home, monkeypatch):
+    (home.pki / "client.crt").unlink()
+    with monkeypatch.context() as earlier:
+        earlier.setattr(pki, "CA_LIFETIME", LEAF_LIFETIME)
+        pki.ensure(home, SPEC)
+    assert written_by_a_start(home) == ["client.crt", "client.key", "client.kubeconfig"]
+
+
 def test_only_a_certificate_with_names_is_good_for_a_server(home):
     def usages(name: str) -> list:
         certificate = x509.load_pem_x509_certificate((home.pki / name).read_bytes())
