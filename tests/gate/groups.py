@@ -56,7 +56,10 @@ GROUPS = (
         "examples", E2E, "examples/", "cluster/sweep/ cluster/faults/ cluster/chaos/ balsa_cluster/ examples/"
     ),
     Group(
-        "chaos", E2E, _e2e("chaos bench store_only"), "cluster/chaos/ cluster/faults/ cluster/bench/ store/"
+        "chaos",
+        E2E,
+        _e2e("chaos bench slow_and_dead store_only"),
+        "cluster/chaos/ cluster/faults/ cluster/bench/ store/",
     ),
     Group(
         "lifecycle",
