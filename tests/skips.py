@@ -35,6 +35,9 @@ _ALLOWED_IN_A_CONTAINER = {
     privileges.NO_CHOWN: "likewise, without CAP_CHOWN",
     "the C extension was not compiled": "a bare container has no compiler",
 }
+_IS_IN_A_CONTAINER = (
+    privileges.CONTAINER_VARIABLE in os.environ
+)  # read now, since fixtures clear the variables
 MOST_REASONS = 3  # in the last line
 
 
@@ -91,7 +94,7 @@ def _is_allowed(reason: str) -> bool:
         str(2**32 - 1),
     ]
     by_user = ALLOWED_FOR_ROOT if is_root else ALLOWED_WITHOUT_ROOT
-    by_place = _ALLOWED_IN_A_CONTAINER if privileges.CONTAINER_VARIABLE in os.environ else {}
+    by_place = _ALLOWED_IN_A_CONTAINER if _IS_IN_A_CONTAINER else {}
     return _names_any(reason, ALLOWED | by_user | by_place)
 
 

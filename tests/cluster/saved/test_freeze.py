@@ -21,7 +21,7 @@ from cluster import control
 from cluster.home import Home
 from cluster.saved import freeze
 control.call = lambda *_: {"supervisor_pid": int(sys.argv[1]), "processes": []}
-with freeze.frozen(Home(Path("/nonexistent"))):
+with freeze.frozen(Home(Path(sys.argv[2]))):
     print(flush=True)
     input()
 """
@@ -31,14 +31,14 @@ def state(pid):
     return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
 
 
-def test_pods_go_on_when_the_command_is_killed_and_paused_ones_stay_so():
+def test_pods_go_on_when_the_command_is_killed_and_paused_ones_stay_so(tmp_path):
     script = "sleep 100 & echo $!; sleep 100 & echo $!; wait"
     with subprocess.Popen(["sh", "-c", script], stdout=subprocess.PIPE, start_new_session=True) as supervisor:
         try:
             pod, paused = int(supervisor.stdout.readline()), int(supervisor.stdout.readline())
             os.kill(paused, signal.SIGSTOP)
             until(lambda: state(paused) == "T", "it is paused")
-            words = [sys.executable, "-c", FREEZES, str(supervisor.pid)]
+            words = [sys.executable, "-c", FREEZES, str(supervisor.pid), tmp_path]
             with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as saving:
                 saving.stdout.readline()
                 assert state(pod) == "T"
