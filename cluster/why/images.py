@@ -83,9 +83,7 @@ def remedy(image: str, message: str) -> str:
 
 def is_of_machine(message: str) -> bool:
     """Tell whether a pull has failed for a cause in this machine or its proxy, which no waiting removes."""
-    return any(
-        words in message for words, advice in ADVICE if advice in (_DOCTOR, _PROXY, _CERTIFICATE)
-    )
+    return any(words in message for words, advice in ADVICE if advice in (_DOCTOR, _PROXY, _CERTIFICATE))
 
 
 def _pull_failure_advice(image: str, reason: str, message: str) -> tuple[str, ...]:
