@@ -20,7 +20,7 @@ from cluster.chaos.words import BadPlan
 from cluster.components import COMPONENTS
 from cluster.control import SUPERVISOR
 from cluster.errors import NO_OWN_STORE
-from cluster.faults.kinds import KINDS, MACHINE, Fault
+from cluster.faults.kinds import KINDS, MACHINE, POWER_LOSS, Fault
 
 PODS = "pods"
 USUAL = tuple(f"{name} {target}".strip() for name, kind in KINDS.items() for target in kind.usual)
@@ -87,6 +87,8 @@ class Schedule:
         if catalog.KINDS[entry.kind].breaks_nothing:
             return drawn(entry, (), rng)
         room = Counter(self._limits)
+        if self._is_power_cut(entry):
+            room["store"] = Counter(self._processes.values())["store"]
         for other in others:
             room.subtract(self._components_broken_by(other))
         if KINDS[entry.kind].of_pods:
@@ -102,6 +104,14 @@ class Schedule:
                 room[self._processes[name]] -= 1
                 chosen.append(name)
         return drawn(entry, sorted(chosen[:count]), rng) if 0 < count <= len(chosen) else None
+
+    def _is_power_cut(self, entry: Entry) -> bool:
+        """Tell whether an entry takes the power of all members. Only that shows a missing sync, since the others
+        would repair one member. So the store's usual limit does not hold for it, but one that the user sets does.
+        """
+        members = {name for name, component in self._processes.items() if component == "store"}
+        is_limited = "store" in self._plan.limits or bool(members & self._plan.spare)
+        return (entry.kind, entry.target) == (POWER_LOSS, "all") and not is_limited
 
     def _components_broken_by(self, strike: Strike) -> list[str]:
         if catalog.KINDS[strike.fault.kind].breaks_nothing:

@@ -19,6 +19,7 @@ POD_KILL, POD_DELETE, POD_PAUSE = "pod-kill", "pod-delete", "pod-pause"
 POD_OOM, LINK_CUT, LINK_DELAY = "pod-oom", "link-cut", "link-delay"
 ROLLOUT, DRAIN, TIME_SKIP, POD_RESTART = "rollout", "drain", "time-skip", "pod-restart"
 TOKEN_RENEW, SECRET_RENEW = "token-renew", "secret-renew"
+POWER_LOSS = "power-loss"
 MACHINE = "machine"  # as a target of faults: all processes of a control-plane machine
 DIRECTIONS = ("both", "in", "out")
 DNS_MODES = ("fail", "silent")
@@ -130,6 +131,13 @@ KINDS = {
         help="the kernel refuses every write of a store member, to its log too",
         component="store",
         hooks=lambda _: {"full_disk": True},
+    ),
+    POWER_LOSS: Kind(
+        help="a store member dies, and loses what it has not synced",
+        component="store",
+        kills=True,
+        hooks=lambda _: {"power_loss": True},
+        usual=("store leader", "all for=0s..1s"),
     ),
     "clock": Kind(
         help="its wall clock jumps",

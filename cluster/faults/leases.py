@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import itertools
 import os
+import select
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
@@ -20,20 +21,22 @@ from typing import Any
 import msgspec
 
 from cluster import control
-from cluster.components.child import Child
+from cluster.components.child import Child, State
 from cluster.components.plan import Process
 from cluster.errors import ClusterError, NoSuchProcess
 from cluster.faults import link
 from cluster.faults.cable import Cable
-from cluster.faults.kinds import KINDS, MACHINE, MAX_LEASE_S, POD_PAUSE, Fault
+from cluster.faults.kinds import KINDS, MACHINE, MAX_LEASE_S, POD_PAUSE, POWER_LOSS, Fault
 from cluster.home import Home
 from component_base.program import faults, logs
+from component_base.program.overload import stretched
 from node import linux
 from node.network.errors import NetworkError
 from node.runtime import pausing
 from node.runtime.leftovers import end_pods
 
 POLL_INTERVAL_S = 0.2  # this often, ended holders are detected and failed heals are retried
+_POWER_LOSS_S = 2.0  # for members to drop their data; the supervisor does nothing else meanwhile
 _MAX_LINKS = 16  # each has a process
 
 log = logs.get("supervisor")
@@ -154,6 +157,8 @@ class Leases:
             for name in lease.processes:
                 self._apply(name)
                 self._pause_or_kill(name, lease.fault.kind)
+            if lease.fault.kind == POWER_LOSS:
+                self._await_power_loss(lease.processes)
             if KINDS[lease.fault.kind].of_link:
                 process = link.Link(self._home, lease.id, lease.fault, asked.for_s)
                 self._held[lease.id] = replace(lease, link_process=process)
@@ -174,6 +179,8 @@ class Leases:
                 raise NoSuchProcess(f"{name} is not running")
             if KINDS[kind].component not in ("", MACHINE, child.process.component):
                 raise ClusterError(f"{kind} is a fault of a {KINDS[kind].component}, and {name} is none")
+            if kind == POWER_LOSS and child.state is State.PAUSED:
+                raise ClusterError(f"{name} is paused, and has to run to drop what it has not synced")
             if asked.fault.peer:
                 self._check_link(asked.fault, name)
             if any(_identity(each.fault) == _identity(asked.fault) for each in self._leases_on(name)):
@@ -207,10 +214,23 @@ class Leases:
             return
         if KINDS[kind].pauses:
             self._signal(name, "SIGSTOP")
-        elif KINDS[kind].kills:
+        elif KINDS[kind].kills and kind != POWER_LOSS:
             self._signal(name, "SIGKILL")
         if KINDS[kind].ends_pods and process.component == "node":
             end_pods(self._node_root_directory(process))
+
+    def _await_power_loss(self, names: tuple[str, ...]) -> None:
+        """Wait until these members have killed themselves. Raises ClusterError."""
+        deadline = time.monotonic() + min(stretched(_POWER_LOSS_S), 5 * _POWER_LOSS_S)
+        for child in (self._children()[name] for name in names):
+            assert child.handles is not None
+            ending = select.poll()
+            ending.register(child.handles.pidfd, select.POLLIN)
+            if not ending.poll(max(0.0, deadline - time.monotonic()) * 1000):
+                raise ClusterError(
+                    f"{child.process.name} does not react; it may be starting, or wait for its disk"
+                )
+            child.killed_pid = child.pid
 
     def _end_lease(self, lease: Lease) -> None:
         del self._held[lease.id]

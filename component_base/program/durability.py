@@ -8,24 +8,28 @@ from __future__ import annotations
 import errno
 import fcntl
 import os
+import threading
+from collections.abc import Callable
 from pathlib import Path
 
 FULL_SYNC: int | None = getattr(fcntl, "F_FULLFSYNC", None)
 # These errors mean that a network file system lacks the call. Any other is a failed sync, which a retry would hide.
 _UNSUPPORTED = (errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.EINVAL)
 
+_thread = threading.local()
+
 
 def sync(descriptor: int) -> None:
     """Flush an open file or directory to the disk with fsync, or with F_FULLFSYNC on macOS. Raises OSError."""
     if FULL_SYNC is not None:
         try:
-            fcntl.fcntl(descriptor, FULL_SYNC)
+            _flush(fcntl.fcntl, descriptor, FULL_SYNC)
         except OSError as error:
             if error.errno not in _UNSUPPORTED:
                 raise
         else:
             return
-    os.fsync(descriptor)
+    _flush(os.fsync, descriptor)
 
 
 def sync_directory(path: Path) -> None:
@@ -41,6 +45,16 @@ def sync_data(descriptor: int) -> None:
     """Flush an open file's contents to the disk, with fdatasync where that suffices, which skips its
     timestamps. Raises OSError."""
     if FULL_SYNC is None and hasattr(os, "fdatasync"):
-        os.fdatasync(descriptor)
+        _flush(os.fdatasync, descriptor)
     else:
         sync(descriptor)
+
+
+def flushes() -> int:
+    """Count the flushes that this thread has made. The fault `power-loss` believes this, and no caller's word."""
+    return getattr(_thread, "flushes", 0)
+
+
+def _flush(call: Callable[..., object], *arguments: int) -> None:
+    call(*arguments)
+    _thread.flushes = flushes() + 1

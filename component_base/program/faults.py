@@ -51,7 +51,7 @@ class Faults:
     DNS server does what `dns` says: "fail" or "silent". With `full_disk`, the kernel refuses every write to a file.
     `cut_peers` are the members of the store with which it exchanges no messages. With `drained`, its node stays
     cordoned, and `paused_pods` are the pods of that node that the supervisor has stopped. The renewals are given as
-    the fields of a `Renewal`.
+    the fields of a `Renewal`. With `power_loss`, a member of the store drops what it has not synced, and dies.
     """
 
     def __init__(
@@ -69,6 +69,7 @@ class Faults:
         paused_pods: Iterable[str] = (),
         token_renewal: Mapping[str, Any] | None = None,
         secret_renewal: Mapping[str, Any] | None = None,
+        power_loss: bool = False,
     ) -> None:
         self.deaf = deaf
         self.mute = mute
@@ -83,6 +84,7 @@ class Faults:
         self.paused_pods = frozenset(paused_pods)
         self.token_renewal = Renewal(**token_renewal) if token_renewal else None
         self.secret_renewal = Renewal(**secret_renewal) if secret_renewal else None
+        self.power_loss = power_loss
         self.network = deaf or mute or delay_s > 0 or bool(self.cut_peers)
 
     def is_deaf_to(self, peer: str) -> bool:

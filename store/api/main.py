@@ -52,7 +52,7 @@ from store.api.metrics import Metrics
 from store.api.probes import Probes
 from store.api.service import VERSION, Limits, StoreService
 from store.client import channel_frames
-from store.raft import Corrupted, Forgotten, RaftConfig, RaftNode, StorageError
+from store.raft import Corrupted, Forgotten, RaftConfig, RaftNode, StorageError, power_loss
 from store.raft.config import Limits as RaftLimits
 from store.raft.errors import Differs, Diverged, Foreign, Incomplete
 from store.raft.measured import MeasuredDisk, PeerStats
@@ -175,7 +175,8 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         work.append(_forever(hashes.compare_periodically(args.corrupt_check_time)))
         work.append(hashes.examine_suspicions(rejoin.is_possible(args)))
         tasks += [asyncio.create_task(each) for each in (*work, housekeeping.tend_scratch(scratch))]
-        await lifecycle.until_stopped(*tasks)
+        with power_loss.obeyed(disk):
+            await lifecycle.until_stopped(*tasks)
     finally:
         for listener in listeners:
             listener.close()

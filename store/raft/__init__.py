@@ -11,7 +11,7 @@ requests       requests, proposals, read_index, replication, applier
 membership     membership, pending_changes, discovery, identity, greeting, history_check
 the log        log, entry, packed_entries; on disk: wal, record, segment_file, watermark
 snapshots      snapshot, install, compaction, background
-the directory  storage, ownership, disk, small_file, offline (reading a stopped member's), repair/
+the directory  storage, ownership, disk, power_loss, small_file, offline (reading a stopped member's), repair/
 the network    transport, codec, late (injected delay)
 observation    view, events, measured
 """

@@ -8,7 +8,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from component_base.program.histogram import Histogram, exponential
-from store.raft.disk import DiskFaults, FaultyDisk, File
+from store.raft.disk import DiskFaults, File
+from store.raft.power_loss import VolatileDisk
 
 SYNC_BOUNDS_S = exponential(0.001, 2, 14)  # etcd's buckets
 ROUND_TRIP_BOUNDS_S = exponential(0.0001, 2, 16)  # etcd's buckets
@@ -43,7 +44,7 @@ class _MeasuredFile:
         self._file.close()
 
 
-class MeasuredDisk(FaultyDisk):
+class MeasuredDisk(VolatileDisk):
     """Times the syncs, of the log and of all else (snapshots)."""
 
     def __init__(self, faults: DiskFaults | None = None) -> None:

@@ -1,9 +1,13 @@
 """A cluster of only a store, with real processes, through the kit's fixtures."""
 
 import json
+import os
+import subprocess
+import sys
 from pathlib import Path
 
 from balsa_cluster.store import connect
+from tests.waiting import until
 
 
 def test_a_write_outlives_the_leader(balsa_store, balsa_store_cluster):
@@ -32,3 +36,20 @@ def test_ps_shows_which_process_is_which(balsa_store_cluster):
         assert Path(f"/proc/{pid}/cmdline").read_bytes().rstrip(b"\0 ").decode() == f"balsa: {name}"
         assert Path(f"/proc/{pid}/comm").read_text() == f"{name}\n"
         assert b"BALSA_HOME=" in Path(f"/proc/{pid}/environ").read_bytes()
+
+
+def test_a_power_loss_of_all_members_loses_nothing_though_its_run_is_killed(balsa_store, balsa_store_cluster):
+    environment = os.environ | balsa_store_cluster.environment
+    log = Path(environment["BALSA_HOME"]) / "logs" / "store-3.log"
+    losses = log.read_text().count("the power is lost")
+    for number in range(50):
+        balsa_store.put(f"key-{number}", "acknowledged")
+    chaos = [sys.executable, "-m", "cluster.cli", "chaos", "--rest=0s", "--fault=power-loss all for=10m"]
+    with subprocess.Popen(chaos, env=environment, stdout=subprocess.DEVNULL) as run:
+        try:
+            until(lambda: log.read_text().count("the power is lost") > losses, "the power loss", 60)
+        finally:
+            run.kill()
+    until(lambda: "no fault" in balsa_store_cluster.balsa("chaos", "ls").lower(), "the fault's end")
+    balsa_store_cluster.balsa("up")
+    assert [each.text for each in balsa_store.list("key-")] == ["acknowledged"] * 50

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -10,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from cluster.components.child import Child, State
+from cluster.components.child import Child, Handles, State
 from cluster.components.plan import Process
 from cluster.errors import ClusterError
 from cluster.home import Home
@@ -127,3 +128,14 @@ def test_a_link_cannot_be_cut_without_network_namespaces(supervisor: Supervisor)
     supervisor.children["node-1"] = Child(Process("node-1", "node", (), 0), State.RUNNING, pid)
     with pytest.raises(ClusterError, match="link-cut needs network namespaces"):
         inject(supervisor, "link-cut", processes=["node-1"])
+
+
+@pytest.mark.parametrize(("state", "why"), [(State.RUNNING, "does not react"), (State.PAUSED, "is paused")])
+def test_a_power_loss_that_has_not_happened_is_an_error(supervisor, monkeypatch, state, why):
+    monkeypatch.setattr("cluster.faults.leases._POWER_LOSS_S", 0.01)
+    child = supervisor.children["store-1"]
+    child.state, child.handles = state, Handles(os.eventfd(0), 0, 0)
+    with pytest.raises(ClusterError, match=why):
+        inject(supervisor, "power-loss")
+    os.close(child.handles.pidfd)
+    assert supervisor.leases.of("store-1") == []

@@ -36,7 +36,7 @@ def test_the_seed_decides() -> None:
 
 
 def test_every_kind_comes_and_is_explained() -> None:
-    assert {each.fault.kind for [each] in rounds("--rounds 16")} == set(KINDS) - {
+    assert {each.fault.kind for [each] in rounds("--rounds 18")} == set(KINDS) - {
         "pod-kill",
         "pod-delete",
         "pod-pause",
@@ -70,6 +70,9 @@ def test_limits_hold_in_every_round_and_are_used_up() -> None:
     ):
         names = [name for each in strikes for name in each.processes or [each.entry.target]]
         assert "node-1" not in names
+        if any((each.entry.kind, each.entry.target) == ("power-loss", "all") for each in strikes):
+            assert sum(name.startswith("store") for name in names) == 3
+            continue
         most |= Counter([PROCESSES.get(name, name) for name in names], all=len(strikes))
     assert most == {"store": 1, "apiserver": 1, "node": 2, "all": 4}
 
@@ -138,3 +141,9 @@ def test_machines_take_only_their_own_faults_and_never_with_a_member_of_the_stor
         assert sum(component != "node" for _, component in hit) <= 1
     with pytest.raises(BadPlan, match="needs several control-plane machines"):
         rounds("--fault machine-loss")
+
+
+@pytest.mark.parametrize(("flags", "most"), [("", 3), ("--limit store=1", 0), ("--spare store-1", 0)])
+def test_all_members_lose_their_power_unless_the_user_has_limited_that(flags, most):
+    struck = [each.processes for [each] in rounds(f"--rounds 40 {flags}") if each.fault.kind == "power-loss"]
+    assert max(map(len, struck)) == most  # the leader is not chosen yet

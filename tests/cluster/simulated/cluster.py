@@ -32,7 +32,7 @@ from cluster.supervisor import fork, joined, main, process_table, record, reserv
 from cluster.supervisor.loop import Supervisor
 from cluster.supervisor.standby import Standby
 from cluster.why import probe
-from component_base.program import logs
+from component_base.program import faults, logs
 from node import linux
 from node.runtime import inherited
 from tests.cluster.simulated import shortcuts
@@ -205,6 +205,9 @@ class SimulatedCluster(Servers, Network):
         raise Ended
 
     def _kill(self, pid: int, number: signal.Signals) -> None:
+        if number == faults.SIGNAL and (process := self.processes.running.get(pid)):
+            told = self.home.faults / process.plan.name
+            number = signal.SIGKILL if told.exists() and "power_loss" in told.read_text() else number
         if pid not in (os.getpid(), SUPERVISOR_PID):
             return self.processes.kill(pid, signal.Signals(number))
         self._takes_over |= number == signal.SIGKILL
