@@ -301,12 +301,16 @@ class WatchHub:
     # -- progress --
 
     def request_progress(self, stream: WatchStream) -> None:
-        """Send a progress notification on a watch stream, as soon as all its watchers are synced."""
+        """Send a progress notification on a watch stream, as soon as all its watchers are synced, and none
+        starts in the future: its client would resume it from that earlier revision.
+        """
         stream.progress_wanted = True
         self._send_progress_if_synced(stream)
 
     def _send_progress_if_synced(self, stream: WatchStream) -> None:
-        if stream.progress_wanted and not stream.unsynced:
+        if not stream.progress_wanted or stream.unsynced:
+            return
+        if all(each.next_revision <= self._store.revision + 1 for each in stream.watchers.values()):
             stream.progress_wanted = False
             stream.put(WatchResponse(BROADCAST_ID, self._store.revision))
 

@@ -215,6 +215,14 @@ def test_progress_on_request_waits_for_the_unsynced(bench: Bench, monkeypatch: p
     assert responses[-1].watch_id == BROADCAST_ID
 
 
+def test_progress_on_request_waits_for_the_start_of_a_watch_of_the_future(bench: Bench) -> None:
+    bench.hub.create(bench.stream, Spec(b"k"), 3, False)
+    bench.hub.request_progress(bench.stream)
+    assert told(bench.drain()) == ["created"]
+    bench.put(b"other")
+    assert told(bench.drain()) == ["progress 2"]
+
+
 def test_progress_notifications_go_to_the_idle(bench: Bench) -> None:
     bench.hub.create(bench.stream, Spec(b"k"), 0, True)
     bench.hub.create(bench.stream, Spec(b"l"), 0, True)
