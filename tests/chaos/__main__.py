@@ -1,4 +1,4 @@
-"""python -m tests.chaos [--minutes M] [--seed N] [--directory DIR] [--report FILE]"""
+"""python -m tests.chaos [--minutes M] [--seed N] [--directory DIR] [--report FILE] | --defects [NAME …]"""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import tempfile
 from pathlib import Path
 
 from cluster.chaos.history import Undecided, Violation
+from tests.chaos import defects, planted_runs
 from tests.chaos.run import Chaos
 
 
@@ -20,7 +21,20 @@ def main(argv: list[str]) -> int:
     parser.add_argument("--rest", type=float, default=4.0, metavar="SECONDS", help="between faults")
     parser.add_argument("--directory", type=Path, help="for the members' data, on a real disk; kept")
     parser.add_argument("--report", type=Path, help="where to write the report")
+    parser.add_argument(
+        "--defects",
+        nargs="*",
+        choices=[*defects.DEFECTS, planted_runs.SOUND],
+        metavar="NAME",
+        help="run a default `balsa chaos` on stores with these planted defects, or all; `sound` plants none",
+    )
+    parser.add_argument("--jobs", type=int, default=3, help="such runs at once")
+    parser.add_argument(
+        "--whole", action="store_true", help="run them on default clusters, not on stores alone"
+    )
     args = parser.parse_args(argv)
+    if args.defects is not None:
+        return planted_runs.run_all(args.defects or list(defects.DEFECTS), args.jobs, args.whole)
     with tempfile.TemporaryDirectory(prefix="balsa-chaos-") as temporary:
         directory = args.directory or Path(temporary)
         directory.mkdir(parents=True, exist_ok=True)
