@@ -1,0 +1,53 @@
+"""Applies all rules to a history of the store. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, field
+
+from cluster.chaos.consistency import key_rules, member_rules, time_rules, watch_rules
+from cluster.chaos.consistency import records as r
+from cluster.chaos.consistency.records import History, Violation
+from cluster.chaos.consistency.replay import Replay
+
+
+@dataclass(slots=True)
+class Findings:
+    """The first violation of each rule, and by rule how many things it was applied to."""
+
+    violations: list[Violation] = field(default_factory=list)
+    checked: Counter[str] = field(default_factory=Counter)
+
+    def add(self, other: Findings) -> None:
+        broken = {each.rule for each in self.violations}
+        self.violations += [each for each in other.violations if each.rule not in broken]
+        self.checked += other.checked
+
+
+def verify(history: History) -> Findings:
+    """Check a history. If its keys are not linearizable, there is no one order to hold the watches against, so they
+    count as not checked.
+    """
+    replay, findings = Replay(history), Findings()
+    answered = [each for each in history.operations if each.outcome not in (r.UNKNOWN, r.NOT_SENT)]
+    rules = {
+        key_rules.RULE: (key_rules.violations(history, replay), len(key_rules.checked(history))),
+        watch_rules.RULE: (watch_rules.violations(history, replay), len(history.watches)),
+        member_rules.COMPACTION: (
+            member_rules.compaction_violations(history),
+            sum(each.kind == r.COMPACT and each.outcome == r.OK for each in answered),
+        ),
+        member_rules.HASHES: (
+            member_rules.hash_violations(history),
+            len(member_rules.compared_members(history)),
+        ),
+        time_rules.LEASES: (time_rules.lease_violations(history, replay), time_rules.ended_leases(history)),
+        time_rules.PROGRESS: (time_rules.progress_violations(history), len(answered)),
+    }
+    for rule, (violations, count) in rules.items():
+        if rule == watch_rules.RULE and findings.violations:
+            continue
+        findings.checked[rule] = count
+        if first := next(violations, None):
+            findings.violations.append(first)
+    return findings

@@ -1,0 +1,55 @@
+"""The whole check on whole members in virtual time: through gRPC and JSON, sound and with planted defects."""
+
+import asyncio
+
+import pytest
+
+from cluster.chaos.consistency import records, words
+from cluster.chaos.consistency.compacting import Compaction
+from cluster.chaos.consistency.recording import PREFIX, Options, Recording
+from cluster.chaos.consistency.verify import verify
+from tests.store.members import running_cluster
+
+pytestmark = pytest.mark.usefixtures("in_process")
+
+
+async def recorded(cluster, meanwhile, **options):
+    members = {each.name: each.url for each in cluster.members}
+    recording = Recording(members, cluster.tls.client_context, 1, Options(**{"pause_s": 0.1, **options}))
+    try:
+        await recording.start()
+        await meanwhile
+        history, silent = await recording.finish()
+    finally:
+        await recording.close()
+    assert silent == []
+    return history, recording
+
+
+def told(history):
+    return [line for each in verify(history).violations for line in (each.text, *words.lines(each))]
+
+
+async def test_a_sound_store_passes_while_its_leader_is_killed(tmp_path, tls):
+    async def faults():
+        await asyncio.sleep(5)
+        await (leader := await cluster.leader()).kill()
+        await asyncio.sleep(4)
+        await leader.start()
+        await asyncio.sleep(5)
+
+    async with running_cluster(tmp_path, tls, 3) as cluster:
+        history, _ = await recorded(cluster, faults(), compaction=Compaction())
+        async with cluster.client() as client:
+            assert not (await client.range(PREFIX, PREFIX + b"~")).kvs
+    assert told(history) == []
+    assert all(verify(history).checked.values())
+    routes = {
+        (e.route.member, e.route.transport, e.route.needs_leader) for e in history.operations if e.has_written
+    }
+    assert len(routes) == 3 * 2 * 2
+    assert {each.outcome for each in history.operations} >= {
+        records.COMPACTED,
+        records.FUTURE,
+        records.NO_LEASE,
+    }
