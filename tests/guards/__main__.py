@@ -151,7 +151,7 @@ def _last_killers(file: str) -> dict[str, str]:
 
 
 def _verdict(files: Sequence[str]) -> int:
-    equivalent, killed, listed, survived = table.equivalent(), 0, 0, 0
+    equivalent, killed, listed, survived, unswept = table.equivalent(), 0, 0, 0, 0
     for file in files:
         killers = _last_killers(file)
         for mutant in clauses.mutants_of(file, Path(file).read_text()):
@@ -159,12 +159,17 @@ def _verdict(files: Sequence[str]) -> int:
                 listed += 1
             elif killers.get(mutant.name):
                 killed += 1
+            elif mutant.is_drop and not table.is_swept(file):
+                unswept += 1
+                print(f"unswept  {mutant.line:>4}  {mutant.name}")
             else:
                 survived += 1
                 print(
                     f"{'survived' if mutant.name in killers else 'untried '} {mutant.line:>4}  {mutant.name}"
                 )
     print(f"{len(files)} guards: {killed} mutants killed, {listed} equivalent, {survived} survived")
+    if unswept:
+        print(f"{unswept} drops were not killed in the guards that tests/guards/unswept.txt lists")
     return _SURVIVED if survived else 0
 
 

@@ -6,6 +6,10 @@
     a < b < c       counts as `a < b and b < c`
     a < b           → <=, and so for the other three orders
     while a:        a → False
+    (a, b)          each element is dropped, also of a list or set; not of a tuple that is returned or unpacked
+    {a: b}          each entry is dropped
+    f(a=b)          each keyword argument is dropped
+    f(); a.b = c    each statement that acts is dropped: a call, a `del`, and an assignment to anything but a name
 
 Only code in functions has mutants. Assertions have none, nor has what only chooses the words of a log line or of an
 exception. A clause is still evaluated when its value is replaced, so its side effects stay.
@@ -23,6 +27,7 @@ from typing import NamedTuple
 ON, DIFFERED = 0, 1  # the places of a mutant's bytes
 BYTES_EACH = 2
 _LONGEST_CLAUSE = 90
+DROPPED = "dropped"
 _OTHER_BOUNDARY = {ast.Lt: "<=", ast.LtE: "<", ast.Gt: ">=", ast.GtE: ">"}
 _LOG_LEVELS = {"debug", "info", "warning", "error", "exception", "critical"}
 _PREAMBLE = """
@@ -47,6 +52,9 @@ def __ordered__(at, operator, left, right):
         return strict
     __bytes__[at + 1] = 1
     return loose if bool(__bytes__[at]) is (len(operator) == 2) else strict
+def __kept__(at, kept=True, dropped=False):
+    __bytes__[at + 1] = 1
+    return dropped if __bytes__[at] else kept
 """
 
 
@@ -58,6 +66,10 @@ class Mutant(NamedTuple):
     line: int
     function: str
     number: int
+
+    @property
+    def is_drop(self) -> bool:
+        return self.name.rpartition(" → ")[2].startswith(DROPPED)
 
     def byte(self, place: int) -> int:
         return self.number * BYTES_EACH + place
@@ -91,19 +103,67 @@ class _Mutator(ast.NodeTransformer):
         self._scopes: list[str] = []
         self._functions = 0
         self._seen: Counter[str] = Counter()
+        self._whole: set[ast.AST] = set()
 
     def visit(self, node: ast.AST) -> ast.AST:
         if isinstance(node, ast.Assert | ast.arguments) or _is_only_words(node):
             return node
         if isinstance(node, ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda):
             return self._scope(node)
+        if self._functions and _acts(node):
+            at = self._add(node.lineno, ast.unparse(node), DROPPED)
+            return ast.copy_location(ast.If(_call("__kept__", at), [super().visit(node)], []), node)
         return super().visit(node) if self._functions else self.generic_visit(node)
+
+    def visit_Tuple(self, node: ast.Tuple | ast.List | ast.Set) -> ast.AST:
+        if isinstance(getattr(node, "ctx", None), ast.Store | ast.Del) or node in self._whole:
+            return self.generic_visit(node)
+        text = ast.unparse(node)
+        places = [self._add(each.lineno, f"{ast.unparse(each)} in {text}", DROPPED) for each in node.elts]
+        node.elts = [
+            ast.Starred(_call("__kept__", at, ast.List([self.visit(each)]), ast.List([])))
+            for at, each in zip(places, node.elts, strict=True)
+        ]
+        return node
+
+    visit_List = visit_Set = visit_Tuple
+
+    def visit_Dict(self, node: ast.Dict) -> ast.AST:
+        node.values = [self._entry(key, value) for key, value in zip(node.keys, node.values, strict=True)]
+        node.keys = [None] * len(node.values)
+        return node
+
+    def visit_keyword(self, node: ast.keyword) -> ast.AST:
+        return ast.keyword(None, self._entry(node.arg and ast.Constant(node.arg), node.value))
+
+    def _entry(self, key: ast.expr | None, value: ast.expr) -> ast.expr:
+        """Return what to unpack in place of a dict's entry or a keyword argument. Without a key it is `**value`."""
+        text = f"{ast.unparse(key)}: {ast.unparse(value)}" if key else f"**{ast.unparse(value)}"
+        at = self._add(value.lineno, text, DROPPED)
+        return _call(
+            "__kept__", at, ast.Dict([key and self.visit(key)], [self.visit(value)]), ast.Dict([], [])
+        )
+
+    def visit_Return(self, node: ast.Return | ast.Yield | ast.Assign) -> ast.AST:
+        """Leave a tuple whole whose length its receiver relies on, since every test would notice."""
+        is_unpacked = not isinstance(node, ast.Assign) or isinstance(node.targets[0], ast.Tuple)
+        if is_unpacked and isinstance(node.value, ast.Tuple):
+            self._whole.add(node.value)
+        return self.generic_visit(node)
+
+    visit_Yield = visit_Assign = visit_Return
+
+    def visit_AnnAssign(self, node: ast.AnnAssign) -> ast.AST:
+        node.value = node.value and self.visit(node.value)
+        return node
 
     def _scope(self, node: ast.AST) -> ast.AST:
         is_function = not isinstance(node, ast.ClassDef)
         self._scopes.append(getattr(node, "name", "lambda"))
         self._functions += is_function
+        returns, node.returns = getattr(node, "returns", None), None
         self.generic_visit(node)
+        node.returns = returns
         self._functions -= is_function
         self._scopes.pop()
         return node
@@ -202,6 +262,16 @@ def _parsed(text: str, place: ast.expr) -> ast.expr:
 def _is_literal(node: ast.expr) -> bool:
     """Say whether this is no clause but a value, as the default in `labels or {}` is."""
     return isinstance(node, ast.Constant | ast.Dict | ast.List | ast.Tuple | ast.Set | ast.JoinedStr)
+
+
+def _acts(node: ast.AST) -> bool:
+    """Say whether a statement has an effect that no later line needs in order to run at all."""
+    match node:
+        case ast.Expr(ast.Call() | ast.Await() | ast.YieldFrom()) | ast.AugAssign() | ast.Delete():
+            return True
+        case ast.Assign(targets):
+            return any(isinstance(each, ast.Attribute | ast.Subscript) for each in targets)
+    return False
 
 
 def _is_only_words(node: ast.AST) -> bool:

@@ -55,6 +55,12 @@ def is_guard(file: str) -> bool:
     return file.startswith(tuple(GUARDS)) and file not in NO_GUARDS
 
 
+def is_swept(file: str) -> bool:
+    """Tell whether a guard's tests have to notice what is dropped from it, too."""
+    lines = (HERE / "unswept.txt").read_text().splitlines()
+    return not file.startswith(tuple(each for each in lines if not each.startswith("#")))
+
+
 def tests_of(file: str) -> tuple[str, ...]:
     """Return how the paths of a guard's tests begin, or nothing for another file."""
     return GUARDS.get(max(filter(file.startswith, GUARDS), key=len, default=""), ())

@@ -30,6 +30,12 @@ def names(body):
             "return [x for x in a if b], 1 if b else 2",
             ["b → True", "b → False", "b → True #2", "b → False #2"],
         ),
+        ("a = (b, c)", ["b in (b, c) → dropped", "c in (b, c) → dropped"]),
+        ("a, b = b, a", []),
+        ("return {a: b, **c}", ["a: b → dropped", "**c → dropped"]),
+        ("return a(b, key=c)", ["'key': c → dropped"]),
+        ("a(); a.b = c; c += 1; c = 2", ["a() → dropped", "a.b = c → dropped", "c += 1 → dropped"]),
+        ("a: tuple[int, int] = b", []),
         ("assert a and b", []),
         ("if a: log.info('%s', b or c)", []),
         ("raise KeyError(f'{a or b}')", []),
@@ -67,3 +73,20 @@ def test_a_mutant_acts_only_when_it_is_on_and_notes_where_it_would(
         assert switches[mutant.byte(DIFFERED)] == (usual != mutated)
         switches[mutant.byte(ON)] = 1
         assert module["f"](*arguments) == mutated
+
+
+def test_each_drop_takes_its_part_out(monkeypatch):
+    source = "def f(a):\n    a.append(0)\n    return a, [1, *a], {'k': 2}, dict(key=3)"
+    text, mutants = clauses.with_switches("a.py", source, 0, "unused")
+    usual = ([0], [1, 0], {"k": 2}, {"key": 3})
+    with mmap.mmap(-1, 64) as switches:
+        monkeypatch.setattr(sys, "__mutants__", switches, raising=False)
+        exec(text, module := {})
+        assert module["f"]([]) == usual
+        changed = []
+        for mutant in mutants:
+            assert (mutant.is_drop, switches[mutant.byte(DIFFERED)]) == (True, 1)
+            switches[mutant.byte(ON)] = 1
+            changed.append([now for now, before in zip(module["f"]([]), usual, strict=True) if now != before])
+            switches[mutant.byte(ON)] = 0
+    assert changed == [[[], [1]], [[0]], [[1]], [{}], [{}]]

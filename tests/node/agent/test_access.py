@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import NameOID
 
 from certs.ca import CertificateAuthority
+from control_plane.api import errors
 from control_plane.api.meta import Object
 from control_plane.client import gvr
 from control_plane.client.errors import ConnectionFailed
@@ -168,3 +169,36 @@ async def test_a_certificate_without_a_name_is_nobodys(
         patch.setattr(NameOID, "COMMON_NAME", NameOID.LOCALITY_NAME)
         nameless = guarded.certificate("admin", access.ADMIN_GROUP)
     assert await guarded.ask("/pods", shown=nameless) == 401
+
+
+async def test_a_remembered_right_is_of_one_caller_and_one_verb(guarded):
+    guarded.reviewer.rights = {("get", "proxy")}
+    assert await guarded.ask("/exec/ns/pod/c", "good") == 200
+    assert await guarded.ask("/exec/ns/pod/c", "good", method="POST") == 403
+    guarded.reviewer.rights = set()
+    assert await guarded.ask("/exec/ns/pod/c", shown=guarded.certificate("another")) == 403
+
+
+async def test_a_review_has_all_that_the_kubelet_sends(guarded):
+    reviews = []
+
+    async def refuse(_, review):
+        reviews.append(review)
+        raise errors.too_many_requests()
+
+    guarded.access._review = refuse
+    assert await guarded.ask("/metrics", shown=guarded.certificate("somebody", "team")) == 403
+    attributes = {
+        "verb": "get",
+        "version": "v1",
+        "resource": "nodes",
+        "subresource": "metrics",
+        "name": "node-1",
+    }
+    caller = {"user": "somebody", "uid": "", "groups": ["team", "system:authenticated"], "extra": {}}
+    kind = {"apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview"}
+    assert reviews == [kind | {"spec": caller | {"resourceAttributes": attributes}}]
+
+
+async def test_bytes_that_are_no_certificate_name_nobody(guarded):
+    assert await guarded.ask("/metrics", shown=(b"not DER",)) == 401

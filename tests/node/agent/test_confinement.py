@@ -126,3 +126,8 @@ def test_apparmor(
     ) as error:
         confinement.check_apparmor(pod)
     assert error.value.reason == "AppArmor"
+
+
+def test_the_runtime_is_told_the_user(tmp_path):
+    found = confinement.security_context({"spec": {}}, {}, 1234, confinement.SeccompProfiles(tmp_path))
+    assert found.run_as_user == 1234

@@ -13,8 +13,11 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 
 from certs.kubeconfig import KubeConfig
+from control_plane.api import errors
 from control_plane.api.meta import Object
 from control_plane.client.client import Client
+from control_plane.client.errors import ClientError
+from node.agent import pod_certificates
 from node.agent.errors import VolumeError
 from node.agent.pod_certificates import PodCertificates
 from node.agent.volumes import projected
@@ -150,3 +153,29 @@ def test_an_unknown_type_of_key_asks_nobody(node: Node) -> None:
     with pytest.raises(VolumeError, match='unknown key type "DSA"'):
         node.set_up(keyType="DSA")
     assert node.api.get(REQUESTS)["items"] == []
+
+
+def test_a_request_has_the_settings_of_its_volume_and_ends_with_its_pod(node):
+    request = node.waiting(maxExpirationSeconds=7200, userAnnotations={"example.com/team": "shop"})
+    spec, (owner,) = request["spec"], request["metadata"]["ownerReferences"]
+    assert (spec["maxExpirationSeconds"], spec["unverifiedUserAnnotations"]) == (
+        7200,
+        {"example.com/team": "shop"},
+    )
+    assert owner["uid"] == node.pod["metadata"]["uid"]
+
+
+def test_a_signer_gets_time_for_its_first_answer(node):
+    began_s = node.api.now_s
+    node.waiting()
+    assert node.api.now_s - began_s >= sum(pod_certificates._PAUSES_S) > 0
+
+
+@pytest.mark.parametrize("failure", [errors.too_many_requests(), ClientError("down")])
+def test_a_failing_api_fails_only_the_mount(node, monkeypatch, failure):
+    async def fail(*_):
+        raise failure
+
+    monkeypatch.setattr(node.certificates, "_ask", fail)
+    with pytest.raises(VolumeError, match="not issued yet"):
+        node.set_up()

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from component_base.program import faults
 from control_plane.api import errors
 from control_plane.api.meta import Object
 from control_plane.client.errors import ClientError
@@ -30,6 +31,7 @@ class Issuer:
     async def create(self, _: Any, request: Object, namespace: str, _part: str, account: str) -> Object:
         if self.failure:
             raise self.failure
+        assert (request["apiVersion"], request["kind"]) == ("authentication.k8s.io/v1", "TokenRequest")
         self.issued.append(request["spec"] | {"account": f"{namespace}/{account}"})
         ends = times.rfc3339(self.now() + request["spec"]["expirationSeconds"])
         return {"status": {"token": len(self.issued), "expirationTimestamp": ends}}
@@ -93,3 +95,11 @@ async def test_only_the_tokens_of_a_pod_that_has_ended_are_forgotten() -> None:
     issuer.cache.forget("b")
     issuer.failure = ClientError("down")
     assert [await issuer.token(of=each) for each in pods] == [1, DOWN, 3]
+
+
+@pytest.mark.parametrize(("renewed", "second"), [("first", 2), ("another", 1)])
+async def test_the_fault_token_renew_replaces_only_the_tokens_of_its_pods(monkeypatch, renewed, second):
+    issuer = Issuer()
+    await issuer.token(0)
+    monkeypatch.setattr(faults, "now", faults.Faults(token_renewal={"pods": (renewed,), "since_s": 5}))
+    assert await issuer.token(10) == second
