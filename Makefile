@@ -10,7 +10,7 @@ ARGS ?=
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help up down status check test coverage guards test-integration test-e2e test-changed test-upgrade test-all test-peers test-machines
-.PHONY: sim sim-membership sim-edits chaos interruptions shortages soak gallery gallery-chaos gallery-servers fuzz mutants pictures kubernetes-api format bench clean
+.PHONY: sim sim-cluster sim-membership sim-edits chaos interruptions shortages soak gallery gallery-chaos gallery-servers fuzz mutants pictures kubernetes-api format bench clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-17s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -117,6 +117,9 @@ test-machines: .venv/.dev ## try the table of hosts and a user's first hour, in 
 
 sim: .venv/.dev ## simulate stores with faults, from seeds (ARGS="--minutes 30", "--seed N --trace")
 	@$(BIN)/python -m tests.sim.store $(ARGS)
+
+sim-cluster: .venv/.dev ## simulate a whole cluster under faults, for 100 seeds (ARGS="--seed N --trace")
+	@$(BIN)/python -m tests.sim.cluster $(ARGS)
 
 sim-membership: .venv/.dev ## simulate machines that join, leave and fail, for 10,000 seeds (ARGS="--seed N")
 	@$(BIN)/python -m tests.sim.membership $(ARGS)

@@ -32,7 +32,7 @@ BY_FOLDER = {
     "chaos": INTEGRATION,
     "control_plane/apiserver/on_etcd": INTEGRATION,
     "node/images/real_registry": INTEGRATION,
-    "sim/loops": INTEGRATION,
+    "sim/cluster": INTEGRATION,
     "conformance": E2E,
     "e2e": E2E,
     "shortages": E2E,

@@ -1,7 +1,7 @@
 """The active controller-manager and scheduler are killed (-9) again and again while workloads come up and change,
 on a real apiserver with simulated nodes; in the end everything is as it was asked for.
 
-`python -m tests.sim.loops --kills` does the same, in memory, at each single write.
+`make sim-cluster` does the same in virtual time, and aims the kills at single writes.
 """
 
 from __future__ import annotations

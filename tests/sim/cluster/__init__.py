@@ -1,0 +1,9 @@
+"""The real programs of a cluster in one process, in virtual time, from a seed (docs/maintainers/simulator.md).
+
+the world     process (owners and clocks), loop, network, disk, determinism
+the cluster   programs and nodes (entry points and patches), pki, cluster (starts and kills)
+a seed        plan draws the steps; user, with workloads, and faults take them
+the checks    history (every revision), invariants, ledgers, probes, convergence; journal keeps the verdict
+runs          simulation and store_alone play a plan, runner forks and shrinks, commands has the flags
+defects       what it has to find
+"""

@@ -1,0 +1,183 @@
+"""The simulator's command line."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import subprocess
+import sys
+import tempfile
+from contextlib import closing
+from functools import cache, partial
+from pathlib import Path
+
+from tests.sim.cluster import defects, runner
+from tests.sim.cluster.runner import Result, Run
+from tests.sim.cluster.simulation import Simulation, WholeCluster
+from tests.sim.cluster.store_alone import StoreAlone
+
+_ROOT = Path(__file__).parents[3]
+_DEFECTS = [*defects.OF_CLUSTER, *defects.OF_STORE]
+
+
+def main(argv: list[str]) -> int:
+    """Run what the flags ask for, and return the exit status."""
+    args = _parser().parse_args(argv)
+    if args.defects is not None and len(kinds := _by_kind(args.defects or _DEFECTS)) > 1:
+        return max([_again(args, "--defects", *each).returncode for each in kinds])
+    names = [args.plant] if args.defects is None else args.defects
+    args.store = args.store or names[0] in defects.OF_STORE
+    with tempfile.TemporaryDirectory(prefix="balsa-sim-") as work:
+        (booted := Path(work, "booted")).mkdir()
+        os.chdir(booted)
+        simulation = StoreAlone() if args.store else WholeCluster()
+        simulation.boot()
+        is_well = (
+            _find_defects(simulation, args) if args.defects is not None else _run_seeds(simulation, args)
+        )
+    return 0 if is_well else 1
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(
+        prog="python -m tests.sim.cluster", description="Simulate a whole cluster under faults, from seeds."
+    )
+    add = parser.add_argument
+    add(
+        "--seeds",
+        type=_range,
+        default="0:100",
+        metavar="A:B",
+        help="seeds from A to before B (default: 0:100)",
+    )
+    add(
+        "--seed",
+        type=lambda text: _range(f"{text}:{int(text) + 1}"),
+        dest="seeds",
+        metavar="N",
+        help="one seed",
+    )
+    add("--steps", type=_numbers, metavar="N,N", help="take only these steps of the seed's plan")
+    add("--trace", action="store_true", help="print every step, revision and log line")
+    add("--jobs", type=int, default=1, metavar="N", help="number of seeds that run at a time")
+    add(
+        "--twice",
+        action="store_true",
+        help="run the seeds again in a new interpreter, and compare the digests",
+    )
+    add("--no-shrink", action="store_true", help="do not shrink the plan of a seed that fails")
+    add("--store", action="store_true", help="simulate only the store, under the check of `balsa chaos`")
+    add("--plant", choices=_DEFECTS, metavar="DEFECT", help="run with this defect")
+    add(
+        "--defects",
+        nargs="*",
+        choices=_DEFECTS,
+        metavar="DEFECT",
+        help="search for each planted defect, or for these",
+    )
+    return parser
+
+
+def _range(text: str) -> range:
+    first, _, end = text.partition(":")
+    return range(int(first), int(end))
+
+
+def _numbers(text: str) -> set[int]:
+    return {int(each) for each in text.split(",") if each}
+
+
+def _by_kind(names: list[str]) -> list[list[str]]:
+    """Sort defects by the simulation that they need, of which an interpreter holds only one."""
+    kinds = ([each for each in names if each in table] for table in (defects.OF_CLUSTER, defects.OF_STORE))
+    return [each for each in kinds if each]
+
+
+def _again(args: argparse.Namespace, *flags: str, **options) -> subprocess.CompletedProcess:
+    """Run this program in a new interpreter, for the same seeds."""
+    seeds = f"--seeds={args.seeds.start}:{args.seeds.stop}", f"--jobs={args.jobs}"
+    command = [sys.executable, "-m", "tests.sim.cluster", *seeds, *flags]
+    return subprocess.run(command, cwd=_ROOT, text=True, check=False, **options)
+
+
+def _runs(simulation: Simulation, args: argparse.Namespace, defect: str | None):
+    plant = partial(defects.plant, defect) if defect else None
+    for seed in args.seeds:
+        steps = [each for each in simulation.draw(seed) if args.steps is None or each.number in args.steps]
+        yield Run(seed, steps, plant, args.trace)
+
+
+def _run_seeds(simulation: Simulation, args: argparse.Namespace) -> bool:
+    results = []
+    for result in runner.results(simulation, _runs(simulation, args, args.plant), args.jobs):
+        results.append(result)
+        _, violation, revisions, virtual_s = result.outcome
+        cost = f"{revisions} revisions in {virtual_s:.0f} s, {result.cpu_s:.1f} s of CPU time"
+        print(f"{_title(result)}: {cost}: {violation or 'ok'}", flush=True)
+        if violation and not (args.no_shrink or args.trace):
+            _print_replay(runner.shrink(simulation, result), args)
+    failed, costs = (
+        [each.run.seed for each in results if each.outcome.violation],
+        [each.cpu_s for each in results],
+    )
+    print(f"{len(results)} seeds, {len(failed)} failed {failed or ''}".rstrip())
+    print(f"CPU time of a seed: {sum(costs) / len(costs):.1f} s on average, {max(costs):.1f} s at most")
+    return (not args.twice or _are_repeated(results, args)) and not failed
+
+
+def _title(result: Result) -> str:
+    return f"seed {result.run.seed} digest {result.outcome.digest}"
+
+
+def _flags(args: argparse.Namespace) -> list[str]:
+    """Return the flags that choose what is simulated."""
+    return (["--store"] if args.store else []) + ([f"--plant={args.plant}"] if args.plant else [])
+
+
+def _print_replay(shrunk: Result, args: argparse.Namespace) -> None:
+    steps = shrunk.run.steps
+    flags = [
+        *_flags(args),
+        f"--seed {shrunk.run.seed}",
+        f"--steps={','.join(str(each.number) for each in steps)}",
+    ]
+    print(*(f"  {each}" for each in steps), f"  {shrunk.outcome.violation}", sep="\n")
+    print(f'  replay: make sim-cluster ARGS="{" ".join(flags)} --trace"', flush=True)
+
+
+def _are_repeated(results: list[Result], args: argparse.Namespace) -> bool:
+    """Run the seeds again, at other addresses and in another directory, and tell whether the digests agree."""
+    steps = [] if args.steps is None else [f"--steps={','.join(map(str, args.steps))}"]
+    again = _again(args, *_flags(args), *steps, "--no-shrink", stdout=subprocess.PIPE).stdout
+    others = [each.run.seed for each in results if f"{_title(each)}:" not in again]
+    print(
+        f"{len(results) - len(others)} seeds gave the same digest twice, {len(others)} did not {others or ''}"
+    )
+    return not others
+
+
+def _find_defects(simulation: Simulation, args: argparse.Namespace) -> bool:
+    found = [_find_defect(simulation, args, name) for name in args.defects]
+    print(f"{sum(found)} of {len(found)} defects were found")
+    return all(found)
+
+
+def _find_defect(simulation: Simulation, args: argparse.Namespace, name: str) -> bool:
+    """Search for a seed that fails with the defect, and passes without it."""
+    with closing(runner.results(simulation, _runs(simulation, args, name), args.jobs)) as results:
+        for result in results:
+            violation = result.outcome.violation
+            if (
+                violation is not None
+                and violation.rule != runner.NO_RESULT
+                and _is_sound(simulation, result.run.seed)
+            ):
+                print(f"{name}: seed {result.run.seed}: {str(violation).splitlines()[0]}", flush=True)
+                return True
+    print(f"{name}: NOT FOUND", flush=True)
+    return False
+
+
+@cache
+def _is_sound(simulation: Simulation, seed: int) -> bool:
+    return next(runner.results(simulation, [Run(seed, simulation.draw(seed))])).outcome.violation is None

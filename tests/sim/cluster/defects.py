@@ -1,0 +1,81 @@
+"""Defects that show only between components, each planted by changing the source of one function.
+
+Those of the store by itself are in `tests.chaos.defects`.
+"""
+
+from __future__ import annotations
+
+import inspect
+import textwrap
+from collections.abc import Callable
+from typing import NamedTuple
+
+from control_plane.apiserver.admission.plugins.resource_quota import ResourceQuota
+from control_plane.apiserver.handlers import watch
+from control_plane.apiserver.storage.objects import Objects
+from control_plane.apiserver.subresources import eviction
+from control_plane.apiserver.watch_cache.feed import Feed
+from control_plane.apiserver.watch_cache.freshness import Freshness
+from control_plane.client.fence import FencedTransport
+from control_plane.client.leader_election import LeaderElector
+from control_plane.controllers.garbage_collector.loop import GarbageCollector
+from control_plane.controllers.job import counting
+from control_plane.controllers.pod_control import PodControl
+from control_plane.controllers.volumes.protection import ClaimProtectionController
+from node.agent.manager import PodManager
+from store.raft.read_index import Reads
+from tests.chaos import defects as of_store
+
+
+class Defect(NamedTuple):
+    function: Callable
+    right: str
+    wrong: str
+
+
+OF_CLUSTER = {
+    # Two faults that the product has had.
+    "starving-reads": Defect(
+        Reads.confirm, "self._asked[0].number <= number <= self._number", "number == self._number"
+    ),
+    "early-410": Defect(Feed.before_history, "floor > self._floor or revision < self._first", "True"),
+    # The API server and the store.
+    "replay-is-dropped": Defect(watch._start, "[], version, missed)", "[], version)"),
+    "list-skips-the-store": Defect(Freshness.caught_up, "await self.store_revision()", "0"),
+    "update-is-unconditional": Defect(
+        Objects._guarded_txn,
+        'Compare.mod_revision(key, "=", expected)',
+        'Compare.mod_revision(key, ">" if expected else "=", 0)',
+    ),
+    # Leader election.
+    "old-leader-writes": Defect(FencedTransport.request, "not self._may_write()", "False"),
+    "lease-is-taken-early": Defect(
+        LeaderElector._saw, "min(now_s - self._looked_at_s, longest_s)", "longest_s"
+    ),
+    # The API server and a controller.
+    "quota-is-not-charged": Defect(ResourceQuota._charge_with_retries, "request.dry_run", "True"),
+    "eviction-is-not-counted": Defect(eviction._spend, "change, dry_run)", "change, True)"),
+    "collector-trusts-its-cache": Defect(GarbageCollector._owner_state, "if owner is None", "if True"),
+    # A controller and the node.
+    "controller-deletes-by-force": Defect(PodControl.delete, "uid=uid)", "uid=uid, grace_period_s=0)"),
+    "claim-in-use-is-released": Defect(
+        ClaimProtectionController.reconcile, " and not await self._in_use(claim)", ""
+    ),
+    "job-counts-too-early": Defect(counting.count, " - len(waiting)", ""),
+    "agent-forgets-containers": Defect(
+        PodManager.start, "await self._parts.runtime.list_pod_sandboxes()", "()"
+    ),
+}
+OF_STORE = of_store.DEFECTS
+
+
+def plant(name: str) -> None:
+    """Plant a defect for the rest of this process."""
+    if name in OF_STORE:
+        of_store.plant(name)
+        return
+    function, right, wrong = OF_CLUSTER[name]
+    source, made = textwrap.dedent(inspect.getsource(function)), {}
+    assert right in source, f"{function.__qualname__} has changed, so {name} has to be planted anew"
+    exec(f"from __future__ import annotations\n{source.replace(right, wrong, 1)}", function.__globals__, made)
+    function.__code__ = made[function.__name__].__code__

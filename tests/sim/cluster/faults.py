@@ -1,0 +1,183 @@
+"""Carries out the faults of a plan. Each ends by itself after its length."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+
+from control_plane.api import meta
+from control_plane.client import gvr
+from control_plane.client.transport import HttpTransport
+from store.client.errors import StoreError
+from store.raft.interface import Role
+from tests.sim.cluster import disk, programs
+from tests.sim.cluster.cluster import Cluster
+from tests.sim.cluster.history import History
+from tests.sim.cluster.plan import SLOW_STORE, Step
+from tests.sim.cluster.process import USER, Process, now
+from tests.sim.cluster.programs import APISERVERS, MEMBERS
+
+_DELAYS_S = (0.05, 0.3, 1.0, 2.5)
+_SLOW_DELAYS_S = (0.28, 0.35)  # the round trip is beyond the retry of a read, and within the election timeout
+_SKEWS_S = (-300.0, -20.0, -2.0, 2.0, 20.0, 300.0)
+_AIM_S = 5.0  # for how long an aimed crash waits for its moment
+_FOR_GOOD_S = 1e6
+_LEASES = "/apis/coordination.k8s.io/"
+
+
+@dataclass
+class _Fuse:
+    writes: int  # that go through first
+    is_after: bool
+    away_s: float
+
+
+class Faults:
+    def __init__(self, cluster: Cluster, history: History) -> None:
+        self.compacted = 0  # the highest revision to which the store may have been compacted
+        self.on_write_of_candidate: Callable[[Process, str], None] = lambda *_: None
+        self._cluster, self._history, self._links = cluster, history, cluster.loop.network.links
+        self._fuses: dict[str, _Fuse] = {}
+        self._intercept_writes()
+
+    async def inject(self, step: Step, rng: random.Random) -> None:
+        """Begin a fault, and return when it is over."""
+        if step.kind == "compact":
+            await self._compact(rng)
+        elif step.kind == SLOW_STORE:
+            await self._slow_store(step.length_s, rng)
+        else:
+            begin = getattr(self, "_" + step.kind.replace("-", "_"))
+            await asyncio.gather(*(begin(name, step.length_s, rng) for name in self._targets(step.target)))
+
+    def _targets(self, target: str) -> list[str]:
+        if target == "store" or len(self._cluster.member_names) == 1:
+            return self._cluster.member_names
+        if target == "leader-of-store":
+            members = self._cluster.members
+            running = [name for name in members if self._cluster.is_running(name)]
+            return [name for name in running if _leads(members[name])][:1] or MEMBERS[:1]
+        if (kind := target.removeprefix("leader-of-")) != target:
+            lease = self._history.get(gvr.LEASES, f"kube-{kind}", "kube-system")
+            return [meta.nested(lease, "spec", "holderIdentity") or f"{kind}-1"]
+        return [target]
+
+    # ---- processes
+
+    async def _kill(self, name: str, length_s: float, _rng: random.Random) -> None:
+        self._cluster.kill(name, length_s)
+        await asyncio.sleep(length_s)
+
+    async def _power_loss(self, name: str, length_s: float, _rng: random.Random) -> None:
+        self._cluster.kill(name, length_s, loses_power=True)
+        await asyncio.sleep(length_s)
+
+    async def _stop(self, name: str, length_s: float, _rng: random.Random) -> None:
+        self._cluster.stop(name, length_s)
+        await asyncio.sleep(length_s)
+
+    async def _come_and_go(self, _name: str, length_s: float, _rng: random.Random) -> None:
+        self._cluster.start(APISERVERS[-1])
+        await asyncio.sleep(length_s + 2)
+        self._cluster.stop(APISERVERS[-1], _FOR_GOOD_S)
+
+    async def _pause(self, name: str, length_s: float, _rng: random.Random) -> None:
+        victim = self._cluster.processes[name]
+        self._cluster.loop.pause(victim)
+        await asyncio.sleep(length_s)
+        self._cluster.loop.resume(victim)
+
+    async def _skew(self, name: str, length_s: float, rng: random.Random) -> None:
+        self._cluster.processes[name].skew_s = rng.choice(_SKEWS_S)
+        await asyncio.sleep(length_s)
+        self._cluster.processes[name].skew_s = 0.0
+
+    async def _crash_at_disk(self, name: str, length_s: float, rng: random.Random) -> None:
+        crash = partial(self._cluster.kill, name, length_s, loses_power=rng.random() < 0.7)
+        self._cluster.disks[name].aim(rng.choice(disk.MOMENTS), rng.randrange(8), crash)
+        await asyncio.sleep(_AIM_S)
+        self._cluster.disks[name].disarm()
+        await asyncio.sleep(length_s)
+
+    async def _kill_at_write(self, name: str, length_s: float, rng: random.Random) -> None:
+        """Kill a process at one of its next writes: before it is sent, or before its answer is read."""
+        self._fuses[name] = _Fuse(rng.randrange(8), rng.random() < 0.7, length_s)
+        await asyncio.sleep(_AIM_S)
+        self._fuses.pop(name, None)
+        await asyncio.sleep(length_s)
+
+    def _intercept_writes(self) -> None:
+        request = HttpTransport.request
+
+        async def intercepted(transport, method, target, *args):
+            sender = now.process
+            if method == "GET" or target.startswith(_LEASES):
+                return await request(transport, method, target, *args)
+            if sender.name in programs.CANDIDATES:
+                self.on_write_of_candidate(sender, f"{method} {target}")
+            if (fuse := self._fuses.get(sender.name)) is None or fuse.writes:
+                if fuse is not None:
+                    fuse.writes -= 1
+                return await request(transport, method, target, *args)
+            del self._fuses[sender.name]
+            if fuse.is_after:
+                await request(transport, method, target, *args)
+            self._cluster.kill(sender.name, fuse.away_s)
+            return await asyncio.Event().wait()
+
+        HttpTransport.request = intercepted
+
+    # ---- the network
+
+    async def _cut(self, name: str, length_s: float, rng: random.Random) -> None:
+        await self._hold_back(
+            [pair for other in self._others(name, rng) for pair in _both(name, other)], length_s
+        )
+
+    async def _cut_one_way(self, name: str, length_s: float, rng: random.Random) -> None:
+        way = rng.randrange(2)
+        await self._hold_back([_both(name, other)[way] for other in self._others(name, rng)], length_s)
+
+    async def _hold_back(self, pairs: list[tuple[str, str]], length_s: float) -> None:
+        for link in (self._links[pair] for pair in pairs):
+            link.cut_until_s = max(link.cut_until_s, now.time_s + length_s)
+        await asyncio.sleep(length_s)
+
+    async def _delay(self, name: str, length_s: float, rng: random.Random) -> None:
+        pairs = [pair for other in self._others(name, rng) for pair in _both(name, other)]
+        await self._slow_down(pairs, rng.choice(_DELAYS_S), length_s)
+
+    async def _slow_store(self, length_s: float, rng: random.Random) -> None:
+        pairs = [(one, other) for one in MEMBERS for other in MEMBERS]
+        await self._slow_down(pairs, rng.uniform(*_SLOW_DELAYS_S), length_s)
+
+    async def _slow_down(self, pairs: list[tuple[str, str]], delay_s: float, length_s: float) -> None:
+        for link in (self._links[pair] for pair in pairs):
+            link.delay_s, link.slow_until_s = delay_s, now.time_s + length_s
+        await asyncio.sleep(length_s)
+
+    def _others(self, name: str, rng: random.Random) -> list[str]:
+        """Draw from whom a process is apart: all, the members, which leaves it its clients, or one of them."""
+        everybody = [*MEMBERS, *APISERVERS, *programs.CANDIDATES, *programs.NODES, USER.name]
+        if name not in (*MEMBERS, *APISERVERS):
+            return rng.choice((everybody, everybody, [rng.choice(APISERVERS[:2])]))
+        return rng.choice((everybody, MEMBERS, MEMBERS, [rng.choice(MEMBERS)]))
+
+    async def _compact(self, rng: random.Random) -> None:
+        revision = max(1, self._history.revision - rng.choice((0, 5, 50)))
+        self.compacted = max(self.compacted, revision)
+        async with programs.store_client(self._cluster.member_names) as client:
+            with suppress(StoreError):
+                await client.compact(revision)
+
+
+def _both(one: str, other: str) -> list[tuple[str, str]]:
+    return [(one, other), (other, one)]
+
+
+def _leads(member) -> bool:
+    return hasattr(member, "_replica") and member.status().role is Role.LEADER

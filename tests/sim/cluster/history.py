@@ -1,0 +1,89 @@
+"""The truth: every revision of the store, taken from inside the members at the moment when the first applies it.
+
+No watch is involved, so faults and compactions hide nothing. Each later application of a revision, by another
+member or after a restart, has to agree with the first.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable
+from typing import NamedTuple
+
+import orjson
+
+from control_plane.api.meta import Object
+from control_plane.apiserver.storage import keys
+from control_plane.client.gvr import GVR
+from store.mvcc.store import MvccStore
+from tests.sim.cluster.journal import Journal
+from tests.sim.cluster.process import now
+
+
+class Change(NamedTuple):
+    revision: int
+    old: Object | None
+    new: Object | None
+
+
+class History:
+    def __init__(self, journal: Journal) -> None:
+        self.revision = 0
+        self.observer: Callable[[str, Change], None] = lambda *_: None  # gets the kind of object too
+        self._journal = journal
+        self._values: dict[int, dict[bytes, bytes | None]] = defaultdict(dict)
+        self._objects: dict[bytes, dict[str, Object]] = defaultdict(dict)
+        self._changes: dict[bytes, list[Change]] = defaultdict(list)
+
+    def listen(self) -> None:
+        """Hear of all that any member applies from now on."""
+        take_events = MvccStore.take_events
+
+        def take_and_record(store: MvccStore):
+            events = take_events(store)
+            for event in events:
+                record = event.record
+                value = None if event.is_delete else bytes(record.value)
+                self.record(record.mod_revision, record.key, value)
+            return events
+
+        MvccStore.take_events = take_and_record
+
+    def list(self, kind: GVR) -> list[Object]:
+        return list(self._objects[_collection(kind)].values())
+
+    def get(self, kind: GVR, name: str, namespace: str = "") -> Object | None:
+        return self._objects[_collection(kind)].get(f"{namespace}/{name}" if namespace else name)
+
+    def everything(self) -> list[Object]:
+        return [each for collection in self._objects.values() for each in collection.values()]
+
+    def changes(self, kind: GVR) -> list[Change]:
+        return self._changes[_collection(kind)]
+
+    def record(self, revision: int, key: bytes, value: bytes | None) -> None:
+        """Take note that a member has applied a change, where a value of None is a deletion."""
+        known = self._values[revision]
+        if revision < self.revision or key in known:
+            if known.get(key, ...) != value:
+                what = f"{now.process.name} differs about {key!r} at revision {revision}"
+                self._journal.violate("no committed write is lost", what)
+            return
+        known[key], self.revision = value, revision
+        verb = "deletes" if value is None else "puts"
+        self._journal.note(f"revision {revision} {verb} {key.decode(errors='replace')}", value or b"")
+        if (place := keys.split(key)) is not None and (value is None or value.startswith(b"{")):
+            self._change(revision, *place, None if value is None else orjson.loads(value))
+
+    def _change(self, revision: int, collection: bytes, name: str, new: Object | None) -> None:
+        old = self._objects[collection].pop(name, None)
+        if new is not None:
+            new["metadata"]["resourceVersion"] = str(revision)
+            self._objects[collection][name] = new
+        if either := new or old:
+            self._changes[collection].append(change := Change(revision, old, new))
+            self.observer(either["kind"], change)
+
+
+def _collection(kind: GVR) -> bytes:
+    return keys.collection(kind.group, kind.resource)

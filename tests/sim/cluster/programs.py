@@ -1,0 +1,124 @@
+"""The programs of the simulated cluster: their real entry points, their flags, and the patches that they need."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import os
+import ssl
+from collections.abc import Callable, Coroutine
+from pathlib import Path
+from types import SimpleNamespace
+
+from prometheus_client import REGISTRY
+
+from certs import tls
+from component_base.program import overload
+from component_base.program.process import Lifecycle
+from component_base.transport import tls_layer
+from control_plane.apiserver import config as apiserver_config
+from control_plane.apiserver import main as apiserver
+from control_plane.apiserver.watch_cache import feed
+from control_plane.client.events import EventRecorder
+from control_plane.controllers import main as controller_manager
+from control_plane.scheduler import main as scheduler
+from store.api import flags as store_flags
+from store.api import housekeeping
+from store.api import main as store
+from store.client import StoreClient
+from store.raft import engine, snapshot
+from tests.control_plane.apiserver.preparation import server_flags
+from tests.sim.cluster.network import Socket
+
+HOME = Path("/proc/self/cwd")
+"""The work directory by a name that is the same in every run, since paths reach the objects of the API."""
+PKI = HOME / "pki"
+MEMBERS = [f"store-{number}" for number in (1, 2, 3)]
+APISERVERS = [f"apiserver-{number}" for number in (1, 2, 3)]
+CANDIDATES = [f"{kind}-{number}" for kind in ("scheduler", "controller-manager") for number in (1, 2)]
+NODES = [f"node-{number}" for number in (1, 2, 3)]
+SHARED_PORT = 6443
+SHARED_URL = f"https://127.0.0.1:{SHARED_PORT}"
+
+_BACKLOG_REVISIONS = (15,)  # a new API server's history, scaled down so that a seed reaches beyond it
+_EVENTS_PER_RECORDED = 10
+_FREE_BYTES = 1 << 40
+
+Main = Callable[[Lifecycle], Coroutine[None, None, None]]
+
+
+def url_of(name: str) -> str:
+    """Return the URL at which clients reach this member or this API server, and no other."""
+    return f"https://127.0.0.1:{_port(name)}"
+
+
+def main_of(name: str, members: list[str]) -> Main:
+    """Return the entry point of a member, an API server, a scheduler or a controller manager."""
+    kind = name.rpartition("-")[0]
+    kubeconfig = [f"--kubeconfig={PKI}/{kind}.kubeconfig", f"--leader-elect-identity={name}"]
+    match kind:
+        case "store":
+            main, args = store.serve, store_flags.parser().parse(_member_flags(name, members))
+        case "apiserver":
+            flags = server_flags(HOME, ",".join(map(url_of, members)), _port(name))
+            # A balsa cluster's servers follow the leader. One that does not also reads from a member that lags.
+            flags += ["--etcd-follow-leader"] if name != APISERVERS[1] else []
+            main, args = apiserver._main, apiserver_config.parser().parse(flags)
+        case "scheduler":
+            main, args = scheduler.run, scheduler.parser().parse(kubeconfig)
+        case _:
+            flags = [*kubeconfig, f"--root-ca-file={PKI}/ca.crt"]
+            main, args = controller_manager._main, controller_manager.parser().parse(flags)
+    return lambda lifecycle: main(args, lifecycle)
+
+
+def store_context() -> ssl.SSLContext:
+    return tls.client_context(PKI / "store-ca.crt", PKI / "store-client.crt", PKI / "store-client.key")
+
+
+def store_client(members: list[str]) -> StoreClient:
+    return StoreClient([url_of(each) for each in members], store_context())
+
+
+def adapt(make_member: Callable[..., engine.RaftNode]) -> None:
+    """Patch what would reach the real machine, or cannot be done twice in one interpreter."""
+    REGISTRY.register = lambda _: None
+    overload.slowdown.__code__ = (lambda: 1.0).__code__  # some modules have imported the function itself
+    apiserver._sockets = lambda settings: [Socket(SHARED_PORT), Socket(settings.secure_port)]
+    feed.BACKLOG_REVISIONS = _BACKLOG_REVISIONS
+    store._bind = lambda address: Socket(address.port)
+    store.RaftNode = make_member
+    engine.lock_directory = lambda _: os.open(os.devnull, os.O_RDONLY)
+    snapshot.SnapshotStore.free_bytes = lambda _: _FREE_BYTES
+    housekeeping.tend_collector = lambda _: asyncio.Event().wait()
+    tls_layer.os = SimpleNamespace(write=lambda *_: 0)  # so all goes through the transport
+    _thin_out_events()
+    apiserver.preload()
+
+
+def _thin_out_events() -> None:
+    """Record only some Events. They would be a third of all writes, and nothing acts on them."""
+    record, numbers = EventRecorder.event, itertools.count()
+
+    def record_some(*args, **options) -> None:
+        if next(numbers) % _EVENTS_PER_RECORDED == 0:
+            record(*args, **options)
+
+    EventRecorder.event = record_some
+
+
+def _port(name: str) -> int:
+    kind, _, number = name.rpartition("-")
+    return {"store": 2370, "peer-of-store": 2380, "apiserver": SHARED_PORT}[kind] + int(number)
+
+
+def _member_flags(name: str, members: list[str]) -> list[str]:
+    files = f"cert-file={PKI}/{name}.crt", f"key-file={PKI}/{name}.key", f"trusted-ca-file={PKI}/store-ca.crt"
+    return [
+        f"--name={name}",
+        f"--data-dir={HOME}/{name}",
+        "--initial-cluster=" + ",".join(f"{each}={url_of(f'peer-of-{each}')}" for each in members),
+        f"--listen-client-urls={url_of(name)}",
+        f"--listen-peer-urls={url_of(f'peer-of-{name}')}",
+        *(f"--{side}{each}" for side in ("", "peer-") for each in files),
+    ]

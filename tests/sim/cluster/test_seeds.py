@@ -1,0 +1,45 @@
+"""A few seeds, and the planted defects. The simulator patches its interpreter, so it runs as a program."""
+
+from __future__ import annotations
+
+import re
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+_ROOT = Path(__file__).parents[3]
+
+
+def _simulate(*flags):
+    command = [sys.executable, "-m", "tests.sim.cluster", *flags]
+    done = subprocess.run(command, cwd=_ROOT, capture_output=True, text=True, check=False)
+    return done.returncode, done.stdout + done.stderr
+
+
+@pytest.mark.parametrize("flags", [["--seeds=0:2"], ["--store", "--seeds=3:5"]], ids=["cluster", "store"])
+def test_seeds_pass_and_repeat_themselves(flags):
+    status, output = _simulate(*flags, "--twice", "--no-shrink")
+    assert status == 0, output
+    assert "2 seeds gave the same digest twice" in output
+
+
+@pytest.mark.long
+@pytest.mark.timeout(600)
+def test_a_failing_seed_is_shrunk_and_its_command_replays_it():
+    status, output = _simulate("--plant=eviction-is-not-counted", "--seed=0")
+    assert status == 1, output
+    *steps, violation = re.findall(r"^  (?!replay)(.+)$", output, re.MULTILINE)
+    assert len(steps) <= 2, output
+    status, trace = _simulate(*shlex.split(re.search(r'replay: make sim-cluster ARGS="(.+)"', output)[1]))
+    assert status == 1
+    assert violation in trace
+
+
+@pytest.mark.long
+@pytest.mark.timeout(3600)
+def test_every_planted_defect_is_found():
+    status, output = _simulate("--defects")
+    assert status == 0, output
