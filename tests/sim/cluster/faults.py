@@ -142,6 +142,10 @@ class Faults:
         way = rng.randrange(2)
         await self._hold_back([_both(name, other)[way] for other in self._others(name, rng)], length_s)
 
+    async def _stall(self, name: str, length_s: float, rng: random.Random) -> None:
+        self._cluster.loop.network.stall(self._cluster.processes[name], length_s, rng)
+        await asyncio.sleep(length_s)
+
     async def _hold_back(self, pairs: list[tuple[str, str]], length_s: float) -> None:
         for link in (self._links[pair] for pair in pairs):
             link.cut_until_s = max(link.cut_until_s, now.time_s + length_s)

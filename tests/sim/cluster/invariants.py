@@ -43,6 +43,7 @@ class Invariants:
             "PersistentVolume": self._check_volume,
             "ResourceClaim": self._check_devices,
             "ConfigMap": self._check_dependent,
+            "Secret": self._check_dependent,
         }
 
     def changed(self, kind: str, change: Change) -> None:
@@ -151,6 +152,7 @@ class Invariants:
 
     def _check_dependent(self, old: Object | None, new: Object | None) -> None:
         for reference in meta.owner_references(old) if new is None else ():
-            owner = self._history.get(gvr.SECRETS, reference["name"], meta.namespace_of(old))
+            kind = gvr.SECRETS if reference["kind"] == "Secret" else gvr.CONFIGMAPS
+            owner = self._history.get(kind, reference["name"], meta.namespace_of(old))
             if owner is not None and not meta.is_deleting(owner):
                 self._violate("only garbage is collected", f"the owner of {meta.name_of(old)} exists")

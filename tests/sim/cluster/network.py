@@ -94,6 +94,12 @@ class Network:
             else:
                 end.close()
 
+    def stall(self, victim: Process, length_s: float, rng: random.Random) -> None:
+        """Hold back what comes to a process on about half of its connections, so that its caches disagree."""
+        for end in self.ends[victim]:
+            if rng.random() < 0.5:
+                end.peer.hold_back(now.time_s + length_s)
+
     async def listen(self, accept, host=None, port=None, sock=None, **_) -> _Listener:
         listener = _Listener(port or sock.port, accept)
         self._listeners[listener.port].append(listener)
@@ -160,6 +166,9 @@ class _End(asyncio.Transport):
     def vanish(self, back_at_s: float) -> None:
         if not self._is_closed:
             self._is_closed, self._resets_from_s = True, back_at_s
+
+    def hold_back(self, until_s: float) -> None:
+        self._arrives_at_s = max(self._arrives_at_s, until_s)
 
     def write(self, data) -> None:
         if self._is_closed or not data:

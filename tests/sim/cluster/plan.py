@@ -9,15 +9,17 @@ from tests.sim.cluster.programs import APISERVERS, CANDIDATES, MEMBERS, NODES
 
 SLOW_STORE = "slow-store"
 SLOW_STORE_S = 6.0
-_CLUSTER_S, _ACTIONS, _PROBES, _FAULTS = 20.0, 12, 8, 7
+_CLUSTER_S, _ACTIONS, _PROBES, _FAULTS = 16.0, 11, 6, 6
+_STALLS = 4
+_STALLED = (*["leader-of-controller-manager"] * 5, "leader-of-scheduler", *APISERVERS[:2], NODES[0])
 _STORE_S, _STORE_FAULTS = 14.0, 6
 _LENGTHS_S = (0.1, 0.5, 1.0, 1.0, 3.0, 3.0, 6.0)
 _BEYOND_A_LEASE_S = 22.0
 _BEYOND_A_HEARTBEAT_S = 60.0
 
 _ACTION_WEIGHTS = {
-    "create": 2, "scale": 3, "roll-out": 3, "delete": 1.5, "delete-pod": 2, "delete-claim": 1, "drain": 1.5,
-    "evict": 1, "own": 1.5, "delete-namespace": 0.5,
+    "create": 2, "scale": 3, "roll-out": 3, "delete": 1.5, "delete-pod": 2, "delete-claim": 2, "drain": 1.5,
+    "evict": 1, "own": 2, "delete-namespace": 0.5,
 }  # fmt: skip
 _MEMBER_FAULTS = (
     "kill",
@@ -56,6 +58,8 @@ def of_cluster(seed: int) -> list[Step]:
     for _ in range(rng.randint(_FAULTS // 2, _FAULTS)):
         # A fault does most harm while something is under way.
         drawn.append((max(begin_s, rng.choice(moments) + rng.uniform(-0.3, 0.3)), *_fault(rng)))
+    for at_s in rng.sample(moments, _STALLS):
+        drawn.append((max(begin_s, at_s - 0.05), "stall", rng.choice(_STALLED), rng.choice(_LENGTHS_S)))
     return _numbered(drawn)
 
 

@@ -93,13 +93,12 @@ class User:
         await self.client.delete(gvr.NAMESPACES, DOOMED)
 
     async def _own(self, number: int, _rng: random.Random) -> None:
-        """Create an owner and at once its dependent, which the garbage collector may see first."""
-        owner = await self.client.create(gvr.SECRETS, named(f"owner-{number}", "default"))
-        dependent = named(f"dependent-{number}", "default")
-        dependent["metadata"]["ownerReferences"] = [
-            {"apiVersion": "v1", "kind": "Secret", "name": meta.name_of(owner), "uid": meta.uid_of(owner)}
-        ]
-        await self.client.create(gvr.CONFIGMAPS, dependent)
+        """Create owners and at once their dependents, which the garbage collector may see first."""
+        for kind, other in ((gvr.SECRETS, gvr.CONFIGMAPS), (gvr.CONFIGMAPS, gvr.SECRETS)):
+            owner = await self.client.create(kind, named(f"owner-{number}", "default"))
+            dependent = named(f"dependent-{number}", "default")
+            dependent["metadata"]["ownerReferences"] = [meta.controller_reference(owner)]
+            await self.client.create(other, dependent)
 
     async def _drain(self, _number: int, rng: random.Random) -> None:
         node = rng.choice(NODES)
@@ -129,8 +128,12 @@ class User:
 
     def _pick(self, rng: random.Random, *kinds: GVR) -> list[tuple[GVR, Object]]:
         """Draw one of the user's objects, or none if there is none."""
-        found = [(kind, each) for kind in kinds for each in self._history.list(kind) if not _is_guarded(each)]
+        found = [(kind, each) for kind in kinds for each in self._history.list(kind) if _is_fair_game(each)]
         return rng.sample(found, min(1, len(found)))
+
+
+def _is_fair_game(obj: Object) -> bool:
+    return not _is_guarded(obj) and not meta.name_of(obj).startswith("dependent-")
 
 
 def _is_guarded(obj: Object) -> bool:
