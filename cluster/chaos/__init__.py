@@ -10,10 +10,12 @@ credentials          what the faults that renew tokens and Secrets know about po
 a run                run.py, rounds.py and recovery.py; watchers.py, steady.py and probes.py watch
 the load             command_probe.py; http_get.py; for a Service, service_probe.py with routing.py (pure) and
                      sockets.py; presence.py for a workload without one
-the store's history  store_check.py, history.py, load.py, operations.py, linearizability.py
+consistency          the check of the store and the API, which store_check.py and api_check.py run on a cluster
+--observe            observe.py; happenings.py reads kills and elections from the logs
+the store's tests    history.py, load.py and operations.py, with Balsa's own client; linearizability.py
 helpers              user_function.py calls a user's check; elections.py reads the store's elections from its logs
 the result           outcome.py (pure); review.py, remedies.py and verdicts.py give each fault its verdict;
-                     changes.py; junit.py; report.py, timeline.py and call_graph.py, from `cluster/report/`
+                     changes.py; junit.py; report.py with timeline.py, evidence.py and call_graph.py
 
 How the supervisor holds a fault is in `cluster/faults/`.
 """

@@ -34,11 +34,20 @@ def during(home: Home, began: float, seconds: float) -> list[Election]:
     """List the elections within `seconds` of the Unix time `began`. A member that comes back and learns of an
     earlier election adds none.
     """
+    return [each for each in _all(home, began) if 0 <= each.at_s <= seconds][:_MAX_ELECTIONS]
+
+
+def before(home: Home, began: float) -> Election | None:
+    """Return the last election before the Unix time `began`, if the logs have it."""
+    return next((each for each in reversed(_all(home, began)) if each.at_s < 0), None)
+
+
+def _all(home: Home, began: float) -> list[Election]:
     first: dict[int, Election] = {}
     found = (each for log in home.logs.glob("store-*.log*") for each in _of_log(log, began))
     for each in sorted(found, key=lambda each: each.at_s):
         first.setdefault(each.term, each)
-    return [each for each in first.values() if 0 <= each.at_s <= seconds][:_MAX_ELECTIONS]
+    return list(first.values())
 
 
 def _of_log(path: Path, began: float) -> Iterator[Election]:

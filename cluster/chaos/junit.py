@@ -37,7 +37,7 @@ def document(outcome: Outcome) -> str:
     is_shown = outcome.status == EXIT_VIOLATED and suite.find("testcase/failure") is not None
     if outcome.status != EXIT_HELD and not is_shown:
         element = Element("failure" if outcome.status == EXIT_VIOLATED else "error", message=outcome.headline)
-        element.text = "\n".join(outcome.findings())
+        element.text = "\n".join([*outcome.findings(), *outcome.checked_lines()])
         whole.insert(0, element)
     suite.set("tests", str(len(suite)))
     for attribute, kind in (("failures", "failure"), ("errors", "error"), ("skipped", "skipped")):

@@ -3,10 +3,16 @@ run began."""
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from statistics import median
 
 from cluster.chaos import verdicts
+from cluster.chaos.consistency import key_rules, summary, words
+from cluster.chaos.consistency.records import Violation
+from cluster.chaos.consistency.summary import Activity, Checked
+from cluster.chaos.consistency.verify import Findings
 from cluster.chaos.elections import Election
 from cluster.chaos.planned import EXPECTED_OUTAGE_S
 from cluster.chaos.verdicts import Verdict
@@ -268,6 +274,26 @@ class Outcome:
     skipped_s: int = 0  # of the cluster's time, in addition to `seconds`
     calls: list[Call] = field(default_factory=list)
     spelled_out: str = ""  # `replay` with the faults and checks that a workload stands for
+    checked: list[Checked] = field(default_factory=list)  # the promises of the store and of the API
+    evidence: list[Violation] = field(default_factory=list)  # of those that were broken
+    activity: list[Activity] = field(default_factory=list)
+    remarks: list[str] = field(default_factory=list)  # what was left unchecked on purpose
+    first_term: Election | None = None  # the store's, when the run began
+
+    def add_findings(self, findings: Findings) -> None:
+        """Add what the check of one history, or of the API, has found."""
+        self.add_violations(findings.violations)
+        counts = Counter({each.rule: each.count for each in self.checked}) + findings.checked
+        self.checked = summary.checked(Findings(self.evidence, counts))
+        is_linearizable = all(each.rule != key_rules.RULE for each in self.evidence)
+        self.linearizable_operations = counts[key_rules.RULE] if is_linearizable else 0
+
+    def add_violations(self, violations: Iterable[Violation]) -> None:
+        """Keep the first violation of each rule."""
+        for each in violations:
+            if all(each.rule != known.rule for known in self.evidence):
+                self.evidence.append(each)
+                self.violations.append(summary.sentence(each))
 
     @property
     def status(self) -> int:
@@ -294,6 +320,11 @@ class Outcome:
         seen = ", ".join(map(str, self.calls))
         return [*([f"  seen: {seen}"] if seen else []), *verdicts.lines(self.verdicts)]
 
+    def checked_lines(self) -> list[str]:
+        """Return a line for each promise that was checked. One that was broken is followed by its evidence."""
+        evidence = {each.rule: [f"    {line}" for line in words.lines(each)] for each in self.evidence}
+        return [line for each in self.checked for line in (f"  {each}", *evidence.get(each.rule, ()))]
+
     def findings(self) -> list[str]:
         """Return the sentences that follow the summary: what failed, what was tolerated, and what is in doubt."""
         hints = [
@@ -304,8 +335,8 @@ class Outcome:
         if {each.number for each in self.rounds} <= {each.round for each in self.verdicts} and self.verdicts:
             # The verdicts have said what happened in the rounds.
             others = [each for each in self.violations if not each.startswith(("In round", UNRECOVERED))]
-            return [*others, *hints, *self.doubts]
-        return [*self.violations, *self.tolerated, *hints, *self.doubts]
+            return [*others, *hints, *self.doubts, *self.remarks]
+        return [*self.violations, *self.tolerated, *hints, *self.doubts, *self.remarks]
 
     def close(
         self,

@@ -81,6 +81,9 @@ def of(settings: Settings) -> Plan:
         ],
         limits={name: words.number(f"the limit of {name}", most, 0, MAX_COUNT) for name, _, most in limits},
         spare=frozenset(listed["spare"]),
+        store_compaction=words.choice(
+            "store-compaction", given["store-compaction"], ("auto", "always", "never")
+        ),
     )
 
 

@@ -60,6 +60,7 @@ class Plan:
     checks: Sequence[Check]
     limits: dict[str, int]
     spare: frozenset[str]
+    store_compaction: str = "auto"
 
 
 @dataclass(frozen=True, slots=True)

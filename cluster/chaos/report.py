@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from cluster.chaos import call_graph, verdicts
+from cluster.chaos import call_graph, evidence, verdicts
 from cluster.chaos.outcome import (
     API_NAME,
     EXIT_HELD,
@@ -58,6 +58,8 @@ def page(outcome: Outcome) -> str:
     verdict = parts.Verdict(tone, outcome.headline, outcome.summary(), outcome.findings())
     rounds = parts.table(ROUNDS, (_round_row(each, outcome) for each in outcome.rounds), (2, 3, 4), "round")
     keys = KEYS + MARK_KEYS if outcome.marks else KEYS
+    checks = parts.table(CHECKS, (_check_row(each, outcome) for each in outcome.checks))
+    replay = [parts.note(REPLAY), tag("pre", outcome.replay), *_explicit_plan_section(outcome)]
     return parts.document(
         "chaos",
         outcome.began,
@@ -73,12 +75,18 @@ def page(outcome: Outcome) -> str:
             else []
         ),
         *([parts.card("Verdicts", _verdict_table(outcome))] if outcome.verdicts else []),
+        *(evidence.card(each, number) for number, each in enumerate(outcome.evidence, 1)),
+        *([parts.card("Promises", _checked_list(outcome))] if outcome.checked else []),
         parts.card("Timeline", legend(keys), Timeline(outcome).drawn()),
         *([parts.card("Rounds", rounds)] if outcome.rounds else []),
-        parts.card("Checks", parts.table(CHECKS, (_check_row(each, outcome) for each in outcome.checks))),
-        parts.card(
-            "Replay", parts.note(REPLAY), tag("pre", outcome.replay), *_explicit_plan_section(outcome)
-        ),
+        *([parts.card("Checks", checks)] if outcome.checks else []),
+        *([parts.card("Replay", *replay)] if outcome.replay else []),
+    )
+
+
+def _checked_list(outcome: Outcome) -> Markup:
+    return tag(
+        "div", *(tag("div", each, class_="" if each.has_held else parts.BAD) for each in outcome.checked)
     )
 
 

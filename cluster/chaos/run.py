@@ -12,10 +12,11 @@ import signal
 import time
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import AsyncExitStack
+from pathlib import Path
 
 from certs.kubeconfig import KubeConfig
 from cluster import control
-from cluster.chaos import catalog, probes, steady, time_skip, verdicts
+from cluster.chaos import api_check, catalog, probes, steady, time_skip, verdicts
 from cluster.chaos.calls import observer
 from cluster.chaos.calls.directory import Callee, workload_of
 from cluster.chaos.default_plan import Target
@@ -24,7 +25,7 @@ from cluster.chaos.planned import Plan, Strike
 from cluster.chaos.recovery import POLL_INTERVAL_S, Recovery
 from cluster.chaos.rounds import Rounds
 from cluster.chaos.scene import Scene
-from cluster.chaos.store_check import StoreCheck
+from cluster.chaos.store_check import FULL_OPERATIONS, StoreCheck
 from cluster.chaos.watchers import Watchers
 from cluster.chaos.words import BadPlan
 from cluster.client import ClusterClient
@@ -38,13 +39,20 @@ _LEAST_OBSERVED_S, _MAX_OBSERVED_S = 3.0, 10.0
 
 class Run:
     def __init__(
-        self, ask: ClusterClient, plan: Plan, say: Callable[[str], None], target: Target | None = None
+        self,
+        ask: ClusterClient,
+        plan: Plan,
+        say: Callable[[str], None],
+        target: Target | None = None,
+        export: Path | None = None,
     ) -> None:
-        """Prepare a run. A `target` without given faults makes its plan again from the calls that are observed."""
+        """Prepare a run. A `target` without given faults makes its plan again from the calls that are observed.
+        The store's history is appended to `export`.
+        """
         self._cluster, self._plan, self._say, self._target = ask, plan, say, target
         self._began = time.monotonic()
         self._outcome = Outcome(plan.seed, time.time())
-        self._store = StoreCheck(ask, plan, self._outcome)
+        self._store = StoreCheck(ask, plan, self._outcome, self._elapsed_s, export)
         self._scene = Scene(
             self._elapsed_s, self._outcome, workloads=target.workloads.keys() if target else ()
         )
@@ -85,6 +93,11 @@ class Run:
                 planned = await self._plan_again(self._target, watchers)
                 recovery.plan = self._plan
             await recovery.count_pods()
+            if client is not None and self._plan.store_clients:
+                checking = api_check.running(self._cluster, self._plan.seed, self._elapsed_s)
+                rules = await opened.enter_async_context(checking)
+                opened.callback(self._outcome.add_findings, rules.findings)
+            watchers.start(self._store.keep_bounded(2 * FULL_OPERATIONS))
             self._rounds = Rounds(self._cluster, client, self._plan, self._scene, recovery, self._say)
             opened.callback(self._rounds.abandon)
             await self._play_rounds(self._rounds, planned)

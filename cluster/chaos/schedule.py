@@ -24,6 +24,7 @@ from cluster.faults.kinds import KINDS, MACHINE, POWER_LOSS, Fault
 
 PODS = "pods"
 USUAL = tuple(f"{name} {target}".strip() for name, kind in KINDS.items() for target in kind.usual)
+_FIRST = {("partition", "store"): 0, (POWER_LOSS, "all"): 1}
 
 Processes = Mapping[str, str]  # name → component
 
@@ -52,17 +53,22 @@ class Schedule:
             strikes: list[Strike] = []
             while len(strikes) < self._plan.at_once:
                 if not deck:
-                    deck += (
-                        self._entries
-                        if self._plan.in_order
-                        else rng.sample(self._entries, len(self._entries))
-                    )
+                    deck += self._entries if self._plan.in_order else self._shuffled(rng)
                 if (strike := self._draw(deck[0], strikes, rng)) is None:
                     break
                 deck.popleft()
                 after_s = round(rng.uniform(0, strikes[0].for_s / 2), 1) if strikes else 0.0
                 strikes.append(replace(strike, after_s=after_s))
             yield strikes
+
+    def _shuffled(self, rng: random.Random) -> list[Entry]:
+        """Shuffle the faults. A default run is too short for all of them, so those that try the store hardest come
+        first.
+        """
+        entries = rng.sample(self._entries, len(self._entries))
+        if not self._plan.entries:
+            entries.sort(key=lambda each: _FIRST.get((each.kind, each.target), len(_FIRST)))
+        return entries
 
     def _feasible_default_faults(self) -> Iterator[Entry]:
         for entry in (plans.entry(each.split()) for each in USUAL):

@@ -15,6 +15,11 @@ SINGLE = {  # name of the flag and of the key in a file: what it takes, its defa
     "tolerate": ("DURATION", "5s", "how long a check may fail in one round"),
     "recover": ("DURATION", "60s", "how soon after a round everything has to be well again"),
     "store-clients": ("N", "4", "clients whose history is checked for linearizability; for a workload, 0"),
+    "store-compaction": (
+        "auto|always|never",
+        "auto",
+        "auto compacts the store unless you keep own keys there",
+    ),
 }
 REPEATED = {  # key in a file: the flag, what it takes, help
     "faults": ("fault", "FAULT", "a fault, see below (default: all that strike processes)"),

@@ -1,88 +1,184 @@
 """Records and verifies histories of the cluster's own store during a run. It takes one history after another, so
-that a long run needs no more memory than a short one.
-
-The keys lie outside those of Kubernetes and belong to a lease of the store: they go even if this process is killed.
-An existing etcd gets no faults, and no such load.
+that a long run needs no more memory than a short one. An existing etcd gets no faults, and no such load.
 """
 
 from __future__ import annotations
 
 import asyncio
-from contextlib import AsyncExitStack, suppress
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
 
-from cluster.chaos.history import History, Undecided, Violation
-from cluster.chaos.load import Load
+import msgspec
+
+from cluster import control
+from cluster.chaos.consistency import records, summary
+from cluster.chaos.consistency.compacting import Compaction
+from cluster.chaos.consistency.recording import PREFIX, SETTLE_TIMEOUT_S, Options, Recording, Unreachable
+from cluster.chaos.consistency.records import History
+from cluster.chaos.consistency.verify import verify
 from cluster.chaos.outcome import Outcome
 from cluster.chaos.planned import Plan
 from cluster.client import ClusterClient
-from store.client import StoreClient, StoreError
+from cluster.errors import ClusterError
 
-PREFIX = b"/balsa-chaos/"
 PAUSE_S = 0.05
 FULL_OPERATIONS = 20_000  # a history is verified after the round in which it has grown beyond this
 SPARE_TTL_S = 60
-REVOKE_TIMEOUT_S = 2.0
+REVOKE_TIMEOUT_S = 2.0  # also the time for a last look at the members, when a run is cut short
+MAX_UNCOMPACTED_WRITES = 500_000  # about 100 MB at each member
+_USUAL_FAULT_S = 10.0
+_CATCH_UP_S = 15.0  # after a fault, the API servers have so long to pass a revision before it is compacted
+_OF_KUBERNETES = (b"/registry/", b"compact_rev_key", b"balsa_format")
+_POLL_S = 1.0
 
 
 class StoreCheck:
-    def __init__(self, ask: ClusterClient, plan: Plan, outcome: Outcome) -> None:
+    def __init__(
+        self,
+        ask: ClusterClient,
+        plan: Plan,
+        outcome: Outcome,
+        clock: Callable[[], float] | None = None,
+        export: Path | None = None,
+    ) -> None:
+        """Prepare the check. Each history is appended to the file `export`, if that is given."""
         self._cluster, self._plan, self._outcome = ask, plan, outcome
-        self._members = list(ask.spec.store_endpoints())
-        self._opened = AsyncExitStack()
-        self._history: History | None = None
-        self._lost = asyncio.Event()
+        self._clock, self._export = clock, export
+        self._recording: Recording | None = None
+        self._finished: History | None = None  # it is checked while the next is recorded
+        self._is_observing = not plan.rounds
+        self._histories = self._uncompacted_writes = 0
+        self._changing = asyncio.Lock()
 
-    async def keep_recording(self) -> None:
-        """Before a round, check the history if it is full, and begin a new one if none is being recorded. Raises
-        StoreError.
-        """
-        if self._history is not None and self._history.length >= FULL_OPERATIONS:
-            await self.verify()
-        if self._history is None and self._plan.store_clients and not self._cluster.spec.etcd_servers:
-            await self._start_recorded_load()
+    async def keep_recording(self, full_operations: int = 0) -> None:
+        """Check the history if it is full, and begin a new one if none is being recorded. Raises ClusterError."""
+        async with self._changing:
+            await self._check_finished()
+            if self._recording and self._recording.size >= (full_operations or FULL_OPERATIONS):
+                await self._finish(SETTLE_TIMEOUT_S)
+            if self._recording is None and self._is_wanted():
+                await self._start()
+            await self._check_finished()
 
-    async def verify(self) -> None:
-        if self._history is None:
-            return
-        try:
-            self._outcome.linearizable_operations += len(
-                (await self._history.verify(self._members)).operations
-            )
-        except (Violation, Undecided) as error:
-            if isinstance(error, Violation) and not self._lost.is_set():
-                self._outcome.violations.append(f"The store has broken a promise: {error}")
-            else:
-                why = "the lease of its keys has run out" if self._lost.is_set() else error
-                self._outcome.doubts.append(f"The store's history could not be checked: {why}.")
-        await self.close()
+    async def keep_bounded(self, full_operations: int) -> None:
+        """Begin a new history whenever one is full, also in the middle of a round, until cancelled."""
+        while True:
+            await asyncio.sleep(_POLL_S)
+            if self._histories:
+                with suppress(Unreachable):
+                    await self.keep_recording(full_operations)
+
+    async def verify(self, timeout_s: float = SETTLE_TIMEOUT_S) -> None:
+        """End the history and check it. The members have `timeout_s` to answer once more."""
+        async with self._changing:
+            self._histories = 0
+            await self._check_finished()
+            await self._finish(timeout_s)
+            await self._check_finished()
 
     async def close(self) -> None:
-        self._history = None
-        await self._opened.aclose()
+        """Check what has been recorded without waiting for the store, as when a run is cut short."""
+        await self.verify(REVOKE_TIMEOUT_S)
 
-    async def _start_recorded_load(self) -> None:
-        clients = [await self._client(turn) for turn in range(self._plan.store_clients)]
-        ttl_s = SPARE_TTL_S + 3 * int(max((each.for_s[1] for each in self._plan.entries), default=0))
-        lease = (await clients[0].lease_grant(ttl_s)).id
-        self._opened.push_async_callback(_try_revoke_lease, clients[0], lease)
-        keeper = clients[0].lease_keeper(lease, ttl_s)
-        self._opened.push_async_callback(keeper.close)
-        self._lost = keeper.lost
-        load = Load(b"%s%x/" % (PREFIX, lease), lease, PAUSE_S, groups=1 + len(clients) // 5)
-        self._history = History(
-            clients, load, self._plan.seed, (await clients[0].range(load.prefix)).revision
+    def _is_wanted(self) -> bool:
+        if self._uncompacted_writes >= MAX_UNCOMPACTED_WRITES:
+            self._remark(
+                f"The load on the store ended after {MAX_UNCOMPACTED_WRITES:,} writes without a compaction."
+            )
+            return False
+        return bool(self._plan.store_clients) and not self._cluster.spec.etcd_servers
+
+    async def _start(self) -> None:
+        plan, cluster = self._plan, self._cluster
+        longest_s = max((each.for_s[1] for each in plan.entries), default=0)
+        options = Options(
+            plan.store_clients,
+            PAUSE_S,
+            await self._permitted_compaction(longest_s or _USUAL_FAULT_S),
+            SPARE_TTL_S + 3 * int(longest_s),
+            # The users of an application are not to feel this load, and take it for a fault's doing.
+            forces_snapshots=not (self._is_observing or plan.checks or self._histories),
         )
-        self._opened.push_async_callback(self._history.close)
+        self._histories += 1
+        seed = f"{plan.seed}/{self._histories}"
+        recording = Recording(
+            cluster.spec.store_members(), cluster.store_access.context, seed, options, self._clock
+        )
+        try:
+            await recording.start()
+        except BaseException:
+            await recording.close()
+            raise
+        self._recording = recording
 
-    async def _client(self, turn: int) -> StoreClient:
-        """Open a store client. Each knows only one member, and so keeps asking one that is cut off, which is where
-        stale answers would come from. Only the first client, which also renews the lease, knows all members.
-        """
-        members = [self._members[(turn - 1) % len(self._members)]] if turn else self._members
-        return await self._opened.enter_async_context(StoreClient(members, self._cluster.store_context))
+    async def _permitted_compaction(self, fault_s: float) -> Compaction | None:
+        if self._plan.store_compaction == "never":
+            return None
+        is_asked_for = self._plan.store_compaction == "always"
+        if self._cluster.spec.is_store_only:
+            return Compaction() if is_asked_for else Compaction(0.0, (PREFIX,))
+        if not is_asked_for and await asyncio.to_thread(self._has_own_compaction_interval):
+            self._remark("The store was not compacted, since --etcd-compaction-interval is set.")
+            return None
+        return Compaction(fault_s + _CATCH_UP_S, (b"",) if is_asked_for else (PREFIX, *_OF_KUBERNETES))
+
+    def _has_own_compaction_interval(self) -> bool:
+        with suppress(ClusterError):
+            processes = control.call(self._cluster.home, {"op": "status"})["processes"]
+            return any(
+                word.startswith("--etcd-compaction-interval") for each in processes for word in each["argv"]
+            )
+        return True
+
+    async def _finish(self, timeout_s: float) -> None:
+        """End the recording. If this is cancelled, `close` goes on from there."""
+        if (recording := self._recording) is None:
+            return
+        try:
+            self._finished, silent = await recording.finish(timeout_s)
+        except ClusterError:
+            self._recording = None
+            await recording.close()
+            raise
+        self._recording = None
+        await recording.close()
+        if silent:
+            text = f"{', '.join(silent)} did not answer within {timeout_s:g} s"
+            if timeout_s < SETTLE_TIMEOUT_S or self._is_observing:
+                self._remark(f"At the end of a history, {text}.")
+            else:
+                self._outcome.doubts.append(f"The store's history could not be checked to its end: {text}.")
+        if key := recording.compaction_obstacle:
+            self._remark(
+                f"The store was not compacted, to keep the history of {key!r}; --store-compaction always allows it."
+            )
+
+    async def _check_finished(self) -> None:
+        if (history := self._finished) is None:
+            return
+        findings = await asyncio.to_thread(verify, history)
+        self._finished = None
+        writes = [each.revision for each in history.operations if each.has_written]
+        compacted = max(
+            (each.compact_revision for each in history.operations if each.kind == records.HASH), default=0
+        )
+        self._uncompacted_writes = min(
+            self._uncompacted_writes + len(writes), max(writes, default=0) - compacted
+        )
+        self._outcome.activity += summary.activity(history)
+        self._outcome.add_findings(findings)
+        if self._export is not None:
+            await asyncio.to_thread(_append, self._export, history)
+
+    def _remark(self, text: str) -> None:
+        if text not in self._outcome.remarks:
+            self._outcome.remarks.append(text)
 
 
-async def _try_revoke_lease(client: StoreClient, lease: int) -> None:
-    with suppress(StoreError, TimeoutError):  # if this fails, the lease expires
-        async with asyncio.timeout(REVOKE_TIMEOUT_S):
-            await client.lease_revoke(lease)
+def _append(path: Path, history: History) -> None:
+    try:
+        with path.open("ab") as file:
+            file.write(msgspec.json.encode(history) + b"\n")
+    except OSError as error:
+        raise ClusterError(f"the history cannot be written to {path}: {error.strerror}") from error

@@ -25,10 +25,12 @@ class Timeline:
         self._axis = TimeAxis(length_s, int(self._pixels / TICK_PIXELS))
 
     def drawn(self) -> Markup:
-        """Render the run's faults, elections, checks and changes of objects along one time axis."""
+        """Render the run's faults, terms, operations, checks and changes of objects along one time axis."""
         parts = [
             *self._draw_fault_lanes(),
-            *self._draw_election_lane(),
+            *self._draw_term_lane(),
+            *self._draw_violation_lane(),
+            *self._draw_activity_charts(),
             *map(self._draw_check_chart, self._outcome.checks),
             *self._draw_change_lanes(),
             self._axis.labels(clock),
@@ -65,9 +67,45 @@ class Timeline:
                     lanes[name].append(self._axis.band(band))
         return (self._axis.lane(name, bands) for name, bands in sorted(lanes.items()))
 
-    def _draw_election_lane(self) -> Iterator[Markup]:
-        if bands := [Band("election", each.at_s, each.at_s, str(each)) for each in self._outcome.elections]:
-            yield self._axis.lane("elections of the store", map(self._axis.band, bands))
+    def _draw_term_lane(self) -> Iterator[Markup]:
+        """Draw each term of the store from its election to the next."""
+        outcome = self._outcome
+        terms = [*filter(None, [outcome.first_term]), *outcome.elections]
+        ends_s = [*(each.at_s for each in terms[1:]), outcome.seconds]
+        bands = [
+            Band("term", max(each.at_s, 0.0), end_s, str(each), f"{each.term}: {each.leader}")
+            for each, end_s in zip(terms, ends_s, strict=False)
+        ]
+        if outcome.elections or (bands and outcome.activity):
+            yield self._axis.lane("terms of the store", map(self._axis.band, bands))
+
+    def _draw_violation_lane(self) -> Iterator[Markup]:
+        bands = [
+            Band(
+                "violation",
+                each.moments[-1].from_s,
+                each.moments[-1].to_s,
+                each.text,
+                link=f"#violation-{number}",
+            )
+            for number, each in enumerate(self._outcome.evidence, 1)
+        ]
+        if bands:
+            yield self._axis.lane("broken promises", map(self._axis.band, bands))
+
+    def _draw_activity_charts(self) -> Iterator[Markup]:
+        """Draw for each member the operations of each second, with those that failed at the bottom."""
+        shades = [Band("shade", each.from_s, each.to_s, str(each)) for each in self._injected]
+        for member in sorted({each.member for each in self._outcome.activity}):
+            own = [each for each in self._outcome.activity if each.member == member]
+            sent = [(each.second, each.second + BAR_S, each.answered + each.failed) for each in own]
+            failed = [(each.second, each.second + BAR_S, each.failed) for each in own if each.failed]
+            series = [Series("answered", "series-2", sent, BARS), Series("failed", "failed", failed, BARS)]
+            yield tag(
+                "div",
+                self._axis.chart(f"operations at {member}, per second", series, shades),
+                class_="activity",
+            )
 
     def _draw_change_lanes(self) -> Iterator[Markup]:
         lanes = defaultdict(list)

@@ -13,7 +13,7 @@ access          env, kubeconfig, net, dashboard
 machines        token, join, cloud
 diagnosis       logs, why, export
 earlier states  at, history, revert, open, snapshot, save
-faults, tests   signals (kill, pause, resume), chaos, bench/, sweep (test-operator), envtest
+faults, tests   signals (kill, pause, resume), chaos with chaos_results, bench/, sweep (test-operator), envtest
 others          image/, kind, completion
 """
 

@@ -5,9 +5,7 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import random
-import re
 import secrets
-import sys
 from argparse import ArgumentParser, Namespace, RawDescriptionHelpFormatter
 from contextlib import suppress
 from pathlib import Path
@@ -15,7 +13,7 @@ from pathlib import Path
 import yaml
 
 from cluster import control
-from cluster.chaos import aim, catalog, elections, junit, report, schedule, strikes, words
+from cluster.chaos import aim, catalog, schedule, strikes, words
 from cluster.chaos import plan as plans
 from cluster.chaos.default_plan import Target
 from cluster.chaos.fault_kind import Landing
@@ -26,11 +24,11 @@ from cluster.chaos.schedule import Schedule
 from cluster.chaos.settings import REPEATED, SINGLE
 from cluster.chaos.words import BadPlan
 from cluster.client import ClusterClient, other_servers
+from cluster.commands.chaos_results import Results, print_result
 from cluster.commands.hints import as_typed
 from cluster.commands.parser import complain
 from cluster.errors import ClusterError, Unavailable
 from cluster.faults.kinds import KINDS, MACHINE, OPTIONS
-from cluster.report import files
 from cluster.state import spec_file
 from component_base.encodings import yaml_text
 from component_base.program import output
@@ -54,6 +52,7 @@ examples:
   balsa chaos --fault node-loss --fault 'pod-kill app=web' --check 'deployment/web condition=Available'
   balsa chaos --fault 'node-loss node-2 skip=6m' --check http://127.0.0.1:30080/health
   balsa chaos -f plan.yaml
+  balsa chaos --observe --history history.json
   balsa chaos inject partition store leader for=30s
 
 exit status: 0 everything held, 1 something did not, 2 the plan is wrong, 3 nothing was proven, 130 interrupted
@@ -80,10 +79,15 @@ def arguments(parser: ArgumentParser) -> None:
     parser.add_argument(
         "--report",
         metavar="FILE",
-        default="report.html",
         help="the report; a file of yours is never replaced (default: report.html)",
     )
     parser.add_argument("--junit", metavar="FILE", help="write the verdicts as JUnit's XML too, likewise")
+    parser.add_argument("--history", metavar="FILE", help="write the store's history as JSON too, likewise")
+    parser.add_argument(
+        "--observe",
+        action="store_true",
+        help="inject nothing: check the cluster until Ctrl-C, while you break it",
+    )
     parser.add_argument("--dry-run", action="store_true", help="print the rounds, and break nothing")
     output.add_flag(parser, "text")
     actions = parser.add_subparsers(
@@ -107,6 +111,8 @@ def run(args: Namespace) -> int:
             args.plan
             or args.dry_run
             or args.junit
+            or args.history
+            or args.observe
             or any(getattr(args, each) for each in (*SINGLE, *REPEATED))
         ):
             raise BadPlan(f"{args.action} takes none of the flags of a run")
@@ -123,6 +129,8 @@ def run(args: Namespace) -> int:
 
 def _run_chaos(args: Namespace) -> int:
     given = _read_plan_settings(args)
+    if args.observe:
+        return _observe(args, given)
     plans.of(given)  # report an invalid plan before the cluster is asked
     target = _target(given)
     plan = plans.of(target.settings if target else given)
@@ -131,28 +139,31 @@ def _run_chaos(args: Namespace) -> int:
     rounds = Schedule(plan, strikes.all_victims(client))
     if args.dry_run:
         return _preview(args, plan, rounds)
-    wanted = Path(args.report)
-    path = _choose_report_path(wanted, files.REPORT_MARK, "--report")
-    junit_path = _choose_report_path(Path(args.junit), junit.MARK, "--junit") if args.junit else None
-    for why in (files.kept(wanted, path), junit_path and files.kept(Path(args.junit), junit_path)):
-        if why:
-            print(why, file=sys.stderr)
-    outcome = _run_plan(args, client, plan, rounds, target)
+    results = Results(args, client, plan)
+    outcome = _run_plan(results, client, plan, rounds, target)
     _add_replay(outcome, given, target)
-    path.write_text(report.page(outcome), encoding="utf-8", errors="replace")
-    if junit_path:
-        junit_path.write_text(junit.document(outcome), encoding="utf-8", errors="replace")
-    lines = ["", *outcome.verdict_lines(), f"{outcome.headline}. {outcome.summary()}", *outcome.findings()]
-    lines += [f"report: {path}", f"replay: {outcome.replay}"]
-    _print_result(args, {"status": outcome.status, "report": str(path), **dataclasses.asdict(outcome)}, lines)
-    return outcome.status
+    lines = [
+        "",
+        *outcome.verdict_lines(),
+        *outcome.checked_lines(),
+        f"{outcome.headline}. {outcome.summary()}",
+    ]
+    return results.finish(outcome, lines)
 
 
-def _choose_report_path(wanted: Path, mark: re.Pattern[bytes], flag: str) -> Path:
-    try:
-        return files.place(wanted, mark)
-    except ClusterError as error:
-        raise BadPlan(f"the report cannot be written to {wanted}; {flag} FILE names another place") from error
+def _observe(args: Namespace, given: Settings) -> int:
+    from cluster.chaos.observe import Observation  # this imports the clients
+
+    for name in (*given.single, *given.repeated, *(["dry-run"] if args.dry_run else [])):
+        if name not in ("minutes", "seed", "store-clients"):
+            raise BadPlan(f"--observe injects nothing, so it takes no {name}")
+    given.single.setdefault("minutes", str(plans.MAX_MINUTES))
+    plan, client = plans.of(given), ClusterClient(*spec_file.existing())
+    results = Results(args, client, plan)
+    outcome = asyncio.run(Observation(client, plan, results.say, results.history).run())
+    return results.finish(
+        outcome, ["", *outcome.checked_lines()], has_report=bool(args.report or outcome.violations)
+    )
 
 
 def _add_replay(outcome: Outcome, given: Settings, target: Target | None) -> None:
@@ -171,21 +182,17 @@ def _by_name(entry: Entry, client: ClusterClient) -> Entry:
 
 
 def _run_plan(
-    args: Namespace, client: ClusterClient, plan: Plan, rounds: Schedule, target: Target | None
+    results: Results, client: ClusterClient, plan: Plan, rounds: Schedule, target: Target | None
 ) -> Outcome:
     from cluster.chaos import changes  # this imports the clients, which a single fault does not need
     from cluster.chaos.run import Run
 
-    def say(line: str) -> None:
-        with suppress(BrokenPipeError):  # the report is still worth writing
-            print(line, file=sys.stderr if args.output in output.FOR_PROGRAMS else sys.stdout, flush=True)
-
+    say = results.say
     say(f"The seed is {plan.seed}. Ctrl-C ends the run and heals the cluster.")
-    if target is not None and not args.checks:
+    if target is not None and not results.args.checks:
         say(f"It checks {'; '.join(each.name for each in plan.checks)}.")
-    outcome = asyncio.run(Run(client, plan, say, target).run(rounds))
+    outcome = asyncio.run(Run(client, plan, say, target, results.history).run(rounds))
     outcome.marks = changes.marks(client.home, outcome.began)
-    outcome.elections = elections.during(client.home, outcome.began, outcome.seconds)
     return outcome
 
 
@@ -242,7 +249,7 @@ def _preview(args: Namespace, plan: Plan, rounds: Schedule) -> int:
         if at_s >= plan.seconds:
             break
     lines = [f"round {number}: {'; '.join(each)}" for number, each in enumerate(shown, 1)]
-    _print_result(args, {"seed": plan.seed, "rounds": shown}, [f"The seed is {plan.seed}.", *lines])
+    print_result(args, {"seed": plan.seed, "rounds": shown}, [f"The seed is {plan.seed}.", *lines])
     return 0
 
 
@@ -270,13 +277,13 @@ def _inject(args: Namespace) -> int:
     rng.shuffle(names)
     strike = schedule.drawn(entry, [] if entry.leader or entry.hosting else sorted(names[: entry.count]), rng)
     if answer := kind.inject(landing := Landing(client, strike, args.holder)):
-        _print_result(args, answer[0], list(map(as_typed, answer[1])))
+        print_result(args, answer[0], list(map(as_typed, answer[1])))
         return 0
     lease, struck = kind.land(landing)
     is_elsewhere = any(strikes.place_of(client, each, entry.kind)[0] for each in struck if lease)
     remedy = "balsa chaos heal" if is_elsewhere else f"balsa chaos heal {lease}"
     lasting = f" for {strike.for_s:g} s; `{remedy}` ends it sooner" if lease else ""
-    _print_result(
+    print_result(
         args, {"id": lease, "struck": struck}, [as_typed(f"{strike.fault} {', '.join(struck)}{lasting}")]
     )
     return 0
@@ -287,7 +294,7 @@ def _list_faults(args: Namespace) -> int:
     lines = [
         f"{each['id']}: {_describe_fault(each)}, for {each['left_s']:.0f} s more" for each in answer["faults"]
     ]
-    _print_result(args, answer, lines or ["no fault is in force"])
+    print_result(args, answer, lines or ["no fault is in force"])
     return 0
 
 
@@ -295,9 +302,7 @@ def _heal_faults(args: Namespace) -> int:
     request: control.Faults = {"op": "heal", "ids": args.ids} if args.ids else {"op": "heal"}
     answer = _of_all_machines(request)
     lines = [f"healed {_describe_fault(each)}" for each in answer["faults"]]
-    _print_result(
-        args, answer, lines or ["no such fault is in force" if args.ids else "no fault is in force"]
-    )
+    print_result(args, answer, lines or ["no such fault is in force" if args.ids else "no fault is in force"])
     return 0
 
 
@@ -322,10 +327,3 @@ def _describe_fault(lease: control.Lease) -> str:
     if lease["fault"].startswith(f"{MACHINE}-"):
         names = [names[0].rpartition("/")[0] or "this machine"]
     return f"{lease['fault']} {', '.join(names)}"
-
-
-def _print_result(args: Namespace, document: object, lines: list[str]) -> None:
-    if args.output in output.FOR_PROGRAMS:
-        output.print_document(document, args.output)
-    else:
-        print(*lines, sep="\n")

@@ -288,3 +288,30 @@ def test_faults_end_with_their_run(site: Site, tmp_path: Path, how: signal.Signa
     assert process.returncode == status
     assert (tmp_path / "report.html").exists() == (how is signal.SIGINT)
     until(lambda: not steady.unwell(site.api, ["scheduler-1"]), "all is well")
+
+
+def test_observing_tells_of_a_kill_by_hand_and_of_what_it_has_checked(site: Site, tmp_path: Path) -> None:
+    environment = {name: each for name, each in os.environ.items() if name != "PYTHONUNBUFFERED"}
+    with subprocess.Popen(
+        [sys.executable, "-P", COMMAND, "chaos", "--observe", "--history=history.jsonl"],
+        env=environment | site.cluster.environment,
+        cwd=tmp_path,
+        stdout=subprocess.PIPE,
+        text=True,
+    ) as process:
+        try:
+            assert process.stdout.readline().startswith("Observing.")
+            until(lambda: "balsa-chaos-" in site.cluster.kubectl("get", "leases", "-A"), "the API is used")
+            os.kill(site.process("store-2")["pid"], signal.SIGKILL)
+            assert any("store-2" in line and "was killed" in line for line in process.stdout)
+            assert any("store-2 was started again" in line for line in process.stdout)
+        finally:
+            process.send_signal(signal.SIGINT)
+            output = process.stdout.read()
+    assert process.returncode == 0
+    assert all(
+        each in output for each in ("are linearizable", "missed nothing", "no pod was bound twice, of 1")
+    )
+    assert "compaction" not in output
+    assert [each.name for each in tmp_path.iterdir()] == ["history.jsonl"]
+    assert "balsa-chaos-" not in site.cluster.kubectl("get", "leases", "-A")

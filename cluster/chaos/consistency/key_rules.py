@@ -24,9 +24,9 @@ _T = TypeVar("_T")
 class HighWater(Generic[_T]):
     """The highest number that anybody had been told before each moment, with its source."""
 
-    def __init__(self, told: Iterable[tuple[float, int, _T]]) -> None:
+    def __init__(self, reported: Iterable[tuple[float, int, _T]]) -> None:
         self._rises: list[tuple[float, int, _T]] = []
-        for each in sorted(told, key=lambda each: each[0]):
+        for each in sorted(reported, key=lambda each: each[0]):
             if not self._rises or each[1] > self._rises[-1][1]:
                 self._rises.append(each)
 
@@ -59,9 +59,9 @@ def _violation(text: str, *moments: Moment) -> Violation:
 def _going_back(history: History, replay: Replay) -> Iterator[Violation]:
     """Require that each request begins from a revision at least as high as any that was known when it was sent."""
     answers = [each for each in history.operations if each.kind == r.KV and each.outcome == r.OK]
-    told: list[tuple[float, int, Operation | KeyValue]] = [(e.returned, e.revision, e) for e in answers]
-    told += [(response.at, kv.mod_revision, kv) for kv, (_, response) in replay.sightings.items()]
-    known = HighWater(told)
+    reported: list[tuple[float, int, Operation | KeyValue]] = [(e.returned, e.revision, e) for e in answers]
+    reported += [(response.at, kv.mod_revision, kv) for kv, (_, response) in replay.sightings.items()]
+    known = HighWater(reported)
     began = [(each, each.revision - each.has_written) for each in answers if not each.serializable]
     began += [(each, revision - 1) for revision, each in replay.writers.items() if each.outcome != r.OK]
     began += [

@@ -21,8 +21,11 @@ from control_plane.api.meta import Object
 BINDINGS, ELECTIONS, SCHEDULERS = "bindings", "elections", "schedulers"
 ELECTED = ("kube-scheduler", "kube-controller-manager", "cloud-controller-manager")  # Leases in kube-system
 _MAX_TENURES = 1000
-_MAX_WAITING = 10_000  # of the pods whose creation is remembered, and of the bindings that are not judged yet
+_MAX_WAITING = (
+    10_000  # of the pods whose creation is remembered, and of the bindings that are not checked yet
+)
 _SLACK_S = 0.1
+_LATE_BINDINGS_S = 3.0  # those that were under way when a fault ended are counted within this time
 
 
 @dataclass(slots=True)
@@ -35,6 +38,7 @@ class _Tenure:
     renewed_s: float | None
     seen_s: float
     began: int  # the revision
+    began_s: float  # at the latest
 
 
 class _Binding(NamedTuple):
@@ -51,6 +55,11 @@ class KubernetesRules:
         self._nodes: dict[str, tuple[str, float]] = {}  # by a pod's UID, its node and when that was seen
         self._created: dict[str, int] = {}  # by a pod's UID, the revision of its creation
         self._tenures: dict[str, deque[_Tenure]] = {}
+        self._counts: dict[
+            str, tuple[int, float]
+        ] = {}  # by scheduler, its bindings and when they were asked for
+        self._rises: deque[Moment] = deque(maxlen=_MAX_WAITING)  # of those counts, not checked yet
+        self._strays: dict[str, tuple[int, Moment]] = {}  # by scheduler, its first rise in another's tenure
         self._bindings: deque[_Binding] = deque(maxlen=_MAX_WAITING)
 
     def pod(self, kind: str, pod: Object, at_s: float) -> None:
@@ -87,18 +96,22 @@ class KubernetesRules:
             return
         holder = "" if kind == "DELETED" else spec.get("holderIdentity") or ""
         revision = _revision(lease)
-        new = _Tenure(holder, spec.get("leaseDurationSeconds") or 0, revision, not_before_s, at_s, revision)
+        new = _Tenure(
+            holder, spec.get("leaseDurationSeconds") or 0, revision, not_before_s, at_s, revision, at_s
+        )
         tenures = self._tenures.setdefault(name, deque(maxlen=_MAX_TENURES))
         if tenures and tenures[-1].holder == holder:
-            new.began = tenures.pop().began
+            old = tenures.pop()
+            new.began, new.began_s = old.began, old.began_s
         elif tenures:
             self._check_takeover(name, tenures[-1], new)
         tenures.append(new)
         self.findings.checked[ELECTIONS] += 1
         self._check_bindings()
+        self._check_rises()
 
     def forget_leases(self) -> None:
-        """Start again with the Leases, because some of their events were missed or the cluster has skipped time."""
+        """Start again with the Leases, because some of their events were missed."""
         self._tenures.clear()
 
     def bound(self, scheduler: str, pod_uid: str, pod_name: str, revision: int, at_s: float) -> None:
@@ -108,6 +121,30 @@ class KubernetesRules:
         if pod_uid in self._created:
             self._bindings.append(_Binding(scheduler, pod_name, self._created[pod_uid], revision, at_s))
             self._check_bindings()
+
+    def counted(self, scheduler: str, total: int, called_s: float, returned_s: float) -> None:
+        """Take a scheduler's own count of its bindings. This stands in for `bound` where only metrics are known."""
+        before, since_s = self._counts.get(scheduler, (total, called_s))
+        self._counts[scheduler] = (total, called_s)
+        if total > before:
+            self._rises.append(Moment(scheduler, since_s, returned_s, f"binds {total - before} of the pods"))
+
+    def _check_rises(self) -> None:
+        """Blame a scheduler that has bound pods at two separate times within the tenure of another."""
+        tenures = self._tenures.get(ELECTED[0])
+        while tenures and self._rises and self._rises[0].to_s <= ((last := tenures[-1]).renewed_s or 0.0):
+            rise = self._rises.popleft()
+            self.findings.checked[SCHEDULERS] += 1
+            if rise.who == last.holder or rise.from_s < last.began_s:
+                continue
+            began, first = self._strays.get(rise.who, (0, rise))
+            if began != last.began:
+                self._strays[rise.who] = (last.began, rise)
+            elif rise.from_s - first.to_s >= _LATE_BINDINGS_S:
+                held = Moment(last.holder or "nobody", last.began_s, last.seen_s, f"holds {ELECTED[0]}")
+                self._report(
+                    SCHEDULERS, f"{rise.who} kept binding pods without the Lease", [held, first, rise]
+                )
 
     def _check_takeover(self, name: str, old: _Tenure, new: _Tenure) -> None:
         if not old.holder or not new.holder or old.renewed_s is None:
@@ -120,7 +157,7 @@ class KubernetesRules:
             self._report(ELECTIONS, f"{old.holder} and {new.holder} held the Lease {name} at once", moments)
 
     def _check_bindings(self) -> None:
-        """Judge the bindings up to the last known change of the schedulers' Lease."""
+        """Check the bindings up to the last known change of the schedulers' Lease."""
         tenures = list(self._tenures.get(ELECTED[0], ()))
         while tenures and self._bindings and self._bindings[0].revision <= tenures[-1].revision:
             binding = self._bindings.popleft()

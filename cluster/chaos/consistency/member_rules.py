@@ -36,12 +36,12 @@ def hash_violations(history: History) -> Iterator[Violation]:
             yield Violation(HASHES, text, [words.of_operation(other), words.of_operation(each)])
 
 
-def compared_members(history: History) -> set[str]:
-    """Return the members whose hash could be compared with that of another."""
+def compared_revisions(history: History) -> int:
+    """Count the revisions at which the hashes of several members could be compared."""
     groups: dict[tuple[int, int], set[str]] = {}
     for each in _hashes(history):
         groups.setdefault((each.at_revision, each.compact_revision), set()).add(each.route.member)
-    return {member for group in groups.values() if len(group) > 1 for member in group}
+    return sum(len(group) > 1 for group in groups.values())
 
 
 def _hashes(history: History) -> list[Operation]:

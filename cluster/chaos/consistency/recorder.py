@@ -46,7 +46,6 @@ class Recorder:
         self.lease = 0  # of all keys that have none of their own
         self.revision = 0  # the highest that an answer has had
         self.compact_revision = 0  # likewise
-        self.responses = 0  # of all watches
         self._values = 0
 
     def random(self, name: str) -> Random:
@@ -117,6 +116,10 @@ class Recorder:
             name: [{f"request_{_STEPS[each.kind][1]}": self._step(each, operation)} for each in steps]
             for name, steps in (("success", operation.success), ("failure", operation.failure))
         }
+        if operation.padding_bytes:
+            branches["failure"] = [
+                {"request_put": {"key": self.prefix, "value": bytes(operation.padding_bytes)}}
+            ]
         return wire.TXN, {"compare": [self._compare(each) for each in operation.compares], **branches}
 
     def _step(self, step: Step, operation: Operation) -> Message:

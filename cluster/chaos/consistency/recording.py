@@ -11,8 +11,8 @@ from collections.abc import Callable, Coroutine, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 
+from cluster.chaos.consistency import padding, traffic, watching, wire
 from cluster.chaos.consistency import records as r
-from cluster.chaos.consistency import traffic, watching, wire
 from cluster.chaos.consistency.compacting import Compaction, Compactor
 from cluster.chaos.consistency.endpoints import Endpoint, GrpcEndpoint, JsonEndpoint
 from cluster.chaos.consistency.grpc import CallFailed
@@ -40,6 +40,7 @@ class Options:
     compaction: Compaction | None = None  # None: it never compacts
     ttl_s: int = 60  # of the keys
     has_crowd: bool = True  # the crowded streams cost about as much CPU time as all else
+    forces_snapshots: bool = False  # by about 200 MiB of log
 
 
 class Recording:
@@ -72,8 +73,8 @@ class Recording:
 
     @property
     def size(self) -> int:
-        """Return the number of operations and of watches' responses so far."""
-        return len(self._recorder.history.operations) + self._recorder.responses
+        """Return the number of operations so far."""
+        return len(self._recorder.history.operations)
 
     @property
     def compaction_obstacle(self) -> str:
@@ -98,6 +99,7 @@ class Recording:
             self._followers[member] = watching.Follower(recorder, f"watcher-{number}", endpoints, False)
             work.append(watching.visit(recorder, f"visitor-{number}", endpoints))
         work += [watching.crowd(recorder, "slow-reader")] if options.has_crowd else []
+        work += [padding.force_snapshots(recorder)] if options.forces_snapshots else []
         work += [self._compactor.run()] if self._compactor else []
         roaming = watching.Follower(recorder, "roaming-watcher", recorder.endpoints, True)
         self._following = [asyncio.create_task(each.run()) for each in (*self._followers.values(), roaming)]

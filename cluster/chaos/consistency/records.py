@@ -6,8 +6,9 @@ no key had that prefix before the history began. Every put writes a value of its
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
-from typing import NamedTuple
+from dataclasses import dataclass
 
 from msgspec import Struct
 
@@ -18,6 +19,7 @@ KV, COMPACT, HASH, GRANT, RENEW, REVOKE, TTL = "kv", "compact", "hash", "grant",
 OK, UNKNOWN, NOT_SENT = "ok", "unknown", "not-sent"
 COMPACTED, FUTURE, NO_LEASE = "compacted", "future", "no-lease"
 CREATED, EVENTS, PROGRESS = "created", "events", "progress"  # with COMPACTED, the kinds of a watch response
+FILE_MARK = re.compile(rb'\{"format":\d+,"operations":')  # how an exported history begins
 LAST_KEY = "~"  # as the end of a range that begins at "", it includes all keys
 
 
@@ -85,6 +87,7 @@ class Operation(Struct, omit_defaults=True, eq=False, gc=False):
     compact_revision: int = 0  # as the answer to HASH gives it
     lease: int = 0
     ttl_s: int = 0
+    padding_bytes: int = 0  # in a branch that is never taken
 
     @property
     def steps(self) -> tuple[Step, ...]:
@@ -128,12 +131,14 @@ class History(Struct):
     requests without an answer is known that far.
     """
 
+    format: int = 1
     operations: list[Operation] = []
     watches: list[Watch] = []
     watched_revision: int = 0
 
 
-class Moment(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Moment:
     """One line of a violation's evidence: who did or saw what, and when."""
 
     who: str
@@ -142,7 +147,8 @@ class Moment(NamedTuple):
     text: str
 
 
-class Violation(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Violation:
     """A broken promise, with the few moments that prove it. The last of them is the one that is wrong."""
 
     rule: str

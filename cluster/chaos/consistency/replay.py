@@ -84,7 +84,7 @@ class Replay:
                         self.sightings[event.kv] = (watch, response)
 
     def _find_writers(self, history: History) -> None:
-        unanswered = {}
+        unanswered: dict[str, Operation] = {}
         for operation in history.operations:
             if operation.has_written:
                 self.writers.setdefault(operation.revision, operation)

@@ -1,6 +1,6 @@
 """The rules that measure time: leases end neither early nor late, and requests end. Pure.
 
-Being early is judged exactly, from the sending of a renewal to the news of the end. Being late is judged only
+Being early is checked exactly, from the sending of a renewal to the news of the end. Being late is checked only
 within a steady stretch, in which writes were acknowledged one after another in one term. So neither a fault nor a
 busy machine, also one that holds up the recorder, is taken for a store that hangs.
 """

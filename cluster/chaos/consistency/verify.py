@@ -25,8 +25,8 @@ class Findings:
 
 
 def verify(history: History) -> Findings:
-    """Check a history. If its keys are not linearizable, there is no one order to hold the watches against, so they
-    count as not checked.
+    """Check a history. If its keys are not linearizable, there is no one order by which to check watches and
+    leases, so those count as not checked.
     """
     replay, findings = Replay(history), Findings()
     answered = [each for each in history.operations if each.outcome not in (r.UNKNOWN, r.NOT_SENT)]
@@ -39,13 +39,15 @@ def verify(history: History) -> Findings:
         ),
         member_rules.HASHES: (
             member_rules.hash_violations(history),
-            len(member_rules.compared_members(history)),
+            member_rules.compared_revisions(history),
         ),
         time_rules.LEASES: (time_rules.lease_violations(history, replay), time_rules.ended_leases(history)),
         time_rules.PROGRESS: (time_rules.progress_violations(history), len(answered)),
     }
     for rule, (violations, count) in rules.items():
-        if rule == watch_rules.RULE and findings.violations:
+        if rule in (watch_rules.RULE, time_rules.LEASES) and any(
+            e.rule == key_rules.RULE for e in findings.violations
+        ):
             continue
         findings.checked[rule] = count
         if first := next(violations, None):

@@ -65,8 +65,8 @@ class _Reader:
             response.revision, self._history.watched_revision
         ):
             text = f"got a progress notification without having been shown {words.change(self._next.kv)}"
-            told = words.of_response(self._watch, response)
-            return self._violation(text, *self._replay.origin(self._next.kv), told)
+            notified = words.of_response(self._watch, response)
+            return self._violation(text, *self._replay.origin(self._next.kv), notified)
         self._reached, self._last = response.revision, response
         return None
 

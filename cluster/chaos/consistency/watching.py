@@ -96,7 +96,6 @@ def _note_response(recorder: Recorder, watches: dict[int, Watch], answer: Messag
         if not watch.responses:
             history.watches.append(watch)
         watch.responses.append(response)
-        recorder.responses += 1
         if not watch.key and 0 < watch.start_revision <= history.watched_revision + 1:
             history.watched_revision = max(history.watched_revision, _reached(response))
 

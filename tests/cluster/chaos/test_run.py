@@ -314,14 +314,29 @@ def test_a_check_that_crashes_or_names_no_kind(cluster, monkeypatch):
     """)
 
 
+@pytest.mark.parametrize(
+    ("flags", "message"),
+    [
+        ("--observe --fault kill", "--observe injects nothing, so it takes no faults"),
+        ("--observe --dry-run", "--observe injects nothing, so it takes no dry-run"),
+        ("--observe heal", "heal takes none of the flags of a run"),
+        ("--history h --store-clients 0", "--history needs Balsa's own store, and --store-clients above 0"),
+    ],
+)
+def test_flags_that_do_not_fit_together(cluster, flags, message):
+    assert message in cluster.balsa(f"chaos {flags}")
+    assert cluster.processes.signals == []
+
+
 def test_a_dry_run(cluster):
     assert cluster.balsa("chaos --seed 7 --dry-run --minutes 1 --at-once 2") == text("""
         The seed is 7.
-        round 1: slow-network (71 ms) store-1 for 9.6 s; kill supervisor for 9.8 s
-        round 2: pause apiserver-1 for 3.8 s; dns (fail) node-1 for 5.6 s
-        round 3: kill the leader of store for 6.5 s; kill apiserver-1 for 9.5 s
-        round 4: partition node-1 for 6.5 s
-        round 5: slow-network (229 ms) node-1 for 5.4 s; pause the leader of store for 7.7 s
+        round 1: partition the leader of store for 7.0 s
+        round 2: power-loss store-1, store-2, store-3 for 0.4 s
+        round 3: slow-network (84 ms) store-1 for 7.0 s; kill supervisor for 8.4 s
+        round 4: slow-disk (137 ms) store-2 for 8.5 s; kill apiserver-1 for 8.1 s
+        round 5: full-disk store-1 for 9.5 s; partition node-1 for 9.1 s
+        round 6: power-loss the leader of store for 8.6 s
     """)
     assert json.loads(
         cluster.balsa(f"{RUN} --dry-run --minutes 0.1 --fault 'pause node-1 for=2s' -o json")

@@ -8,6 +8,7 @@ from cluster.chaos.consistency import records, words
 from cluster.chaos.consistency.compacting import Compaction
 from cluster.chaos.consistency.recording import PREFIX, Options, Recording
 from cluster.chaos.consistency.verify import verify
+from tests.chaos import defects
 from tests.store.members import running_cluster
 
 pytestmark = pytest.mark.usefixtures("in_process")
@@ -23,13 +24,14 @@ async def recorded(cluster, meanwhile, **options):
     finally:
         await recording.close()
     assert silent == []
-    return history, recording
+    return history
 
 
-def told(history):
+def reported(history):
     return [line for each in verify(history).violations for line in (each.text, *words.lines(each))]
 
 
+@pytest.mark.slow
 async def test_a_sound_store_passes_while_its_leader_is_killed(tmp_path, tls):
     async def faults():
         await asyncio.sleep(5)
@@ -39,10 +41,10 @@ async def test_a_sound_store_passes_while_its_leader_is_killed(tmp_path, tls):
         await asyncio.sleep(5)
 
     async with running_cluster(tmp_path, tls, 3) as cluster:
-        history, _ = await recorded(cluster, faults(), compaction=Compaction())
+        history = await recorded(cluster, faults(), compaction=Compaction())
         async with cluster.client() as client:
             assert not (await client.range(PREFIX, PREFIX + b"~")).kvs
-    assert told(history) == []
+    assert reported(history) == []
     assert all(verify(history).checked.values())
     routes = {
         (e.route.member, e.route.transport, e.route.needs_leader) for e in history.operations if e.has_written
@@ -53,3 +55,12 @@ async def test_a_sound_store_passes_while_its_leader_is_killed(tmp_path, tls):
         records.FUTURE,
         records.NO_LEASE,
     }
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["15220", "17529", "19179", "20221"])
+async def test_a_planted_defect_of_watches_is_found(tmp_path, tls, name):
+    with defects.plant(name):
+        async with running_cluster(tmp_path, tls) as cluster:
+            history = await recorded(cluster, asyncio.sleep(16), compaction=Compaction())
+    assert [each.rule for each in verify(history).violations] == ["watches"]
