@@ -25,6 +25,7 @@ from cluster.faults.kinds import KINDS, MACHINE, POWER_LOSS, Fault
 PODS = "pods"
 USUAL = tuple(f"{name} {target}".strip() for name, kind in KINDS.items() for target in kind.usual)
 _FIRST = {("partition", "store"): 0, (POWER_LOSS, "all"): 1}
+_FOR_A_SNAPSHOT_S = (9.0, 10.0)  # the first of those lasts until the member is too far behind for the log
 
 Processes = Mapping[str, str]  # name → component
 
@@ -76,7 +77,11 @@ class Schedule:
                 self._require_within_limits(entry)
             except BadPlan:  # this cluster lacks the component, or it is spared
                 continue
-            yield entry
+            yield (
+                replace(entry, for_s=_FOR_A_SNAPSHOT_S)
+                if _FIRST.get((entry.kind, entry.target)) == 0
+                else entry
+            )
 
     def _require_within_limits(self, entry: Entry) -> None:
         if self._draw(entry, [], random.Random(0)) is None:

@@ -87,7 +87,8 @@ class StoreCheck:
                 f"The load on the store ended after {MAX_UNCOMPACTED_WRITES:,} writes without a compaction."
             )
             return False
-        return bool(self._plan.store_clients) and not self._cluster.spec.etcd_servers
+        spec = self._cluster.spec
+        return bool(self._plan.store_clients and not spec.etcd_servers and spec.store_members())
 
     async def _start(self) -> None:
         plan, cluster = self._plan, self._cluster

@@ -86,7 +86,10 @@ class Recording:
         recorder, options = self._recorder, self._options
         granted = await self._insist(r.GRANT, timeout_s)
         if granted is None:
-            raise Unreachable(f"the store granted no lease within {timeout_s:g} s")
+            why = next(
+                (each.error for each in reversed(recorder.history.operations) if each.error), "no answer"
+            )
+            raise Unreachable(f"the store granted no lease within {timeout_s:g} s: {why}")
         recorder.lease, recorder.prefix = granted.lease, b"%s%x/" % (PREFIX, granted.lease)
         recorder.history.watched_revision = granted.revision
         places = [*self._members.values(), recorder.endpoints]

@@ -99,7 +99,8 @@ class Replay:
     def _apply_all(self, history: History) -> None:
         deletions: dict[int, list[KeyValue]] = defaultdict(list)
         for kv in self.sightings:
-            if not kv.version and kv.mod_revision not in self.writers:
+            is_covered = kv.mod_revision <= history.watched_revision
+            if not kv.version and is_covered and kv.mod_revision not in self.writers:
                 deletions[kv.mod_revision].append(kv)
         deletes = [
             each

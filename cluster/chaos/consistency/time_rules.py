@@ -20,7 +20,7 @@ LEASES, PROGRESS = "leases", "progress"
 _EARLY_SLACK_S = 0.1  # for clocks that run at different rates
 _LATE_SLACK_S = 5.0  # a leader looks for expired leases every 2 s, and tries again after 1 s
 _MAX_GAP_S = 1.5  # between two writes of a steady stretch
-_HANGING_S = 6.0  # a request that fails after so long has waited for its timeout
+_TIMED_OUT_S, _HANGING_S = 6.0, 12.0  # a member gives up on a request between these
 
 
 class _Stretch(NamedTuple):
@@ -55,21 +55,46 @@ def ended_leases(history: History) -> int:
 
 
 def progress_violations(history: History) -> Iterator[Violation]:
+    """Require that a member which takes writes ends every request, and does not let all reads time out. A single
+    timeout is an end: as in etcd, a request is not sent again if its message to the leader was lost.
+    """
     by_member: dict[str, list[Operation]] = defaultdict(list)
     for each in history.operations:
         by_member[each.route.member].append(each)
     for member, operations in by_member.items():
         stretches = list(_steady_stretches(operations))
+        reads = [each for each in operations if _is_linearizable_read(each)]
         for each in operations:
-            if each.outcome != r.UNKNOWN or each.returned - each.called < _HANGING_S:
+            waited_s = each.returned - each.called
+            if each.outcome != r.UNKNOWN or waited_s < _TIMED_OUT_S:
                 continue
-            for stretch in stretches:
-                if stretch.from_s < each.called - _MAX_GAP_S and each.called + _HANGING_S < stretch.to_s:
-                    text = (
-                        f"a request hung for {each.returned - each.called:.0f} s while {member} served others"
-                    )
-                    served = stretch.moment(member, each.called, min(each.returned, stretch.to_s))
-                    yield Violation(PROGRESS, text, [served, words.of_operation(each)])
+            until_s = each.called + min(waited_s, _HANGING_S)
+            steady = next(
+                (s for s in stretches if s.from_s < each.called - _MAX_GAP_S and until_s < s.to_s), None
+            )
+            if steady is None:
+                continue
+            moments = [steady.moment(member, each.called, until_s), words.of_operation(each)]
+            if waited_s >= _HANGING_S:
+                yield Violation(
+                    PROGRESS, f"a request hung for {waited_s:.0f} s while {member} served others", moments
+                )
+            elif _is_linearizable_read(each) and _are_starved(reads, each.called, until_s):
+                yield Violation(
+                    PROGRESS, f"{member} answered no read for {waited_s:.0f} s while it took writes", moments
+                )
+
+
+def _is_linearizable_read(operation: Operation) -> bool:
+    is_read = all(each.kind == r.GET for each in (*operation.success, *operation.failure))
+    return operation.kind == r.KV and is_read and not operation.serializable
+
+
+def _are_starved(reads: list[Operation], from_s: float, to_s: float) -> bool:
+    """Tell whether reads were sent in a period, also after any short outage, and none was answered in it."""
+    sent = [each for each in reads if from_s < each.called < to_s]
+    is_tried = any(each.called > from_s + _MAX_GAP_S for each in sent)
+    return is_tried and not any(each.outcome != r.UNKNOWN and each.returned < to_s for each in sent)
 
 
 def _steady_stretches(operations: Iterable[Operation]) -> Iterator[_Stretch]:

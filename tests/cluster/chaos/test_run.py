@@ -331,7 +331,7 @@ def test_flags_that_do_not_fit_together(cluster, flags, message):
 def test_a_dry_run(cluster):
     assert cluster.balsa("chaos --seed 7 --dry-run --minutes 1 --at-once 2") == text("""
         The seed is 7.
-        round 1: partition the leader of store for 7.0 s
+        round 1: partition the leader of store for 9.6 s
         round 2: power-loss store-1, store-2, store-3 for 0.4 s
         round 3: slow-network (84 ms) store-1 for 7.0 s; kill supervisor for 8.4 s
         round 4: slow-disk (137 ms) store-2 for 8.5 s; kill apiserver-1 for 8.1 s

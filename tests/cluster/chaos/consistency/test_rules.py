@@ -117,10 +117,13 @@ def test_writes_without_an_answer_may_happen_or_not(h):
 
 
 def test_nothing_is_checked_beyond_what_watches_have_covered(h):
-    h.history.watched_revision = 5
+    h.add(r.GRANT, lease=7, ttl_s=60)
+    h.put("b", lease=7)
+    h.history.watched_revision = 6
     h.vanish("b")
+    h.watch(7, h.events[-1:], key="b")
     h.get("b")
-    assert (h.verdict(), verify(h.history).checked["linearizability"]) == ([], 4)
+    assert (h.verdict(), verify(h.history).checked["linearizability"]) == ([], 5)
 
 
 WATCHES = {
@@ -226,14 +229,22 @@ def test_leases(h, spoil, text):
 
 
 @pytest.mark.parametrize(
-    ("meanwhile", "verdict"),
-    [({}, ["a request hung for 7 s while m1 served others"]), ({"member": "m2"}, []), ({"term": 2}, [])],
-    ids=["steady", "cut off", "election"],
+    ("waited_s", "later_read", "meanwhile", "verdict"),
+    [
+        (15, r.OK, {}, ["a request hung for 15 s while m1 served others"]),
+        (15, r.OK, {"member": "m2"}, []),
+        (15, r.OK, {"term": 2}, []),
+        (7, r.OK, {}, []),
+        (7, r.UNKNOWN, {}, ["m1 answered no read for 7 s while it took writes"]),
+    ],
+    ids=["hangs", "cut off", "election", "one message lost", "reads starve"],
 )
-def test_progress(h, meanwhile, verdict):
+def test_progress(h, waited_s, later_read, meanwhile, verdict):
     h.write_for(3)
-    h.get("a", outcome=r.UNKNOWN).returned += 7
-    h.write_for(8, **meanwhile)
+    h.get("a", outcome=r.UNKNOWN).returned += waited_s
+    h.write_for(3, **meanwhile)
+    h.get("a", outcome=later_read)
+    h.write_for(12, **meanwhile)
     assert h.verdict() == verdict
 
 
