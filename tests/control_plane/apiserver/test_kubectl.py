@@ -197,13 +197,13 @@ def test_pods_and_nodes(kubectl: Kubectl) -> None:
     assert kubectl("delete", "pod", "p").startswith('pod "p" deleted')
 
 
-def test_wait_and_watch(kubectl: Kubectl) -> None:
+def test_wait_and_watch(kubectl: Kubectl, tmp_path: Path) -> None:
     kubectl("create", "configmap", "cm")
     with subprocess.Popen(
         [str(kubectl.binary), "-n", kubectl.namespace, "get", "cm", "-w", "-o", "name"],
         stdout=subprocess.PIPE,
         text=True,
-        env={"KUBECONFIG": str(kubectl.api.directory / "pki" / "admin.kubeconfig"), "HOME": "/nonexistent"},
+        env={"KUBECONFIG": str(kubectl.api.directory / "pki" / "admin.kubeconfig"), "HOME": str(tmp_path)},
     ) as watching:
         assert watching.stdout is not None
         assert watching.stdout.readline() == "configmap/cm\n"

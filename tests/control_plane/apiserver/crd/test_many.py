@@ -117,7 +117,7 @@ async def test_a_cancelled_request_leaves_no_definition_unserved(monkeypatch: py
     await asyncio.sleep(0)
     request.cancel()
     await asyncio.wait([request])
-    assert [bool(follower.find(name)) for name in names] == [True, False, False]
+    assert [bool(follower.find(name)) for name in sorted(names)] == [True, False, False]
     await follower.sync()
     assert all(map(follower.find, names))
 
