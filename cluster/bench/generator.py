@@ -99,12 +99,13 @@ class Measured:
 
 
 class Generator:
-    """One measurement of a load that is prepared. `started` is set once the load's tally is this measurement's."""
+    """One measurement of a load that is prepared. `started` is set once the load's tally is this measurement's, and
+    `ended` once nothing more is counted."""
 
     def __init__(self, load: Load[Any], pace: Pace, stop: asyncio.Event | None = None) -> None:
         self._load, self._pace = load, pace
         self._stop = stop or asyncio.Event()
-        self.started = asyncio.Event()
+        self.started, self.ended = asyncio.Event(), asyncio.Event()
         self._start_s = 0.0
         self._tickets = self._sent = 0
 
@@ -141,6 +142,7 @@ class Generator:
                 tally.end(monotonic())
             elapsed_s = max(monotonic() - began_s, 1e-3)
             cpu_s, waited_s = time.process_time() - cpu_s, _run_queue_s() - waited_s
+            self.ended.set()
             await _first_of(stopped, finished)
             await _first_of(finished, timeout_s=STOP_GRACE_S)
             if finished.done():

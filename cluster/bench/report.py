@@ -72,9 +72,14 @@ def _curves(outcome: Outcome, baseline: Outcome | None) -> Iterator[Markup]:
         others = list(filter(None, (baseline.result_of(each.step) for each in results))) if baseline else []
         drawn = [_curve("this run", "series-1", results)]
         drawn += [_curve("baseline", "baseline", others)] if others else []
-        is_log = _needs_log([p99_ms for each in drawn for _, p99_ms, _ in each.points])
-        title = f"p99{', logarithmic,' if is_log else ''} against {results[0].unit} per second"
-        yield parts.card(f"{step.title}: throughput and latency", curves(title, drawn, is_log))
+        yield latency_over_throughput(step, results[0].unit, drawn)
+
+
+def latency_over_throughput(step: Step, unit: str, drawn: Sequence[Curve]) -> Markup:
+    """Render the card with the chart of a workload's p99 against its throughput."""
+    is_log = _needs_log([p99_ms for each in drawn for _, p99_ms, _ in each.points])
+    title = f"p99{', logarithmic,' if is_log else ''} against {unit} per second"
+    return parts.card(f"{step.title}: throughput and latency", curves(title, drawn, is_log))
 
 
 def _curve(name: str, colour: str, results: Sequence[Result]) -> Curve:
@@ -88,6 +93,8 @@ def _needs_log(latencies_ms: Sequence[float]) -> bool:
 
 def _measurement(result: Result, other: Result | None) -> Iterator[Markup]:
     yield _figures(result, other)
+    if result.limited_by:
+        yield parts.note(f"Limited by {result.limited_by}.")
     if result.ready_s is not None:
         yield parts.note(f"{text.readiness(result).capitalize()}.")
     if result.series:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import math
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import pairwise
 
 import msgspec
@@ -106,6 +106,16 @@ class Result(msgspec.Struct, kw_only=True):
     ready_s: float | None = None
     late_events: int | None = None  # the writes to Events after `ready_s`
     cpu_s: float | None = None  # of all `processes`
+    limited_by: str = ""
+    settings: dict[str, str] = {}  # those that `--vary` gave its cluster
+
+    @property
+    def varied(self) -> str:
+        return varied(self.settings)
+
+    @property
+    def title(self) -> str:
+        return ", ".join(filter(None, (self.varied, str(self.step))))
 
 
 class Outcome(msgspec.Struct, kw_only=True):
@@ -128,6 +138,11 @@ class Outcome(msgspec.Struct, kw_only=True):
 
     def result_of(self, step: Step) -> Result | None:
         return next((each for each in self.results if each.step == step and each.succeeded), None)
+
+
+def varied(settings: Mapping[str, str]) -> str:
+    """Name a cluster by the settings that `--vary` gave it."""
+    return " ".join(f"{name}={value}" for name, value in settings.items())
 
 
 def of(

@@ -11,12 +11,12 @@ import asyncio
 import math
 import signal
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from time import monotonic, time
 from typing import Any
 
-from cluster.bench import budget, key_space, loads, owner, places, result
+from cluster.bench import budget, key_space, limits, loads, meter, owner, places, result, verdict
 from cluster.bench.budget import Budget
 from cluster.bench.cluster_load.phases import POD_BYTES, ClusterLoad
 from cluster.bench.connection import Failed
@@ -25,7 +25,7 @@ from cluster.bench.generator import Generator, Load, Measured, Pace, cancel
 from cluster.bench.key_space import KeySpace
 from cluster.bench.namespace import Namespace
 from cluster.bench.places import Place
-from cluster.bench.plan import API, CREATE, DELETE, STORE, WORKLOADS, Step
+from cluster.bench.plan import API, CREATE, DELETE, REST, STORE, WORKLOADS, Step
 from cluster.bench.result import Outcome, Result
 from cluster.bench.targets import Target
 from cluster.chaos import elections
@@ -52,12 +52,19 @@ class Run:
     """One benchmark run. It fills in an outcome, and passes each result to `measured` as soon as it has it."""
 
     def __init__(
-        self, target: Target, settings: Settings, outcome: Outcome, measured: Callable[[Result], None]
+        self,
+        target: Target,
+        settings: Settings,
+        outcome: Outcome,
+        measured: Callable[[Result], None],
+        shared: Budget | None = None,
     ) -> None:
+        """Prepare a run. Whoever gives it a budget that is `shared` with others reports what they spent."""
         self._target, self._settings, self._outcome, self._measured = target, settings, outcome, measured
         self._id = owner.new_id()
         self._places: dict[str, Place] = {}
-        self._budget = Budget(settings.max_write_bytes)
+        self._budget, self._has_own_budget = shared or Budget(settings.max_write_bytes), shared is None
+        self._readings: list[meter.Reading] = []  # from the beginning and the end of the latest measurement
         self._stop = asyncio.Event()
         self._cancellable: asyncio.Future[Any] | None = None  # a signal cancels this
         self._is_careful = False  # while true, the first signal lets the current work finish
@@ -93,6 +100,10 @@ class Run:
         await self._reach()
         for each in SIGNALS:
             asyncio.get_running_loop().add_signal_handler(each, self._interrupt)
+        if (
+            self._outcome.interrupted
+        ):  # the caller's own handler had a signal while the target was being reached
+            return
         steps = self._cancellable = asyncio.create_task(self._steps())
         try:
             await asyncio.wait([steps])
@@ -161,7 +172,11 @@ class Run:
             self._places |= {each.name: each for each in self._cluster_load.namespaces}
         assert self._cluster_load is not None
         with self._carefully():
+            before = await asyncio.to_thread(meter.read, self._target)
             found = await self._cluster_load.measure(step, self._settings.seconds)
+            if step.phase != REST:
+                shares = (await asyncio.to_thread(meter.read, self._target)).since(before)
+                found.limited_by = limits.limited_by(shares, found.generator_cpu_share)
         self._outcome.results.append(found)
         self._measured(found)
         if step.phase == DELETE:
@@ -191,6 +206,10 @@ class Run:
                 measured = await self._measure(load, pace, faults)
         self._budget.spent_bytes += measured.sent * load.write_bytes
         found = result.of(step, load.unit, measured, load.first_s, faults.blows if faults else ())
+        if len(self._readings) == 2 and found.seconds:
+            before, after = self._readings
+            has_reached_rate = bool(step.rate) and not verdict.is_behind(found)
+            found.limited_by = limits.limited_by(after.since(before), measured.cpu_share, has_reached_rate)
         if own := self._target.own:
             began = time() - (monotonic() - measured.tally.from_s)
             found.elections = elections.during(own.home, began, found.seconds)
@@ -210,15 +229,31 @@ class Run:
                 await faults.inject(load.tally)
                 await asyncio.sleep(load.tally.to_s - monotonic())
                 await faults.heal()  # so that the last requests are answered
+            else:  # with a fault, that is the limit
+                await self._read_meter(load, generator)
 
+        self._readings = []
         self._load, injecting = load, asyncio.create_task(inject())
         try:
-            return await generator.run()
+            measured = await generator.run()
+            if not faults:
+                await injecting
+            return measured
         finally:
             self._load = None
             await cancel(injecting)
             if faults:
                 await faults.heal()
+
+    async def _read_meter(self, load: Load[Any], generator: Generator) -> None:
+        """Read the meter when the warm-up ends and when the measurement does, which may be early."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(load.tally.from_s - monotonic()):
+                await generator.ended.wait()
+        with suppress(ClusterError):  # the requests show that too
+            self._readings.append(await asyncio.to_thread(meter.read, self._target))
+            await generator.ended.wait()
+            self._readings.append(await asyncio.to_thread(meter.read, self._target))
 
     async def _recover(self, step: Step, faults: Faults) -> None:
         """Wait until the targets of the faults have recovered, even after a signal, since the cleanup needs the
@@ -262,6 +297,7 @@ class Run:
         for place, removal in removals.items():
             if why := "the cleanup was interrupted" if removal.cancelled() else removal.result():
                 self._outcome.failures.append(f"The run has left {place}: {why}. {CLEAN} removes that.")
-        self._outcome.remarks += self._budget.remarks(
-            has_journal=bool(self._target.own) and API in self._places
-        )
+        if self._has_own_budget:
+            self._outcome.remarks += self._budget.remarks(
+                has_journal=bool(self._target.own) and API in self._places
+            )

@@ -25,7 +25,9 @@ from cluster import health
 from cluster.bench.connection import Server
 from cluster.bench.plan import BadUsage
 from cluster.client import ClusterClient
+from cluster.cluster_spec import ClusterSpec
 from cluster.errors import ClusterError
+from cluster.home import Home
 from cluster.state import spec_file
 
 PLUGIN_TIMEOUT_S = 120.0  # a credential plugin may wait for a login in the browser
@@ -59,7 +61,17 @@ class Target:
 def own() -> Target:
     """Return the benchmark target for the user's own cluster, the one that other `balsa` commands would use.
     Raises ClusterError."""
-    home, spec = spec_file.existing()
+    return _of(*spec_file.existing())
+
+
+def in_home(home: Home) -> Target:
+    """Return the benchmark target for the cluster in a state directory. Raises ClusterError."""
+    if (spec := spec_file.load(home)) is None:
+        raise spec_file.lost(home)
+    return _of(home, spec)
+
+
+def _of(home: Home, spec: ClusterSpec) -> Target:
     api = None if spec.is_store_only else replace(KubeConfig.load(home.admin), server=spec.server())
     client = ClusterClient(home, spec)
     store, login = Server(spec.store_endpoints(), client.store_access.context), client.store_access.login()

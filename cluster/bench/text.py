@@ -24,12 +24,14 @@ class Table:
 
     def head(self, target: str) -> list[str]:
         baseline = [f"Baseline: {self._baseline.target}"] if self._baseline else []
-        return [f"Target: {target}", *baseline, "", self._line("WORKLOAD", list(self._columns))]
+        header = self._line("WORKLOAD", list(self._columns))
+        return [f"Target: {target}", *baseline, "", f"{header}  LIMITED BY"]
 
     def rows(self, result: Result) -> Iterator[str]:
         latencies = (latency(result, each) for each in ("p50", "p99", "max"))
         cells = [str(result.step.clients), number(result.per_s), *latencies, f"{result.failed:,}"]
-        yield self._line(result.step.title, cells + (compared(result) if self._baseline else []))
+        line = self._line(result.step.title, cells + (compared(result) if self._baseline else []))
+        yield f"{line}  {result.limited_by or NONE}"
         if result.first_ms is not None:
             yield f"  the first list took {duration(result.first_ms)}"
         if result.objectives:

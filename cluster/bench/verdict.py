@@ -3,13 +3,14 @@ mislead. Pure."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 
 from cluster.bench.result import Impact, Outcome, Result
 from cluster.bench.tally import MISSING
 from cluster.errors import EXIT_INTERRUPTED
 from cluster.report.chart import duration, number
 from cluster.report.page import BAD, GOOD, WARNING, Verdict
+from cluster.wording import counted
 
 EXIT_MEASURED, EXIT_FAILED, EXIT_BAD_USAGE = range(3)
 SATURATED_SHARE = 0.9  # the generator is saturated if it ran or waited for a core for this share of the time
@@ -27,8 +28,8 @@ def status(outcome: Outcome) -> int:
 
 def of(outcome: Outcome) -> Verdict:
     results = outcome.results
-    failures = [f"{each.step}: {why}." for each in results if (why := _failure(each))] + outcome.failures
-    doubts = [f"{each.step}: {why}." for each in results for why in _doubts(each)]
+    failures = [f"{each.title}: {why}." for each in results if (why := _failure(each))] + outcome.failures
+    doubts = [f"{each.title}: {why}." for each in results for why in _doubts(each)]
     if outcome.was_busy:
         doubts.append(
             f"This machine was busy at the start: a load of {outcome.load_average:.1f} on {outcome.cores} cores."
@@ -46,11 +47,49 @@ def of(outcome: Outcome) -> Verdict:
         tone, headline = GOOD, "Measured without errors"
     if doubts and tone == GOOD:
         tone, headline = WARNING, f"{headline}, but read the figures with care"
-    return Verdict(tone, headline, _summary(outcome), failures + doubts)
+    return Verdict(tone, headline, _summary(outcome), list(dict.fromkeys(failures + doubts)))
+
+
+def of_comparison(
+    runs: Mapping[str, Outcome], measured: Outcome | None, regressions: Sequence[str]
+) -> Verdict:
+    """Return the verdict on a comparison of runs, by their names. One of them may just have been `measured`."""
+    own = of(measured) if measured else Verdict(GOOD, "Compared", f"{counted(len(runs), 'saved run')}.")
+    doubts = [
+        f"{name}: {why}."
+        for name, each in runs.items()
+        for why in _unlike(each, next(iter(runs.values())), is_saved=each is not measured)
+    ]
+    findings = [*regressions, *own.findings, *doubts]
+    if regressions and own.tone != BAD and not (measured and measured.interrupted):
+        return Verdict(BAD, "Throughput has regressed", own.summary, findings)
+    if doubts and own.tone == GOOD:
+        return Verdict(WARNING, f"{own.headline}, but read the figures with care", own.summary, findings)
+    return Verdict(own.tone, own.headline, own.summary, findings)
+
+
+def _unlike(run: Outcome, first: Outcome, is_saved: bool) -> Iterator[str]:
+    if is_saved and run.was_busy:
+        yield f"its machine was busy, with a load of {run.load_average:.1f}"
+    if is_saved and run.interrupted:
+        yield "it was interrupted"
+    if run.cores != first.cores:
+        yield f"it had {run.cores} cores, and the first run {first.cores}"
+    if _kinds_of_faults(run) != _kinds_of_faults(first):
+        yield "it had other faults than the first run"
+
+
+def _kinds_of_faults(run: Outcome) -> set[str]:
+    return {each.fault.partition(" ")[0] for result in run.results for each in result.faults}
 
 
 def errors(result: Result) -> str:
     return ", ".join(f"{count:,} × {kind}" for kind, count in result.errors.items())
+
+
+def is_behind(result: Result) -> bool:
+    """Tell whether a measurement has missed its fixed rate."""
+    return result.unsent > max(result.step.clients, BEHIND_SHARE * result.step.rate * result.seconds)
 
 
 def _failure(result: Result) -> str:
@@ -106,7 +145,7 @@ def _doubts(result: Result) -> Iterator[str]:
             f"the generator was the bottleneck, so the target can do more. It used "
             f"{result.generator_cpu_share:.0%} of a core, and was idle for {idle:.0%} of the time"
         )
-    if result.unsent > max(result.step.clients, BEHIND_SHARE * result.step.rate * result.seconds):
+    if is_behind(result):
         yield (
             f"the rate was not reached: {result.unsent:,} requests were due and never sent. "
             "It takes more --clients, or is more than the target can do"

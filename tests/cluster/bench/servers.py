@@ -12,7 +12,7 @@ from collections import Counter
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
 
-from cluster.bench import etcd, generator, http1, owner
+from cluster.bench import etcd, generator, http1, meter, owner
 from cluster.bench.connection import Client, Failed
 from cluster.bench.etcd import bytes_field, message_field, number_field
 from cluster.bench.grpc import GrpcClient
@@ -34,7 +34,9 @@ class Servers:
         for name, module in list(sys.modules.items()):
             if name.startswith("cluster.bench") and hasattr(module, "monotonic"):
                 patch.setattr(module, "monotonic", time.monotonic)
-        patch.setattr(session, "uvloop", SimpleNamespace(run=asyncio.run))
+        for module in (session,):
+            patch.setattr(module, "uvloop", SimpleNamespace(run=asyncio.run))
+        patch.setattr(meter, "_ticks", lambda: (int(time.monotonic() * 100), int(time.monotonic() * 200)))
         patch.setattr(owner, "new_id", lambda: RUN)
         patch.setattr(os, "getloadavg", lambda: (3.0, 0, 0))
         patch.setattr(os, "sched_getaffinity", lambda _: {0, 1})

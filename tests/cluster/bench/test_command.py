@@ -7,6 +7,7 @@ import sys
 import pytest
 
 from cluster.bench.connection import Failed
+from cluster.bench.limits import UNKNOWN
 from control_plane.apiserver.admission.pod_security_standards import levels
 from tests.cluster.bench.servers import RUN
 from tests.tables import text
@@ -16,15 +17,15 @@ ETCD, SHORT = "--endpoints 127.0.0.1:1", "--clients 2 --seconds 1"
 
 def test_the_workloads_of_a_store(sim, servers):
     workloads = "store-put store-range store-txn store-lease store-watch"
-    assert sim.balsa(f"bench {workloads} {ETCD} {SHORT} --objects 250 --watchers 3") == text("""
+    assert sim.balsa(f"bench {workloads} {ETCD} {SHORT} --objects 250 --watchers 3") == text(f"""
         Target: etcd at http://127.0.0.1:1
 
-        WORKLOAD                              CLIENTS  PER SECOND       P50       P99       MAX  ERRORS
-        store-put, 250 objects                      2        49.0   30.1 ms   70.0 ms   70.0 ms       0
-        store-range, 250 objects                    2        50.0   30.1 ms   70.0 ms   70.0 ms       0
-        store-txn, 250 objects                      2        50.0   30.1 ms   70.0 ms   70.0 ms       0
-        store-lease                                 2        12.0    150 ms    190 ms    190 ms       0
-        store-watch, 250 objects, 3 watchers        2         153   30.1 ms   70.0 ms   70.0 ms       0
+        WORKLOAD                              CLIENTS  PER SECOND       P50       P99       MAX  ERRORS  LIMITED BY
+        store-put, 250 objects                      2        49.0   30.1 ms   70.0 ms   70.0 ms       0  {UNKNOWN}
+        store-range, 250 objects                    2        50.0   30.1 ms   70.0 ms   70.0 ms       0  {UNKNOWN}
+        store-txn, 250 objects                      2        50.0   30.1 ms   70.0 ms   70.0 ms       0  {UNKNOWN}
+        store-lease                                 2        12.0    150 ms    190 ms    190 ms       0  {UNKNOWN}
+        store-watch, 250 objects, 3 watchers        2         153   30.1 ms   70.0 ms   70.0 ms       0  {UNKNOWN}
 
         Measured without errors.
     """)
@@ -93,14 +94,14 @@ def test_the_workloads_of_the_api(sim, own):
     assert sim.balsa(f"bench {workloads} {SHORT} --objects 3 --watchers 2 --encoding json") == (
         "Target: Balsa with 1 store member\n"
         "\n"
-        "WORKLOAD                     CLIENTS  PER SECOND       P50       P99       MAX  ERRORS\n"
-        "api-create, json                   2        50.0   30.1 ms   70.0 ms   70.0 ms       0\n"
-        "api-get, json, 3 objects           2        50.0   30.1 ms   70.0 ms   70.0 ms       0\n"
-        "api-list, json, 3 objects          2        50.0   30.1 ms   70.0 ms   70.0 ms       0\n"
+        "WORKLOAD                     CLIENTS  PER SECOND       P50       P99       MAX  ERRORS  LIMITED BY\n"
+        "api-create, json                   2        50.0   30.1 ms   70.0 ms   70.0 ms       0  round trips\n"
+        "api-get, json, 3 objects           2        50.0   30.1 ms   70.0 ms   70.0 ms       0  round trips\n"
+        "api-list, json, 3 objects          2        50.0   30.1 ms   70.0 ms   70.0 ms       0  round trips\n"
         "  the first list took 70.0 ms\n"
-        "api-patch, json, 3 objects         2        50.0   30.1 ms   70.0 ms   70.0 ms       0\n"
-        "api-apply, json, 3 objects         2        50.0   30.1 ms   70.0 ms   70.0 ms       0\n"
-        "api-watch, json, 2 watchers        2        98.0   30.1 ms   70.0 ms   70.0 ms       0\n"
+        "api-patch, json, 3 objects         2        50.0   30.1 ms   70.0 ms   70.0 ms       0  round trips\n"
+        "api-apply, json, 3 objects         2        50.0   30.1 ms   70.0 ms   70.0 ms       0  round trips\n"
+        "api-watch, json, 2 watchers        2        98.0   30.1 ms   70.0 ms   70.0 ms       0  round trips\n"
         "\n"
         "Measured without errors.\n"
         "About 3 MiB stay in the store's history until it is compacted. The journal keeps the "
@@ -129,7 +130,7 @@ def test_pods_are_waited_for(sim, own):
     own.on_pod = lambda pod: own.later(0.125, pod, spec={"nodeName": "node-1"}, status={})
     assert (
         sim.balsa(f"bench scheduling {SHORT}").splitlines()[3]
-        == "scheduling        2        9.00    156 ms    195 ms    195 ms       0"
+        == "scheduling        2        9.00    156 ms    195 ms    195 ms       0  round trips"
     )
     own.on_pod = node_agent
     scheduled = {"type": "PodScheduled", "status": "True"}
@@ -143,7 +144,7 @@ def test_pods_are_waited_for(sim, own):
         {"phase": "Running"},
     ]
     assert sim.balsa("bench pod-start --image shop --seconds 2 --warm-up 0").splitlines()[3:5] == [
-        "pod-start        1        1.50    280 ms    319 ms    320 ms       3",
+        "pod-start        1        1.50    280 ms    319 ms    320 ms       3  round trips",
         "  errors: 1 × Evicted, 1 × ErrImagePull, 1 × Unschedulable",
     ]
     own.on_pod = lambda _: None
@@ -162,8 +163,8 @@ def test_a_fault(sim, own, monkeypatch):
     assert sim.balsa(f"bench store-put {flags}") == (
         "Target: Balsa with 1 store member\n"
         "\n"
-        "WORKLOAD   CLIENTS  PER SECOND       P50       P99       MAX  ERRORS\n"
-        "store-put        2        37.7   30.1 ms   70.0 ms   70.0 ms      50\n"
+        "WORKLOAD   CLIENTS  PER SECOND       P50       P99       MAX  ERRORS  LIMITED BY\n"
+        "store-put        2        37.7   30.1 ms   70.0 ms   70.0 ms      50  -\n"
         "  pause store-1 (the leader) from 1.0 to 2.0 s: longest pause 1.02 s; per second 50.0 "
         "before, 1.00 during, 50.0 after\n"
         "  pause apiserver-1, node-1, store-1 from 4.0 to 4.5 s: longest pause 520 ms; per second "
@@ -273,11 +274,11 @@ def test_results_are_saved_and_compared(sim, servers):
         "Baseline: etcd at http://127.0.0.1:1\n"
         "\n"
         "WORKLOAD           CLIENTS  PER SECOND       P50       P99       MAX  ERRORS  BASELINE/S  "
-        " RATIO  P99 RATIO\n"
+        " RATIO  P99 RATIO  LIMITED BY\n"
         "store-put, at 7/s        2        7.00   30.1 ms   70.0 ms   70.0 ms       0        8.00  "
-        "0.88 ×     1.00 ×\n"
+        "0.88 ×     1.00 ×  --rate\n"
         "store-put, at 7/s        1        7.00   30.1 ms   70.0 ms   70.0 ms       0           -  "
-        "     -          -\n"
+        "     -          -  --rate\n"
         "\n"
         "Measured without errors.\n"
         "report: r.html\n"

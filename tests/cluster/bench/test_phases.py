@@ -59,17 +59,17 @@ def test_the_four_phases(sim, controllers):
     assert re.sub("2> .*\n", "", sim.balsa(f"{RUN} --save run.json")) == text("""
         Target: Balsa with 1 store member
 
-        WORKLOAD                        CLIENTS  PER SECOND       P50       P99       MAX  ERRORS
-        cluster-load, create, 12 pods         4        5.45   30.1 ms   70.0 ms   70.0 ms       0
+        WORKLOAD                        CLIENTS  PER SECOND       P50       P99       MAX  ERRORS  LIMITED BY
+        cluster-load, create, 12 pods         4        5.45   30.1 ms   70.0 ms   70.0 ms       0  round trips
           12 pods in 2.2 s; p99 of writes 70.0 ms, of lists 70.0 ms
           192 MiB of memory; 1 s of CPU time: store-1 0, apiserver-1 0, node-1 0
-        cluster-load, rest, 12 pods           4        3.13   30.1 ms   70.0 ms   70.0 ms       0
+        cluster-load, rest, 12 pods           4        3.13   30.1 ms   70.0 ms   70.0 ms       0  -
           5 pods in 1.6 s; p99 of writes 70.0 ms, of lists 70.0 ms, of pod starts 319 ms
           192 MiB of memory; 1 s of CPU time: store-1 0, apiserver-1 0, node-1 0
-        cluster-load, rollout, 12 pods        4        2.27   30.1 ms   70.0 ms   70.0 ms       0
+        cluster-load, rollout, 12 pods        4        2.27   30.1 ms   70.0 ms   70.0 ms       0  round trips
           5 pods in 2.2 s; p99 of writes 70.0 ms, of lists 20.0 ms
           192 MiB of memory; 1 s of CPU time: store-1 0, apiserver-1 0, node-1 0
-        cluster-load, delete, 12 pods         4         120   70.0 ms   70.0 ms   70.0 ms       0
+        cluster-load, delete, 12 pods         4         120   70.0 ms   70.0 ms   70.0 ms       0  round trips
           12 pods in 0.1 s; p99 of writes 70.0 ms, of lists 20.0 ms
           192 MiB of memory; 0 s of CPU time: store-1 0, apiserver-1 0, node-1 0
 

@@ -1,0 +1,73 @@
+"""Measures, beside a benchmark, the CPU time of the machine and of the cluster's processes, and the time that the
+store's members spend in syncs. `limits` draws the conclusion."""
+
+from __future__ import annotations
+
+import os
+import re
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from time import monotonic
+
+from cluster import client, health
+from cluster.bench.limits import Shares
+from cluster.bench.targets import Target
+from cluster.supervisor import process_table
+
+_STAT = Path("/proc/stat")
+_SCRAPE_TIMEOUT_S = 1.0
+_SYNCED = re.compile(rb"^etcd_disk_wal_fsync_duration_seconds_sum (\S+)", re.MULTILINE)
+_LEADS = re.compile(rb"^etcd_server_is_leader 1\b", re.MULTILINE)
+
+
+@dataclass(frozen=True, slots=True)
+class Reading:
+    at_s: float
+    ticks: tuple[int, int]  # of the usable cores: those in which they were idle, and all
+    cpu_s: dict[tuple[str, int], float]  # by name and PID
+    synced_s: dict[str, float]
+    leader: str
+
+    def since(self, before: Reading) -> Shares:
+        """Return how the time between two readings was used. A process that was restarted is left out."""
+        elapsed_s = max(self.at_s - before.at_s, 1e-3)
+        idle, ticks = (now - then for now, then in zip(self.ticks, before.ticks, strict=True))
+        cpu = {
+            key[0]: (now - before.cpu_s[key]) / elapsed_s
+            for key, now in self.cpu_s.items()
+            if key in before.cpu_s
+        }
+        synced = self.synced_s.keys() & before.synced_s.keys() & cpu.keys()
+        syncs = {name: (self.synced_s[name] - before.synced_s[name]) / elapsed_s for name in synced}
+        return Shares(
+            len(os.sched_getaffinity(0)), 1 - idle / ticks if ticks else 0.0, cpu, syncs, self.leader
+        )
+
+
+def read(target: Target) -> Reading:
+    """Read the counters of the machine, and of the target if that is one's own cluster. The call blocks. Raises
+    ClusterError."""
+    rows = [row for row in health.processes(target.own.home) if row["pid"]] if target.own else []
+    at_s, ticks = monotonic(), _ticks()
+    cpu_s = {(row["name"], row["pid"]): process_table.cpu_s(row["pid"]) for row in rows}
+    synced_s, leader = {}, ""
+    for row in health.store_rows(rows):
+        assert target.own is not None
+        with suppress(*client.FAILURES):
+            url = f"https://127.0.0.1:{row['port']}/metrics"
+            _, text = client.request("GET", url, target.own.store_context, timeout_s=_SCRAPE_TIMEOUT_S)
+            if found := _SYNCED.search(text):
+                synced_s[row["name"]] = float(found[1])
+            leader = row["name"] if _LEADS.search(text) else leader
+    return Reading(at_s, ticks, cpu_s, synced_s, leader)
+
+
+def _ticks() -> tuple[int, int]:
+    usable, idle, every = {f"cpu{each}" for each in os.sched_getaffinity(0)}, 0, 0
+    with suppress(OSError):
+        for name, *counts in map(str.split, _STAT.read_text().splitlines()):
+            if name in usable:
+                idle += int(counts[3]) + int(counts[4])  # a core that waits for the disk is idle too
+                every += sum(map(int, counts[:8]))
+    return idle, every
