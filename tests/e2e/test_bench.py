@@ -8,6 +8,7 @@ import shlex
 import signal
 import subprocess
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +17,7 @@ import pytest
 from cluster import client
 from cluster.bench import plan
 from cluster.client import ClusterClient
-from cluster.home import Home
+from cluster.home import CLUSTERS_VARIABLE, Home
 from cluster.state import spec_file
 from tests.e2e.conftest import Cluster
 from tests.waiting import until
@@ -134,3 +135,40 @@ def test_what_a_killed_run_leaves_is_found_and_removed(bench: Bench) -> None:
             process.kill()
     assert "removed the keys below /balsa-bench/" in bench.cluster.balsa("bench", "--clean")
     assert bench.made() == []
+
+
+def vary(tmp_path: Path, line: str) -> subprocess.Popen[bytes]:
+    words = [sys.executable, "-m", "cluster.cli", "bench", "store-put", "-o", "json", *shlex.split(line)]
+    environment = os.environ | {CLUSTERS_VARIABLE: str(tmp_path / "data/clusters")}
+    return subprocess.Popen(words, env=environment, stdout=subprocess.PIPE, start_new_session=True)
+
+
+def left(tmp_path: Path) -> list[str]:
+    """List the directories of temporary clusters, and the logs that a process still writes to."""
+    logs = []
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):
+            logs.append(str((process / "fd/2").readlink()))
+    return [*map(str, tmp_path.glob("data/bench-*")), *(each for each in logs if f"{tmp_path}/data" in each)]
+
+
+def test_each_variant_has_a_cluster_of_its_own(tmp_path: Path) -> None:
+    with vary(tmp_path, "--vary stores=1,3 --seconds 0.5 --clients 2") as process:
+        rows = json.loads(process.communicate()[0])["comparison"]
+    assert [(each["settings"], each["errors"]) for each in rows] == [
+        ({"stores": "1"}, 0),
+        ({"stores": "3"}, 0),
+    ]
+    assert all(each["per_s"] and each["limited_by"] for each in rows)
+    assert (process.returncode, left(tmp_path)) == (0, [])
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
+def test_a_signal_leaves_no_temporary_cluster(tmp_path: Path, number: int) -> None:
+    with vary(tmp_path, "--vary stores=1,3 --seconds 60 --rate 10") as process:
+        until(lambda: any(each.endswith("store-1.log") for each in left(tmp_path)), "the first member")
+        os.killpg(process.pid, number)
+        process.communicate()
+    if number == signal.SIGKILL:
+        until(lambda: not left(tmp_path), "the supervisor to delete its cluster")
+    assert (process.returncode, left(tmp_path)) == (130 if number == signal.SIGINT else -number, [])

@@ -1,4 +1,5 @@
-"""`balsa bench`: measure the cluster, or any Kubernetes or etcd. `session` carries out the command line."""
+"""`balsa bench`: measure the cluster, or any Kubernetes or etcd. `session` carries out the command line, and
+`rounds` its repeats."""
 
 from __future__ import annotations
 
@@ -18,6 +19,7 @@ T = TypeVar("T")
 
 MAX_CLIENTS, MAX_OBJECTS, MAX_SECONDS, MAX_RATE = 10_000, 1_000_000, 24 * 3600, 1_000_000
 MAX_SIZE_BYTES, MAX_WRITE_BYTES = 1024**2, 1024**4
+_MAX_REPEATS = 100
 UNITS = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3}
 WORKLOADS = "\n".join(f"  {name:<13}{each.help}" for name, each in plan.WORKLOADS.items())
 EPILOG = f"""\
@@ -26,13 +28,15 @@ workloads (without one: {", ".join(plan.TOUR)}, in about 30 s):
 
 examples:
   balsa bench store-put --clients 1,16,64 --seconds 10 -o json
+  balsa bench store-put --vary stores=1,3,5 --clients 1,16,64 --repeat 3 --report raft.html
+  balsa bench --saved main.json branch.json --max-regression 10%
   balsa bench api-create --fault 'kill store leader' --report bench.html
   balsa bench api-create --kubeconfig kind.yaml --save kind.json; balsa bench api-create --compare kind.json
   balsa bench api-watch --kind configmap --encoding json --watchers 100
   balsa up --hollow-nodes 1000; balsa bench cluster-load --pods 30000 --report load.html
 
-exit status: 0 measured, 1 requests failed, an objective was missed or something is left, 2 wrong usage, 130
-interrupted
+exit status: 0 measured, 1 requests failed, an objective or --max-regression was missed, or something is left, 2
+wrong usage, 130 interrupted
 """
 
 
@@ -48,7 +52,17 @@ def arguments(parser: ArgumentParser) -> None:
     add = results.add_argument
     add("--report", metavar="FILE", help="write an HTML report with charts")
     add("--save", metavar="FILE", help="write the results as JSON, for --compare")
-    add("--compare", metavar="FILE", help="show the results beside saved ones")
+    add("--csv", metavar="FILE", help="write the table as CSV")
+    add = parser.add_argument_group("comparisons").add_argument
+    text = "measure new clusters with each value of a setting of balsa up, as in stores=1,3,5; repeatable"
+    add("--vary", action="append", default=[], metavar="SETTING=V,...", help=text)
+    text = "measure N times, and show the median and the spread"
+    add("--repeat", type=_number(int, 1, _MAX_REPEATS), default=1, metavar="N", help=text)
+    text = "show the results beside saved ones; repeatable"
+    add("--compare", action="append", default=[], metavar="FILE", help=text)
+    add("--saved", nargs="+", default=[], metavar="FILE", help="compare saved results, and measure nothing")
+    text = "fail if a throughput is more than so much below its baseline, beyond the noise"
+    add("--max-regression", type=_percent, metavar="PERCENT", help=text)
     add = parser.add_argument_group("another target than your cluster; no variable chooses one").add_argument
     add("--kubeconfig", metavar="FILE", help="measure the Kubernetes of this file")
     add("--context", metavar="NAME", help="its context (default: the current one)")
@@ -92,6 +106,8 @@ def run(args: Namespace) -> int:
     from cluster.commands.bench import session
 
     try:
+        if args.saved:
+            return session.compare_saved(args)
         return session.clean(args) if args.clean else session.measure(args)
     except (BadUsage, BadPlan) as error:
         complain(str(error))
@@ -131,6 +147,10 @@ def _number(kind: type[int] | type[float], least: float, most: float) -> Callabl
 
 def _seconds(least: float) -> Callable[[str], float]:
     return lambda text: _number(float, least, MAX_SECONDS)(text.removesuffix("s"))
+
+
+def _percent(text: str) -> float:
+    return _number(float, 0, 100)(text.removesuffix("%").strip()) / 100
 
 
 def _bytes(most: int) -> Callable[[str], int]:

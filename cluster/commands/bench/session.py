@@ -11,19 +11,36 @@ import shlex
 import sys
 import time
 from argparse import Namespace
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
+from typing import TextIO
 
 import msgspec
 import uvloop
 
-from cluster.bench import faults, objects, places, plan, report, result, targets, text, verdict
+from cluster.bench import (
+    comparison,
+    comparison_views,
+    faults,
+    objects,
+    places,
+    plan,
+    report,
+    result,
+    targets,
+    text,
+    variants,
+    verdict,
+)
+from cluster.bench.comparison import Row
 from cluster.bench.generator import cancel
 from cluster.bench.plan import API, STORE, BadUsage, Choices, Step
 from cluster.bench.result import Outcome, Result
 from cluster.bench.run import Run, Settings
 from cluster.bench.targets import Target
+from cluster.commands.bench import terminal
+from cluster.commands.bench.rounds import Rounds
 from cluster.commands.hints import as_typed
 from cluster.errors import NO_API, ClusterError
 from cluster.home import Home
@@ -34,8 +51,9 @@ from component_base.program import output
 from component_base.program.redaction import redacted
 
 WARM_UP_SHARE, MAX_WARM_UP_S = 0.2, 2.0
-PROGRESS_INTERVAL_S, LOG_INTERVAL_S = 0.2, 20.0  # on a terminal, and elsewhere
-FRAME_CHARS = 14  # `Progress` puts this many characters around a text
+PROGRESS_INTERVAL_S, FRAME_CHARS = terminal.PROGRESS_INTERVAL_S, terminal.FRAME_CHARS
+LOG_INTERVAL_S = 20.0  # between two lines of progress where there is no terminal
+_THIS_RUN = "this run"
 SPARE_FILES = 100
 NEEDS = {
     "context": "kubeconfig",
@@ -51,23 +69,74 @@ def measure(args: Namespace) -> int:
     anything is measured, and ClusterError.
     """
     settings = _settings(args)
-    baseline = _baseline(args.compare, settings.steps) if args.compare else None
-    report_path, save_path = _place(args.report, files.REPORT_MARK), _place(args.save, result.FILE_MARK)
+    baselines = {name: _baseline(name, settings.steps) for name in args.compare}
+    varied = variants.parse(args.vary)
+    if args.max_regression is not None and not baselines and len(varied) < 2:
+        raise BadUsage("--max-regression needs a baseline: --compare, --saved or --vary")
+    paths = _Paths(args)
     _allow_connections(max(each.clients + each.watchers for each in settings.steps))
-    target = _target(args)
+    target = None if args.vary else _target(args)
     outcome = Outcome(
         command=_command_line(),
-        target=target.name,
+        target=target.name if target else "new Balsa clusters",
         began=time.time(),
         cores=len(os.sched_getaffinity(0)),
         load_average=round(os.getloadavg()[0], 2),
     )
-    screen = _Screen(args.output in output.FOR_PROGRAMS, text.Table(settings.steps, baseline), target.name)
-    if args.kubeconfig and target.api:
+    if args.kubeconfig and target and target.api:
         names = {each.workload for each in settings.steps} - {"api-get"}
         writes = any(plan.WORKLOADS[each].side == API for each in names)
         for warning in targets.warnings(target.api, writes):
             print(f"warning: {warning}", file=sys.stderr)
+    baseline = next(iter(baselines.values()), None)
+    has_repeats = baseline and len({each.step for each in baseline.results}) < len(baseline.results)
+    if target and args.repeat == 1 and len(baselines) < 2 and args.max_regression is None and not has_repeats:
+        return _measure_once(args, settings, target, outcome, baseline, paths)
+    Rounds(settings, outcome, target).measure(variants.in_turns(varied, args.repeat))
+    return _conclude(args, baselines | {_THIS_RUN: outcome}, paths, outcome)
+
+
+def compare_saved(args: Namespace) -> int:
+    """Compare saved results, and return the exit status. Raises BadUsage."""
+    if args.workloads or args.vary or args.fault or args.clean or args.save or args.repeat > 1:
+        raise BadUsage("--saved measures nothing, so it takes only --report, --csv, --max-regression and -o")
+    runs = {name: _saved(name) for name in (*args.compare, *args.saved)}
+    if empty := [name for name, each in runs.items() if not each.results]:
+        raise BadUsage(f"{empty[0]} has no result")
+    if args.max_regression is not None and not comparison.gated(comparison.rows(runs)):
+        raise BadUsage("--max-regression has nothing to compare: no two of these results have the same load")
+    return _conclude(args, runs, _Paths(args), None)
+
+
+def _conclude(args: Namespace, runs: dict[str, Outcome], paths: _Paths, measured: Outcome | None) -> int:
+    """Show the comparison of these runs, of which one may just have been measured, and return the exit status."""
+    rows = comparison.rows(runs)
+    slower = [] if args.max_regression is None else list(comparison.regressions(rows, args.max_regression))
+    decided = verdict.of_comparison(runs, measured, slower)
+    out = sys.stderr if args.output in output.FOR_PROGRAMS else sys.stdout
+    table = [*comparison_views.table(rows), ""] if rows else []
+    _say(out, *table, f"{decided.headline}.", *decided.findings, *(measured.remarks if measured else ()))
+    if args.output in output.FOR_PROGRAMS:
+        document = msgspec.to_builtins(measured) if measured else {}
+        more = {"comparison": list(map(comparison.document, rows)), "regressions": slower}
+        output.print_document(document | more, args.output)
+    if rows:
+        _say(
+            out, *paths.write(measured, rows, lambda: comparison_views.page(rows, [*runs.values()], decided))
+        )
+    return (verdict.status(measured) if measured else 0) or int(bool(slower))
+
+
+def _measure_once(
+    args: Namespace,
+    settings: Settings,
+    target: Target,
+    outcome: Outcome,
+    baseline: Outcome | None,
+    paths: _Paths,
+) -> int:
+    """Measure each step once, and show its row as soon as it is there."""
+    screen = _Screen(args.output in output.FOR_PROGRAMS, text.Table(settings.steps, baseline), target.name)
 
     def show(measured: Result) -> None:
         measured.compared = result.compare(measured, baseline) if baseline else None
@@ -77,12 +146,9 @@ def measure(args: Namespace) -> int:
     screen.say(*text.ending(outcome))
     if args.output in output.FOR_PROGRAMS:
         output.print_document(msgspec.to_builtins(outcome), args.output)
-    if save_path and outcome.results:
-        save_path.write_bytes(result.encode(outcome))
-        screen.say(f"saved: {save_path}")
-    if report_path and outcome.results:
-        report_path.write_text(report.page(outcome, baseline), encoding="utf-8", errors="replace")
-        screen.say(f"report: {report_path}")
+    if outcome.results:
+        rows = comparison.rows(({args.compare[0]: baseline} if baseline else {}) | {_THIS_RUN: outcome})
+        screen.say(*paths.write(outcome, rows, lambda: report.page(outcome, baseline)))
     return verdict.status(outcome)
 
 
@@ -100,6 +166,32 @@ def clean(args: Namespace) -> int:
     if not uvloop.run(remove_all(_target(args))):
         print("no run has left anything")
     return 0
+
+
+class _Paths:
+    """The files that the flags ask for. They are chosen before anything is measured. Raises BadUsage."""
+
+    def __init__(self, args: Namespace) -> None:
+        self._report, self._save = _place(args.report, files.REPORT_MARK), _place(args.save, result.FILE_MARK)
+        self._csv = _place(args.csv, comparison_views.CSV_MARK)
+
+    def write(self, measured: Outcome | None, rows: Sequence[Row], page: Callable[[], str]) -> Iterator[str]:
+        """Write each file, and yield the line that says so."""
+        if self._save and measured and measured.results:
+            self._save.write_bytes(result.encode(measured))
+            yield f"saved: {self._save}"
+        if self._csv:
+            self._csv.write_text(comparison_views.as_csv(rows), encoding="utf-8", errors="replace")
+            yield f"CSV: {self._csv}"
+        if self._report:
+            self._report.write_text(page(), encoding="utf-8", errors="replace")
+            yield f"report: {self._report}"
+
+
+def _say(out: TextIO, *lines: str) -> None:
+    if lines:
+        with suppress(OSError):  # the output is closed, but the cleanup must still run
+            print(*map(as_typed, lines), sep="\n", file=out, flush=True)
 
 
 class _Screen:
@@ -128,8 +220,7 @@ class _Screen:
     def say(self, *lines: str) -> None:
         self._progress.clear()
         self._said_s = time.monotonic()
-        with suppress(OSError):  # the output is closed, but the cleanup must still run
-            print(*map(as_typed, lines), sep="\n", file=self._out, flush=True)
+        _say(self._out, *lines)
 
     async def _show_progress(self, run: Run) -> None:
         warning = ""
@@ -137,17 +228,10 @@ class _Screen:
             await asyncio.sleep(PROGRESS_INTERVAL_S)
             if not warning and (warning := run.overdue()):
                 self._progress.warn(warning)
-            # A line that wraps cannot be written over, and its end is what changes.
-            self._progress.waiting(run.progress()[FRAME_CHARS - _terminal_width() :])
+            self._progress.waiting(terminal.fitting(run.progress()))
             if not sys.stderr.isatty() and time.monotonic() - self._said_s > LOG_INTERVAL_S:
                 self._said_s = time.monotonic()
                 self._progress.say(run.progress())
-
-
-def _terminal_width() -> int:
-    with suppress(OSError, ValueError):
-        return max(os.get_terminal_size(sys.stderr.fileno()).columns or 80, 2 * FRAME_CHARS)
-    return 80
 
 
 def _settings(args: Namespace) -> Settings:
@@ -156,6 +240,10 @@ def _settings(args: Namespace) -> Settings:
     if args.fault and (args.kubeconfig or args.endpoints):
         raise BadUsage(
             "--fault strikes your own cluster only, so it goes with neither --kubeconfig nor --endpoints"
+        )
+    if args.vary and (args.kubeconfig or args.endpoints):
+        raise BadUsage(
+            "--vary starts clusters of its own, so it goes with neither --kubeconfig nor --endpoints"
         )
     if args.fault and plan.CLUSTER_LOAD in args.workloads:
         raise BadUsage("cluster-load takes no --fault; `balsa kill` and `balsa chaos` can run beside it")
@@ -178,7 +266,7 @@ def _sides(args: Namespace) -> list[str]:
     if args.kubeconfig == "":  # an unset shell variable must not select the user's own cluster
         raise BadUsage("--kubeconfig needs a file")
     sides = [side for side, given in ((STORE, args.endpoints), (API, args.kubeconfig)) if given]
-    if sides or not spec_file.is_store_only(Home.find()):
+    if sides or args.vary or not spec_file.is_store_only(Home.find()):
         return sides or [STORE, API]
     for name in args.workloads:
         if name in plan.WORKLOADS and plan.WORKLOADS[name].side == API:
@@ -203,11 +291,15 @@ def _target(args: Namespace) -> Target:
     return Target(" and ".join(names), api, store, login=login)
 
 
-def _baseline(name: str, steps: Sequence[Step]) -> Outcome:
+def _saved(name: str) -> Outcome:
     try:
-        baseline = result.decode(Path(name).read_bytes(), name)
+        return result.decode(Path(name).read_bytes(), name)
     except OSError as error:
         raise BadUsage(f"{name} cannot be read: {error.strerror}") from error
+
+
+def _baseline(name: str, steps: Sequence[Step]) -> Outcome:
+    baseline = _saved(name)
     if not any(map(baseline.result_of, steps)):
         has = "; ".join(str(each.step) for each in baseline.results if each.succeeded) or "no result"
         raise BadUsage(f"{name} has nothing to compare with {steps[0]}. It has {has}")

@@ -17,7 +17,7 @@ from cluster.bench.connection import Client, Failed
 from cluster.bench.etcd import bytes_field, message_field, number_field
 from cluster.bench.grpc import GrpcClient
 from cluster.bench.loads import api_stream
-from cluster.commands.bench import session
+from cluster.commands.bench import rounds, session
 from control_plane.api import protobuf
 from tests.cluster.simulated.servers import gvr
 
@@ -34,7 +34,7 @@ class Servers:
         for name, module in list(sys.modules.items()):
             if name.startswith("cluster.bench") and hasattr(module, "monotonic"):
                 patch.setattr(module, "monotonic", time.monotonic)
-        for module in (session,):
+        for module in (session, rounds):
             patch.setattr(module, "uvloop", SimpleNamespace(run=asyncio.run))
         patch.setattr(meter, "_ticks", lambda: (int(time.monotonic() * 100), int(time.monotonic() * 200)))
         patch.setattr(owner, "new_id", lambda: RUN)

@@ -1,0 +1,129 @@
+"""Shows a comparison: as a table for the terminal, as CSV, and as an HTML page with charts. Pure."""
+
+from __future__ import annotations
+
+import csv
+import io
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from cluster.bench import comparison, report
+from cluster.bench.comparison import Row
+from cluster.bench.plan import Step
+from cluster.bench.result import Outcome
+from cluster.bench.text import NONE
+from cluster.report import page as parts
+from cluster.report.chart import Curve, duration, number
+from cluster.report.markup import Markup, tag
+from cluster.wording import counted
+
+CSV_MARK = re.compile(rb"run,workload,")
+_TEXTS = ("run", "workload", "ratio", "limited by")  # the other columns are numbers
+_LATENCIES = ("p50", "p99")
+_COLOURS = 6
+_FORMULA = ("=", "+", "-", "@", "\t", "\r")  # a spreadsheet would compute a cell that begins so
+
+
+def table(rows: Sequence[Row]) -> list[str]:
+    """Lay out the rows for the terminal. A workload that all share stands above the table."""
+    header, cells = _cells(rows)
+    lines = [[each.upper() for each in header], *cells]
+    widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
+
+    def pad(at: int, cell: str) -> str:
+        return cell.ljust(widths[at]) if header[at] in _TEXTS else cell.rjust(widths[at])
+
+    laid_out = ["  ".join(pad(at, cell) for at, cell in enumerate(line)).rstrip() for line in lines]
+    return [*([] if "workload" in header else [rows[0].step.title]), *laid_out, *_notes(rows)]
+
+
+def as_csv(rows: Sequence[Row]) -> str:
+    records = []
+    for row in rows:
+        record = comparison.document(row)
+        del record["settings"]
+        records.append(record | {name: row.settings.get(name, "") for name in _varied(rows)})
+    writer = csv.DictWriter(out := io.StringIO(), list(records[0]), lineterminator="\n")
+    writer.writeheader()
+    writer.writerows({name: _as_text(value) for name, value in each.items()} for each in records)
+    return out.getvalue()
+
+
+def page(rows: Sequence[Row], runs: Sequence[Outcome], verdict: parts.Verdict) -> str:
+    header, cells = _cells(rows)
+    texts = [at for at, name in enumerate(header) if name in _TEXTS]
+    figures = parts.table(
+        [each if each in _LATENCIES else each.capitalize() for each in header], cells, texts
+    )
+    overview = parts.card(
+        "Comparison" if "workload" in header else rows[0].step.title, figures, *map(parts.note, _notes(rows))
+    )
+    commands = parts.card(
+        "The runs" if len(runs) > 1 else "This run", *(tag("pre", each.command) for each in runs)
+    )
+    facts = [*dict.fromkeys(fact for each in runs for fact in (each.target, f"{each.cores} cores"))]
+    return parts.document("bench", runs[-1].began, facts, verdict, overview, *_charts(rows), commands)
+
+
+def _cells(rows: Sequence[Row]) -> tuple[list[str], list[list[str]]]:
+    columns = {
+        "workload": [each.step.title for each in rows],
+        "run": [each.run for each in rows],
+        **{name: [each.settings.get(name, NONE) for each in rows] for name in _varied(rows)},
+        "clients": [str(each.step.clients) for each in rows],
+        "per second": [_throughput(each) for each in rows],
+        **{name: [_latency(each.latency_ms(name)) for each in rows] for name in _LATENCIES},
+        "errors": [f"{each.failed:,}" for each in rows],
+        "ratio": [_ratio(each) for each in rows],
+        "limited by": [each.limited_by or NONE for each in rows],
+    }
+    for name in ("workload", "run", "ratio"):
+        if len(set(columns[name])) == 1:
+            del columns[name]
+    return list(columns), [list(each) for each in zip(*columns.values(), strict=True)]
+
+
+def _varied(rows: Sequence[Row]) -> list[str]:
+    return list(dict.fromkeys(name for each in rows for name in each.settings))
+
+
+def _throughput(row: Row) -> str:
+    return number(row.per_s) + ("" if row.spread is None else f" ± {row.spread * 100:2.0f} %")
+
+
+def _latency(ms: float | None) -> str:
+    return NONE if ms is None else duration(ms)
+
+
+def _ratio(row: Row) -> str:
+    return "" if row.ratio is None else f"{row.ratio:.2f} ×" + (" (noise)" if row.is_noise else "")
+
+
+def _notes(rows: Sequence[Row]) -> Iterator[str]:
+    if any(each.spread is not None for each in rows):
+        yield "Figures are medians, and ± is half the range of the repeats."
+    if any(each.is_noise for each in rows):
+        yield "A difference is noise if the ranges of the two rows overlap."
+    if any(each.baseline and each.is_noise is None for each in rows):
+        yield "Without --repeat, a difference cannot be told from noise."
+
+
+def _as_text(value: object) -> object:
+    return f"'{value}" if isinstance(value, str) and value.startswith(_FORMULA) else value
+
+
+def _charts(rows: Sequence[Row]) -> Iterator[Markup]:
+    """Yield for each workload a card with one curve for each run and kind of cluster."""
+    drawn: dict[Step, dict[str, list[tuple[float, float, str]]]] = {}
+    for row in sorted(rows, key=lambda each: each.step.clients):
+        if p99_ms := row.latency_ms("p99"):
+            name = ", ".join(filter(None, (row.run, row.results[0].varied))) or "this run"
+            points = drawn.setdefault(replace(row.step, clients=0), {}).setdefault(name, [])
+            points.append((row.per_s, p99_ms, counted(row.step.clients, "client")))
+    for step, by_name in drawn.items():
+        unit = next(each.results[0].unit for each in rows if each.step.title == step.title)
+        curves = [
+            Curve(name, f"series-{at % _COLOURS + 1}", by_name[name]) for at, name in enumerate(by_name)
+        ]
+        yield report.latency_over_throughput(step, unit, curves)
