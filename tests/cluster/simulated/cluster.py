@@ -206,8 +206,10 @@ class SimulatedCluster(Servers, Network):
 
     def _kill(self, pid: int, number: signal.Signals) -> None:
         if number == faults.SIGNAL and (process := self.processes.running.get(pid)):
-            told = self.home.faults / process.plan.name
-            number = signal.SIGKILL if told.exists() and "power_loss" in told.read_text() else number
+            fault_file = self.home.faults / process.plan.name
+            number = (
+                signal.SIGKILL if fault_file.exists() and "power_loss" in fault_file.read_text() else number
+            )
         if pid not in (os.getpid(), SUPERVISOR_PID):
             return self.processes.kill(pid, signal.Signals(number))
         self._takes_over |= number == signal.SIGKILL
