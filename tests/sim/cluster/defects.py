@@ -1,4 +1,4 @@
-"""Defects that show only between components, each planted by changing the source of one function.
+"""Defects that show only between components, each planted by changing the source of a function.
 
 Those of the store by itself are in `tests.chaos.defects`.
 """
@@ -31,6 +31,7 @@ class Defect(NamedTuple):
     function: Callable
     right: str
     wrong: str
+    also: Defect | None = None  # where a second defence would hide it
 
 
 OF_CLUSTER = {
@@ -55,7 +56,12 @@ OF_CLUSTER = {
     # The API server and a controller.
     "quota-is-not-charged": Defect(ResourceQuota._charge_with_retries, "request.dry_run", "True"),
     "eviction-is-not-counted": Defect(eviction._spend, "change, dry_run)", "change, True)"),
-    "collector-trusts-its-cache": Defect(GarbageCollector._owner_state, "if owner is None", "if True"),
+    "collector-trusts-its-cache": Defect(
+        GarbageCollector._owner_state,
+        "if owner is None",
+        "if True",
+        Defect(GarbageCollector._verify_virtual, "await self._live(node.identity) is not None", "False"),
+    ),
     # A controller and the node.
     "controller-deletes-by-force": Defect(PodControl.delete, "uid=uid)", "uid=uid, grace_period_s=0)"),
     "claim-in-use-is-released": Defect(
@@ -73,9 +79,15 @@ def plant(name: str) -> None:
     """Plant a defect for the rest of this process."""
     if name in OF_STORE:
         of_store.plant(name)
-        return
-    function, right, wrong = OF_CLUSTER[name]
+    else:
+        _change_source(OF_CLUSTER[name])
+
+
+def _change_source(defect: Defect) -> None:
+    function, right, wrong, also = defect
     source, made = textwrap.dedent(inspect.getsource(function)), {}
-    assert right in source, f"{function.__qualname__} has changed, so {name} has to be planted anew"
+    assert right in source, f"{function.__qualname__} has changed, so its defect has to be planted anew"
     exec(f"from __future__ import annotations\n{source.replace(right, wrong, 1)}", function.__globals__, made)
     function.__code__ = made[function.__name__].__code__
+    if also is not None:
+        _change_source(also)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+from collections.abc import Callable
 from contextlib import suppress
 
 from certs.kubeconfig import KubeConfig
@@ -30,7 +31,7 @@ class User:
     def __init__(self, history: History, journal: Journal) -> None:
         self.client = Client(KubeConfig.load(PKI / "admin.kubeconfig"), "user")
         self._history, self._journal = history, journal
-        self._made: list[str] = []
+        self._used: list[Callable] = []
 
     async def furnish(self) -> None:
         for kind, obj in workloads.furniture(NODES):
@@ -50,11 +51,10 @@ class User:
                     await self.client.patch(gvr.NODES, meta.name_of(node), {"spec": {"unschedulable": None}})
 
     async def _create(self, number: int, rng: random.Random) -> None:
-        make = rng.choice(workloads.MAKERS)
-        stem = make.__name__.replace("_", "-")
-        if len(self._made) < _MOST_WORKLOADS and stem not in self._made:
-            self._made.append(stem)
-            await self.client.create(*make(f"{stem}-{number}", rng))
+        if len(self._used) < _MOST_WORKLOADS:
+            make = rng.choice([each for each in workloads.MAKERS if each not in self._used])
+            self._used.append(make)
+            await self.client.create(*make(f"{make.__name__.replace('_', '-')}-{number}", rng))
 
     async def _scale(self, _number: int, rng: random.Random) -> None:
         change = {"spec": {"replicas": rng.randint(0, workloads.MAX_REPLICAS)}}
