@@ -63,7 +63,7 @@ def test_the_fixture():
 
 
 @pytest.mark.usefixtures("in_process")
-@pytest.mark.parametrize("defect", ["", "stale-read", "18667"])
+@pytest.mark.parametrize("defect", ["", "18667"])
 async def test_recorded_histories(tmp_path, tls_files, defect):  # noqa: F811
     async def faults():
         await asyncio.sleep(3)

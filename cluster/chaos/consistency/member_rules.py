@@ -12,13 +12,17 @@ from collections.abc import Iterator
 from cluster.chaos.consistency import records as r
 from cluster.chaos.consistency import words
 from cluster.chaos.consistency.key_rules import HighWater
-from cluster.chaos.consistency.records import History, Moment, Operation, Violation
+from cluster.chaos.consistency.records import History, Moment, Operation, Violation, Watch
 
 COMPACTION, HASHES = "compaction", "hashes"
 
 
 def compaction_violations(history: History) -> Iterator[Violation]:
     yield from _still_there(history)
+    for watch, revision in _cancelled(history):
+        if (last := watch.responses[-1]).revision <= revision:
+            text = f"a watch at {watch.route.member} was cancelled for a compaction that it had passed"
+            yield Violation(COMPACTION, text, [words.of_watch(watch), words.of_response(watch, last)])
     readings = sorted(_hashes(history), key=lambda each: each.called)
     for revision, refusal in _refusals(history):
         position = bisect_right(readings, refusal.to_s, key=lambda each: each.called)
@@ -74,9 +78,14 @@ def _refusals(history: History) -> Iterator[tuple[int, Moment]]:
         if each.kind == r.KV and each.outcome == r.COMPACTED:
             asked = [step.revision for step in (*each.success, *each.failure) if step.revision]
             yield min(asked, default=history.watched_revision), words.of_operation(each)
+    for watch, revision in _cancelled(history):
+        opened, ended = words.of_watch(watch), words.of_response(watch, watch.responses[-1])
+        yield revision, Moment(opened.who, watch.called, ended.to_s, f"{opened.text}: {ended.text}")
+
+
+def _cancelled(history: History) -> Iterator[tuple[Watch, int]]:
+    """Yield each watch that was cancelled for a compaction, with the earliest revision that it can have needed."""
     for watch in history.watches:
-        if watch.responses and (last := watch.responses[-1]).kind == r.COMPACTED:
+        if watch.responses and watch.responses[-1].kind == r.COMPACTED:
             shown = [event.kv.mod_revision + 1 for each in watch.responses for event in each.events[-1:]]
-            opened, ended = words.of_watch(watch), words.of_response(watch, last)
-            moment = Moment(opened.who, watch.called, last.at, f"{opened.text}: {ended.text}")
-            yield max([watch.start_revision, *shown]), moment
+            yield watch, max([watch.start_revision, *shown])

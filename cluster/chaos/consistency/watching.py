@@ -13,6 +13,7 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import lru_cache
+from itertools import cycle
 
 from cluster.chaos.consistency import records as r
 from cluster.chaos.consistency.endpoints import Endpoint, GrpcEndpoint, Stream
@@ -26,7 +27,8 @@ _RETRY_S = 0.1
 _PROGRESS_INTERVAL_S = 0.4
 _ALL_WATCHES = -1  # as the ID of a progress notification
 # A member holds 4,096 events for a stream. The crowd's backlog, or its stall, brings more than that.
-_CROWD_WATCHES, _CROWD_BACKLOG_REVISIONS, _CROWD_STALL_S = 64, 120, 2.5
+_CROWD_WATCHES, _CROWD_REVISIONS, _MAX_STALL_S = 64, 120, 10.0
+_MAX_LAG_S = 10.0  # a visitor waits so long for its member to reach its revision
 _CROWD_RECORDED_EVERY = 7
 _CROWD_REST_S = 4.0
 
@@ -45,29 +47,43 @@ def new_watch(
 
 
 async def record_stream(
-    recorder: Recorder, client: Client, watches: Sequence[Watch], seconds: float | None, stall_s: float = 0.0
+    recorder: Recorder, client: Client, watches: Sequence[Watch], seconds: float | None, extra_s: float = 0.0
 ) -> None:
-    """Record watches on one stream until it ends or the time is over. Reading begins after `stall_s`."""
+    """Record watches on one stream until it ends or `seconds` are over. A stream that has shown nothing by then
+    gets `extra_s` more. One with several watches is a crowd, whose reader begins with a stall.
+    """
     requests = [_create_request(recorder, each, number) for number, each in enumerate(watches, 1)]
     recorded = dict(list(enumerate(watches, 1))[::_CROWD_RECORDED_EVERY])
+    loop, asking = asyncio.get_running_loop(), None
     try:
         with suppress(CallFailed, TimeoutError):
             async with (
-                asyncio.timeout(seconds),
+                asyncio.timeout(seconds and seconds + extra_s) as timeout,
                 client.endpoint.watch(requests[0], client.needs_leader) as stream,
             ):
                 for request in requests[1:]:
                     stream.send(request)
                 asking = asyncio.create_task(_ask_for_progress(stream))
-                try:
-                    await asyncio.sleep(stall_s)
-                    while recorded:
-                        _note_response(recorder, recorded, await stream.receive())
-                finally:
-                    asking.cancel()
+                if len(watches) > 1:
+                    await _stall(recorder)
+                until_s = loop.time() + seconds if seconds and extra_s else None
+                while recorded:
+                    _note_response(recorder, recorded, answer := await stream.receive())
+                    if until_s and not answer.get("created") and not timeout.expired():
+                        timeout.reschedule(until_s)
+                        until_s = None
     finally:
+        if asking is not None:
+            asking.cancel()
         for each in watches:
             each.returned = recorder.clock()
+
+
+async def _stall(recorder: Recorder) -> None:
+    """Wait for so many revisions that a crowd's events fill the member's queue, however slow the machine is."""
+    revision, until_s = recorder.revision + _CROWD_REVISIONS, recorder.clock() + _MAX_STALL_S
+    while recorder.revision < revision and recorder.clock() < until_s:  # noqa: ASYNC110
+        await asyncio.sleep(_RETRY_S)
 
 
 def _create_request(recorder: Recorder, watch: Watch, number: int) -> Message:
@@ -153,27 +169,28 @@ class Follower:
 
 
 async def visit(recorder: Recorder, name: str, endpoints: Sequence[Endpoint]) -> None:
-    """Open one short watch after another. One that meets a member which lags is kept until that catches up."""
+    """Open one short watch after another. Those that are ahead of their member wait for it beside the next ones."""
     rng = recorder.random(name)
-    while True:
-        client = Client(name, rng.choice(endpoints), rng.random() < 0.25)
-        start_revision = 0 if rng.random() < 0.15 else draw_revision(recorder, rng)
-        # A watch of all keys from long ago would be shown most of the history again.
-        is_recent = not start_revision or start_revision > recorder.revision - _CROWD_BACKLOG_REVISIONS
-        key = "" if is_recent and rng.random() < 0.6 else rng.choice(KEYS)
-        watch = new_watch(recorder, client, start_revision, key, rng.random() < 0.7)
-        await record_stream(recorder, client, [watch], rng.choice((0.5, 1.0, 2.0, 6.0)))
-        await asyncio.sleep(_RETRY_S)
+    async with asyncio.TaskGroup() as tasks:
+        while True:
+            client = Client(name, rng.choice(endpoints), rng.random() < 0.25)
+            start_revision = 0 if rng.random() < 0.15 else draw_revision(recorder, rng)
+            # A watch of all keys from long ago would be shown most of the history again.
+            is_recent = not start_revision or start_revision > recorder.revision - _CROWD_REVISIONS
+            key = "" if is_recent and rng.random() < 0.6 else rng.choice(KEYS)
+            watch = new_watch(recorder, client, start_revision, key, rng.random() < 0.7)
+            seconds = rng.choice((0.5, 1.0, 1.5))
+            tasks.create_task(record_stream(recorder, client, [watch], seconds, _MAX_LAG_S))
+            await asyncio.sleep(seconds)
 
 
 async def crowd(recorder: Recorder, name: str) -> None:
     """Open one crowded stream after another. They use gRPC, whose flow control tells the member of a stall."""
     rng = recorder.random(name)
     endpoints = [each for each in recorder.endpoints if isinstance(each, GrpcEndpoint)]
-    while True:
+    for backlog in cycle((0, _CROWD_REVISIONS)):
         await asyncio.sleep(_CROWD_REST_S)
         client = Client(name, rng.choice(endpoints), False)
-        backlog = rng.choice((0, _CROWD_BACKLOG_REVISIONS))
         start_revision = max(recorder.revision - backlog, recorder.compact_revision, 1)
         watches = [new_watch(recorder, client, start_revision) for _ in range(_CROWD_WATCHES)]
-        await record_stream(recorder, client, watches, _CROWD_STALL_S + 1.0, _CROWD_STALL_S)
+        await record_stream(recorder, client, watches, 1.5, _MAX_STALL_S)

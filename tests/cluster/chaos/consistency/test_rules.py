@@ -159,14 +159,15 @@ def test_a_previous_value_is_missing_only_after_a_compaction(h, compacted, viola
     assert len(h.verdict()) == violations
 
 
-def cancelled(h, start):
-    h.watch(start).responses.append(Response(h.now, r.COMPACTED, 4))
+def cancelled(h, start, compacted=4):
+    h.watch(start).responses.append(Response(h.now, r.COMPACTED, compacted))
 
 
 MEMBERS = {
     "": lambda h: (h.get("a", at=3, outcome=r.COMPACTED), cancelled(h, 3), h.get("a", at=4)),
     "revision 4 was refused as compacted, which it was not": lambda h: h.get("a", at=4, outcome=r.COMPACTED),
-    "revision 5 was refused as compacted, which it was not": lambda h: cancelled(h, 5),
+    "revision 5 was refused as compacted, which it was not": lambda h: cancelled(h, 5, 6),
+    "a watch at m2 was cancelled for a compaction that it had passed": lambda h: cancelled(h, 4),
     "m1 answered a read from before the compaction to revision 4": lambda h: h.get(
         "a", at=3, results=old(h, 1)
     ),
