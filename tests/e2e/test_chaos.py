@@ -291,6 +291,16 @@ def test_faults_end_with_their_run(site: Site, tmp_path: Path, how: signal.Signa
 
 
 def test_observing_tells_of_a_kill_by_hand_and_of_what_it_has_checked(site: Site, tmp_path: Path) -> None:
+    def leases() -> set[str]:
+        names = site.cluster.kubectl("get", "leases", "-n", "kube-system", "-o", "name").split()
+        return {each for each in names if "balsa-chaos-" in each}
+
+    before = leases()
+    metadata = {"name": "balsa-chaos-left", "generateName": "balsa-chaos-", "namespace": "kube-system"}
+    spec = {"renewTime": "2020-01-01T00:00:00.000000Z"}
+    site.cluster.apply(
+        {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": metadata, "spec": spec}
+    )
     environment = {name: each for name, each in os.environ.items() if name != "PYTHONUNBUFFERED"}
     with subprocess.Popen(
         [sys.executable, "-P", COMMAND, "chaos", "--observe", "--history=history.jsonl"],
@@ -301,7 +311,7 @@ def test_observing_tells_of_a_kill_by_hand_and_of_what_it_has_checked(site: Site
     ) as process:
         try:
             assert process.stdout.readline().startswith("Observing.")
-            until(lambda: "balsa-chaos-" in site.cluster.kubectl("get", "leases", "-A"), "the API is used")
+            until(lambda: any("left" not in each for each in leases() - before), "the API is used")
             os.kill(site.process("store-2")["pid"], signal.SIGKILL)
             assert any("store-2" in line and "was killed" in line for line in process.stdout)
             assert any("store-2 was started again" in line for line in process.stdout)
@@ -314,4 +324,4 @@ def test_observing_tells_of_a_kill_by_hand_and_of_what_it_has_checked(site: Site
     )
     assert "compaction" not in output
     assert [each.name for each in tmp_path.iterdir()] == ["history.jsonl"]
-    assert "balsa-chaos-" not in site.cluster.kubectl("get", "leases", "-A")
+    assert leases() <= before

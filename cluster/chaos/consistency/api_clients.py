@@ -27,7 +27,7 @@ _NAMESPACE, _NAME_PREFIX = "kube-system", "balsa-chaos-"
 _REPLACED = "balsa.dev/replaces"
 _FAILURES = (ClientError, StatusError, OSError)
 _PAUSE_S, _RETRY_S, _TIMEOUT_S = 0.2, 1.0, 5.0
-_ABANDONED_S = 3600.0
+_ABANDONED_S = 300.0
 _MAX_UPDATES = 1000  # that are remembered, to tell how early a Lease can have been written
 _PAGE = 500
 
