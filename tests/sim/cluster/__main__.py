@@ -1,4 +1,4 @@
-"""`make sim-cluster`: see `commands` for the flags."""
+"""`make sim-cluster`: prepares the interpreter before the product is imported, and runs `commands`."""
 
 from __future__ import annotations
 

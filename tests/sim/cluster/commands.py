@@ -150,9 +150,7 @@ def _are_repeated(results: list[Result], args: argparse.Namespace) -> bool:
     steps = [] if args.steps is None else [f"--steps={','.join(map(str, args.steps))}"]
     again = _again(args, *_flags(args), *steps, "--no-shrink", stdout=subprocess.PIPE).stdout
     others = [each.run.seed for each in results if f"{_title(each)}:" not in again]
-    print(
-        f"{len(results) - len(others)} seeds gave the same digest twice, {len(others)} did not {others or ''}"
-    )
+    print(f"{len(results) - len(others)} seeds gave the same digest twice, and these did not: {others}")
     return not others
 
 

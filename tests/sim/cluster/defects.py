@@ -67,7 +67,7 @@ OF_CLUSTER = {
     "claim-in-use-is-released": Defect(
         ClaimProtectionController.reconcile, " and not await self._in_use(claim)", ""
     ),
-    "job-counts-too-early": Defect(counting.count, " - len(waiting)", ""),
+    "job-counts-again": Defect(counting._add_finished, "FINALIZER in meta.finalizers(pod) and ", ""),
     "agent-forgets-containers": Defect(
         PodManager.start, "await self._parts.runtime.list_pod_sandboxes()", "()"
     ),

@@ -73,7 +73,7 @@ class Invariants:
             )
 
     def _apply_shared_rules(self, kind: str, change: Change) -> None:
-        """Apply the rules by which `balsa chaos` judges bindings and elections."""
+        """Apply the rules by which `balsa chaos` checks bindings and elections."""
         verb = "DELETED" if change.new is None else "MODIFIED" if change.old else "ADDED"
         obj, at_s = change.new or change.old, elapsed_s()
         if kind == "Pod":

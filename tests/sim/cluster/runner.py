@@ -55,15 +55,18 @@ def results(booted: Simulation, runs: Iterable[Run], jobs: int = 1) -> Iterator[
 def shrink(booted: Simulation, failed: Result) -> Result:
     """Leave out ever smaller parts of a plan, for as long as the same rule is broken."""
     rule, runs_left = failed.outcome.violation.rule, _MOST_SHRINKING_RUNS
-    size = len(failed.run.steps) // 2
+
+    def better(steps: list[Step]) -> Result:
+        tried = next(results(booted, [failed.run._replace(steps=steps)]))
+        return tried if tried.outcome.violation and tried.outcome.violation.rule == rule else failed
+
+    failed = better([each for each in failed.run.steps if each.at_s <= failed.outcome.virtual_s])
+    size = (len(failed.run.steps) + 1) // 2
     while size:
         end = len(failed.run.steps)
         while end > 0 and (runs_left := runs_left - 1) >= 0:
-            steps, begin = failed.run.steps, max(0, end - size)
-            tried = next(results(booted, [failed.run._replace(steps=steps[:begin] + steps[end:])]))
-            if tried.outcome.violation and tried.outcome.violation.rule == rule:
-                failed = tried
-            end = begin
+            begin = max(0, end - size)
+            failed, end = better(failed.run.steps[:begin] + failed.run.steps[end:]), begin
         size //= 2
     return failed
 

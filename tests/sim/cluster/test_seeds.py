@@ -29,10 +29,10 @@ def test_seeds_pass_and_repeat_themselves(flags):
 @pytest.mark.long
 @pytest.mark.timeout(600)
 def test_a_failing_seed_is_shrunk_and_its_command_replays_it():
-    status, output = _simulate("--plant=eviction-is-not-counted", "--seed=0")
+    status, output = _simulate("--plant=quota-is-not-charged", "--seed=1")
     assert status == 1, output
     *steps, violation = re.findall(r"^  (?!replay)(.+)$", output, re.MULTILINE)
-    assert len(steps) <= 2, output
+    assert {each.split()[-1] for each in steps} == {"create"}, output
     status, trace = _simulate(*shlex.split(re.search(r'replay: make sim-cluster ARGS="(.+)"', output)[1]))
     assert status == 1
     assert violation in trace
