@@ -9,6 +9,7 @@ import pytest
 from store.raft import Limits
 from store.raft.read_index import Reads
 from tests.store.raft.simulated import Outcome, SimulatedCluster
+from tests.tiers import later_cases_slow
 
 
 class SlowCluster(SimulatedCluster):
@@ -41,7 +42,7 @@ def slowed(names, delay_s, **settings):
     return cluster
 
 
-@pytest.mark.parametrize("names", ["ABC", "ABCDE"])
+@pytest.mark.parametrize("names", later_cases_slow(["ABC", "ABCDE"], 1))
 @pytest.mark.parametrize("delay_s", [0.05, 0.3, 0.4, 1.5])
 def test_a_read_takes_a_few_round_trips_at_every_member(names, delay_s):
     cluster = slowed(names, delay_s)
@@ -49,7 +50,7 @@ def test_a_read_takes_a_few_round_trips_at_every_member(names, delay_s):
     cluster.run(4 * delay_s + 0.5, until=lambda: all(each.succeeded for each in reads))
 
 
-@pytest.mark.parametrize("names", ["ABC", "ABCDE"])
+@pytest.mark.parametrize("names", later_cases_slow(["ABC", "ABCDE"], 1))
 @pytest.mark.parametrize("delay_s", [0.1, 0.3, 0.4])
 @pytest.mark.parametrize("seed", range(3))
 def test_a_dead_leader_is_replaced_within_a_few_round_trips(names, delay_s, seed):
@@ -58,7 +59,7 @@ def test_a_dead_leader_is_replaced_within_a_few_round_trips(names, delay_s, seed
     cluster.run(4 * delay_s + 1.0, until=lambda: cluster.leader)
 
 
-@pytest.mark.parametrize("names", ["ABC", "ABCDE"])
+@pytest.mark.parametrize("names", later_cases_slow(["ABC", "ABCDE"], 1))
 @pytest.mark.parametrize("delay_s", [0.6, 0.9, 1.2, 3.0])
 @pytest.mark.parametrize("seed", range(2))
 def test_a_leader_is_found_and_stays_when_a_round_trip_outlasts_the_election_timeout(names, delay_s, seed):
