@@ -47,7 +47,7 @@ def test_the_readme_needs_no_kubectl_and_prints_what_it_shows(unstarted: Project
     path = os.pathsep.join(each for each in os.get_exec_path() if not os.path.lexists(Path(each, "kubectl")))
     output = unstarted.type(f"PATH={shlex.quote(path)}\n{commands.replace('make up', '.venv/bin/balsa up')}")
     assert missing(re.sub(r"(?m)^\$ .*\n", "", _CONSOLE), output) == [], output
-    assert re.search(r"^api-create.* 0$", output, re.MULTILINE), f"requests failed:\n{output}"
+    assert re.search(r"^api-create.* 0  -$", output, re.MULTILINE), f"requests failed:\n{output}"
 
 
 @pytest.mark.core
