@@ -82,12 +82,17 @@ class User:
             await self.client.delete(gvr.PODS, meta.name_of(claim).removeprefix("data-"), "default")
 
     async def release_claims(self) -> None:
-        """Delete the pods that keep deleted claims, since a fault may have kept the user from that."""
+        """Delete the pods that keep deleted claims, since a fault may have kept the user from that.
+
+        A pod that a StatefulSet has scaled away owns its claim. Deleted in the foreground, each waits for the
+        other, as in Kubernetes' `podUsesPVCForDeletion`, until the pod is deleted again in the background.
+        """
         for claim in filter(meta.is_deleting, self._history.list(gvr.PERSISTENT_VOLUME_CLAIMS)):
             pod = self._history.get(gvr.PODS, meta.name_of(claim).removeprefix("data-"), "default")
-            if pod is not None and not meta.is_deleting(pod):
+            if pod is not None and (not meta.is_deleting(pod) or _is_blocked_by(claim, pod)):
                 with suppress(*FAILURES):
-                    await self.client.delete(gvr.PODS, meta.name_of(pod), "default", meta.uid_of(pod))
+                    name, uid = meta.name_of(pod), meta.uid_of(pod)
+                    await self.client.delete(gvr.PODS, name, "default", uid, propagation="Background")
 
     async def _delete_namespace(self, _number: int, _rng: random.Random) -> None:
         await self.client.delete(gvr.NAMESPACES, DOOMED)
@@ -130,6 +135,11 @@ class User:
         """Draw one of the user's objects, or none if there is none."""
         found = [(kind, each) for kind in kinds for each in self._history.list(kind) if _is_fair_game(each)]
         return rng.sample(found, min(1, len(found)))
+
+
+def _is_blocked_by(claim: Object, pod: Object) -> bool:
+    owners = [each["uid"] for each in claim["metadata"].get("ownerReferences", ())]
+    return meta.uid_of(pod) in owners and "foregroundDeletion" in pod["metadata"].get("finalizers", ())
 
 
 def _is_fair_game(obj: Object) -> bool:
