@@ -18,6 +18,7 @@ from tests.waiting import until
 
 pytestmark = pytest.mark.skipif(not kubectls.found(), reason="kubectl is not installed")
 SMALL = ("--stores=1", "--apiservers=1", "--schedulers=1", "--controller-managers=1", "--nodes=1")
+WEEKLY = {"store-1", "apiserver-1"}
 CONTAINER = "jsonpath={.status.containerStatuses[0].containerID}"
 
 
@@ -39,17 +40,19 @@ def test_up_repairs_certificates_and_tells_of_a_restore(
         container = kubectl("get", "pod/sleeper", "-o", CONTAINER)
         before = {row["pid"] for row in cluster.status()["processes"]}
 
+        def restarted() -> set[str]:
+            return {row["name"] for row in cluster.status()["processes"] if row["pid"] not in before}
+
         expire(cluster.home / "pki", monkeypatch)
         unfinished_restore.mark(Home(cluster.home), "v1")
         assert "balsa restore v1` again" in cluster.balsa("up")
 
-        until(
-            lambda: not before & {row["pid"] for row in cluster.status()["processes"]}, "all have restarted"
-        )
+        until(lambda: restarted() == WEEKLY, "those with weekly certificates have restarted")
         until(
             lambda: kubectl.run("exec", "sleeper", "--", "true").returncode == 0, "exec, through API and node"
         )
         assert kubectl("get", "pod/sleeper", "-o", CONTAINER) == container
+        assert restarted() == WEEKLY
         assert "balsa restore v1` again" in cluster.balsa("status")
     finally:
         cluster.balsa("down", check=False)
