@@ -100,9 +100,8 @@ class Run:
         await self._reach()
         for each in SIGNALS:
             asyncio.get_running_loop().add_signal_handler(each, self._interrupt)
-        if (
-            self._outcome.interrupted
-        ):  # the caller's own handler had a signal while the target was being reached
+        # The caller's own handler may have had a signal while the target was being reached.
+        if self._outcome.interrupted:
             return
         steps = self._cancellable = asyncio.create_task(self._steps())
         try:

@@ -34,6 +34,7 @@ class Rounds:
         self._budget = Budget(settings.max_write_bytes)
         self._progress = Progress(sys.stderr, time.monotonic())
         self._planned = 0
+        self._needs_api = any(WORKLOADS[each.workload].side != STORE for each in settings.steps)
 
     def measure(self, turns: Sequence[Variant]) -> None:
         """Take these turns until one fails or a signal comes. Raises ClusterError if nothing could be measured."""
@@ -52,8 +53,8 @@ class Rounds:
                 break
         self._outcome.remarks = list(dict.fromkeys(self._outcome.remarks))
         if self._target is not None:
-            has_api = any(WORKLOADS[each.workload].side != STORE for each in self._settings.steps)
-            self._outcome.remarks += self._budget.remarks(has_journal=bool(self._target.own) and has_api)
+            has_journal = bool(self._target.own) and self._needs_api
+            self._outcome.remarks += self._budget.remarks(has_journal=has_journal)
 
     @contextmanager
     def _noting_signals(self) -> Iterator[None]:
@@ -75,12 +76,10 @@ class Rounds:
         if self._target is not None:
             yield self._target
             return
-        needs_api = any(WORKLOADS[each.workload].side != STORE for each in self._settings.steps)
+        is_store_only = not self._needs_api and set(variant) == {"stores"}
         cluster = ExitStack()
         with self._progress.during(self._line(variant, "starting a cluster")):
-            home = cluster.enter_context(
-                variants.running(variant, not needs_api and set(variant) == {"stores"})
-            )
+            home = cluster.enter_context(variants.running(variant, is_store_only))
         try:
             yield targets.in_home(home)
         finally:
