@@ -7,6 +7,7 @@ import platform
 import statistics
 import subprocess
 import sys
+import sysconfig
 import time
 from collections.abc import Sequence
 from pathlib import Path
@@ -63,6 +64,7 @@ def machine() -> dict[str, Any]:
         "cpu": _cpu(),
         "kernel": platform.release(),
         "python": platform.python_version(),
+        "python build": _python_build(),
         "C extension": native.extension is not None,
     }
 
@@ -72,6 +74,15 @@ def git(*words: str) -> str:
         ["git", *words], capture_output=True, text=True, check=False, cwd=RESULTS.parents[1]
     )
     return done.stdout.strip()
+
+
+def _python_build() -> str:
+    """Describe how this Python was built, which changes its speed by up to a quarter."""
+    arguments = sysconfig.get_config_var("CONFIG_ARGS") or ""
+    if sys.base_prefix == "/usr":  # a distribution's recorded arguments may be those of another of its builds
+        return f"the package of {platform.freedesktop_os_release()['PRETTY_NAME']}"
+    profiled = "with" if "--enable-optimizations" in arguments else "without"
+    return f"built by {platform.python_compiler().strip()} {profiled} profile-guided optimisation"
 
 
 def _cpu() -> str:

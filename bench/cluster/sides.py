@@ -5,6 +5,7 @@ Kubernetes has one etcd and one process of each kind, with the limits of its cli
 
 from __future__ import annotations
 
+import shutil
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
@@ -40,9 +41,18 @@ def balsa(code: Code, nodes: int, *flags: str) -> Iterator[Cluster]:
 
 @contextmanager
 def kubernetes(code: Code, nodes: int) -> Iterator[Cluster]:
-    with code.home() as home, ExitStack() as stack:
-        code.balsa(home, "up", "--stores=1", "--nodes=0", "--hollow-nodes=1")  # for certificates and ports
+    with code.home() as home, kubernetes_in(home, code, nodes) as cluster:
+        yield cluster
+
+
+@contextmanager
+def kubernetes_in(home: Home, code: Code, nodes: int) -> Iterator[Cluster]:
+    """Start a new Kubernetes. The first in a directory leaves its certificates and ports there for the next."""
+    if spec_file.load(home) is None:
+        code.balsa(home, "up", "--stores=1", "--nodes=0", "--hollow-nodes=1")
         code.balsa(home, "down")
+    with ExitStack() as stack:
+        stack.callback(shutil.rmtree, home.root / "etcd")
         spec, hollow, began_s = spec_file.load(home), hollow_node.PROCESS, time.monotonic()
         assert spec is not None
         pids = servers.start_servers(stack, home, spec)

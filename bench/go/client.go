@@ -51,12 +51,14 @@ type client struct {
 	host     string
 }
 
-func newClient(contentType string) *client {
+// newClient makes a client that offers only these protocols in its handshake, or by default HTTP/2 and 1.1.
+func newClient(contentType string, protocols ...string) *client {
 	file := must(clientcmd.LoadFromFile(*kubeconfig))
 	check(clientcmd.ResolveLocalPaths(file))
 	config := must(clientcmd.NewDefaultClientConfig(*file, nil).ClientConfig())
 	config.ContentType, config.QPS, config.DisableCompression = contentType, -1, !*withGzip
 	config.UserAgent, config.WarningHandler = "load", rest.NoWarnings{}
+	config.NextProtos = protocols
 	config.Dial = (&net.Dialer{}).DialContext // client-go shares no transport that has its own dialer
 	config.Proxy = func(*http.Request) (*url.URL, error) { return nil, nil }
 	transport := must(rest.HTTPClientFor(config))
@@ -70,10 +72,10 @@ func newClient(contentType string) *client {
 }
 
 // newClients returns clients that are connected already.
-func newClients(count int, contentType string) []*client {
+func newClients(count int, contentType string, protocols ...string) []*client {
 	clients := make([]*client, count)
 	for i := range clients {
-		clients[i] = newClient(contentType)
+		clients[i] = newClient(contentType, protocols...)
 		check(clients[i].read("/version", plainJSON))
 	}
 	return clients

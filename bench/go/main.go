@@ -51,6 +51,11 @@ type load struct {
 	run         func(*driver)
 }
 
+// isCalled tells whether a name is that of the load, of its group, or the part of its name before the slash.
+func (l load) isCalled(name string) bool {
+	return l.name == name || l.group == name || strings.HasPrefix(l.name, name+"/")
+}
+
 // The definitions come last in their group, since they slow down every later deletion of a namespace.
 var loads = []load{
 	{"pods", "pods", wholeCluster},
@@ -63,10 +68,19 @@ var loads = []load{
 	{"others", "secrets", secrets},
 	{"others", "crds", definitions},
 	{"requests", "lists", lists},
-	{"requests", "gets", gets},
-	{"requests", "watches", watches},
-	{"requests", "updates", updates},
-	{"requests", "creates", creates},
+	{"requests", "gets/configmap-64", getConfigMaps},
+	{"requests", "gets/pod-16", getPods},
+	{"requests", "watches/configmap-100", watchConfigMaps},
+	{"requests", "watches/json-100", watchAsJSON},
+	{"requests", "watches/pod-10", watchPods},
+	{"requests", "updates/pod-status-16", patchStatuses},
+	{"requests", "updates/apply-16", applyDeployments},
+	{"requests", "creates/configmap-1", creates("create ConfigMap", 1, protobuf, createConfigMap)},
+	{"requests", "creates/configmap-64", creates("create ConfigMap", 64, protobuf, createConfigMap)},
+	{"requests", "creates/pod-1", creates("create pod", 1, protobuf, createPod)},
+	{"requests", "creates/pod-16", creates("create pod", 16, protobuf, createPod)},
+	{"requests", "creates/pod-json-16", creates("create pod, JSON", 16, plainJSON, createPod)},
+	{"requests", "creates/custom-16", createCustomResources},
 }
 
 func main() {
@@ -96,7 +110,7 @@ func main() {
 // choose returns the loads that are named or whose group is, in the order of the table.
 func choose(names []string) ([]load, error) {
 	for _, name := range names {
-		if !slices.ContainsFunc(loads, func(each load) bool { return each.name == name || each.group == name }) {
+		if !slices.ContainsFunc(loads, func(each load) bool { return each.isCalled(name) }) {
 			var known []string
 			for _, each := range loads {
 				known = append(known, fmt.Sprintf("%s (%s)", each.name, each.group))
@@ -105,7 +119,7 @@ func choose(names []string) ([]load, error) {
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(loads), func(each load) bool {
-		return !slices.Contains(names, each.name) && !slices.Contains(names, each.group)
+		return !slices.ContainsFunc(names, each.isCalled)
 	}), nil
 }
 

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"path"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -49,6 +51,11 @@ func newDriver() *driver {
 	d.observer = newObserver()
 	d.observer.untilQuiet()
 	return d
+}
+
+// ownNamespace creates a namespace that is named after the load.
+func (d *driver) ownNamespace() string {
+	return d.admin.newNamespace(strings.ReplaceAll(d.load.name, "/", "-"))
 }
 
 // measure runs work, which returns when the phase is ready, and counts until the last write that it caused.
@@ -94,7 +101,7 @@ func (d *driver) print(
 	for name, value := range figures {
 		figures[name] = math.Round(value*1e3) / 1e3
 	}
-	line := result{d.load.group, d.load.name + "/" + phase, title, epoch(began), epoch(ended), figures, events}
+	line := result{d.load.group, path.Join(d.load.name, phase), title, epoch(began), epoch(ended), figures, events}
 	check(json.NewEncoder(os.Stdout).Encode(line))
 }
 

@@ -17,6 +17,8 @@ import (
 const (
 	warmUpShare = 5 // a fifth of the duration comes before it, and is not counted
 	rowPause    = 300 * time.Millisecond
+	readObjects = 50
+	onlyRow     = "" // of a load that has no other, and gives it its name
 )
 
 // A request is given its client, that client's index, and a number that no other request of the run has.
@@ -24,28 +26,35 @@ type request func(c *client, index, serial int) error
 
 var serials atomic.Int64
 
-func gets(d *driver) {
-	const count = 50
-	space, clients := d.admin.newNamespace("gets"), newClients(64, protobuf)
-	d.createPods(space, count)
-	forEach(d.clients, count, func(c *client, i int) error { return createConfigMap(space)(c, 0, i) })
-	d.rate("configmap-64", "get ConfigMap", clients, func(c *client, _, i int) error {
-		return errorOf(c.CoreV1().ConfigMaps(space).Get(ctx, nth("map", i%count), get))
-	})
-	d.rate("pod-16", "get pod", clients[:16], func(c *client, _, i int) error {
-		return errorOf(c.CoreV1().Pods(space).Get(ctx, nth("pod", i%count), get))
+func getConfigMaps(d *driver) {
+	space := d.ownNamespace()
+	forEach(d.clients, readObjects, func(c *client, i int) error { return createConfigMap(space)(c, 0, i) })
+	d.rate(onlyRow, "get ConfigMap", newClients(64, protobuf), func(c *client, _, i int) error {
+		return errorOf(c.CoreV1().ConfigMaps(space).Get(ctx, nth("map", i%readObjects), get))
 	})
 }
 
-// updates gives each client an object of its own, and changes it with every request.
-func updates(d *driver) {
-	space, clients := d.admin.newNamespace("updates"), newClients(16, protobuf)
+func getPods(d *driver) {
+	space := d.ownNamespace()
+	d.createPods(space, readObjects)
+	d.rate(onlyRow, "get pod", newClients(16, protobuf), func(c *client, _, i int) error {
+		return errorOf(c.CoreV1().Pods(space).Get(ctx, nth("pod", i%readObjects), get))
+	})
+}
+
+// patchStatuses gives each client a pod of its own, and changes it with every request.
+func patchStatuses(d *driver) {
+	space, clients := d.ownNamespace(), newClients(16, protobuf)
 	d.createPods(space, len(clients))
-	d.rate("pod-status-16", "patch a pod's status", clients, func(c *client, own, i int) error {
+	d.rate(onlyRow, "patch a pod's status", clients, func(c *client, own, i int) error {
 		body := fmt.Appendf(nil, `{"status":{"conditions":[{"type":"example.com/Checked","status":"True","message":"%d"}]}}`, i)
 		return errorOf(c.CoreV1().Pods(space).Patch(ctx, nth("pod", own), types.StrategicMergePatchType, body, patch, "status"))
 	})
-	d.rate("apply-16", "server-side apply of a Deployment", clients, func(c *client, own, i int) error {
+}
+
+func applyDeployments(d *driver) {
+	space, clients := d.ownNamespace(), newClients(16, protobuf)
+	d.rate(onlyRow, "server-side apply of a Deployment", clients, func(c *client, own, i int) error {
 		made := pausedDeployment(nth("app", own), i)
 		return errorOf(c.AppsV1().Deployments(space).Patch(ctx, made.Name, types.ApplyPatchType, must(json.Marshal(made)), apply))
 	})
@@ -59,17 +68,16 @@ func pausedDeployment(name string, revision int) *appsv1.Deployment {
 	return made
 }
 
-func creates(d *driver) {
-	space, clients := d.admin.newNamespace("creates"), newClients(64, protobuf)
-	d.rate("configmap-1", "create ConfigMap", clients[:1], createConfigMap(space))
-	d.rate("configmap-64", "create ConfigMap", clients, createConfigMap(space))
-	d.rate("pod-1", "create pod", clients[:1], createPod(space))
-	d.rate("pod-16", "create pod", clients[:16], createPod(space))
-	d.rate("pod-json-16", "create pod, JSON", newClients(16, plainJSON), createPod(space))
+// creates returns a load in which so many clients create objects.
+func creates(title string, clients int, contentType string, post func(space string) request) func(*driver) {
+	return func(d *driver) { d.rate(onlyRow, title, newClients(clients, contentType), post(d.ownNamespace())) }
+}
 
+func createCustomResources(d *driver) {
+	space, clients := d.ownNamespace(), newClients(16, protobuf)
 	kind, spec := custom{prefix + "rules.example.com", "Widget"}, ruledSpec()
 	check(kind.define(d.admin, ruledSchema()))
-	for _, c := range clients[:16] { // each may have another API server
+	for _, c := range clients { // each may have another API server
 		poll(func() bool { return c.read(kind.path(space), plainJSON) == nil })
 	}
 	post := func(c *client, _, i int) error {
@@ -82,7 +90,7 @@ func creates(d *driver) {
 		check(post(clients[0], 0, int(serials.Add(1))))
 		return time.Since(began) < time.Second
 	})
-	d.rate("custom-16", "create custom resource with CEL rules, JSON", clients[:16], post)
+	d.rate(onlyRow, "create custom resource with CEL rules, JSON", clients, post)
 }
 
 func createConfigMap(space string) request {

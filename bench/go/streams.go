@@ -37,19 +37,31 @@ func lists(d *driver) {
 	d.rate("table", title+" as a table", one, as(table))
 }
 
-func watches(d *driver) {
-	space := d.admin.newNamespace("watches")
+func watchConfigMaps(d *driver) {
+	d.countEvents("ConfigMap events, %d watchers that only count them", newClients(100, protobuf), protobuf, skipFrame)
+}
+
+// watchAsJSON watches as the clients of Python, Java and Node.js do.
+func watchAsJSON(d *driver) {
+	clients := newClients(100, plainJSON, "http/1.1")
+	d.countEvents("ConfigMap events as JSON on HTTP/1.1, %d such watchers", clients, plainJSON, skipLine)
+}
+
+func (d *driver) countEvents(title string, clients []*client, accept string, skip func(*bufio.Reader) error) {
+	space := d.ownNamespace()
 	version := must(d.admin.CoreV1().ConfigMaps(space).List(ctx, metav1.ListOptions{})).ResourceVersion
 	path := "/api/v1/namespaces/" + space + "/configmaps?watch=true&resourceVersion="
-	d.deliver("configmap-100", "ConfigMap events, %d watchers that only count them", 100, version, createConfigMap(space),
-		func(c *client, version string) (func() bool, func()) {
-			body := must(c.open(path+version, protobuf))
-			frames := bufio.NewReader(body)
-			return func() bool { return skipFrame(frames) == nil }, func() { body.Close() }
-		})
+	d.deliver(title, clients, version, createConfigMap(space), func(c *client, version string) (func() bool, func()) {
+		body := must(c.open(path+version, accept))
+		events := bufio.NewReader(body)
+		return func() bool { return skip(events) == nil }, func() { body.Close() }
+	})
+}
 
-	version = must(d.admin.CoreV1().Pods(space).List(ctx, metav1.ListOptions{})).ResourceVersion
-	d.deliver("pod-10", "pod events, %d watchers", 10, version, createPod(space),
+func watchPods(d *driver) {
+	space := d.ownNamespace()
+	version := must(d.admin.CoreV1().Pods(space).List(ctx, metav1.ListOptions{})).ResourceVersion
+	d.deliver("pod events, %d watchers", newClients(10, protobuf), version, createPod(space),
 		func(c *client, version string) (func() bool, func()) {
 			stream := must(c.CoreV1().Pods(space).Watch(ctx, metav1.ListOptions{ResourceVersion: version}))
 			return func() bool { return (<-stream.ResultChan()).Type == watch.Added }, stream.Stop
@@ -57,10 +69,11 @@ func watches(d *driver) {
 }
 
 // deliver measures the events a second that watchers get from one writer, until each has got all of them.
-func (d *driver) deliver(row, title string, watchers int, version string, write request, open watcher) {
+func (d *driver) deliver(title string, clients []*client, version string, write request, open watcher) {
 	var delivered, written atomic.Int64
 	var isOver atomic.Bool
-	for _, c := range newClients(watchers, protobuf) {
+	watchers := len(clients)
+	for _, c := range clients {
 		next, stop := open(c, version)
 		defer stop()
 		go func() {
@@ -68,7 +81,7 @@ func (d *driver) deliver(row, title string, watchers int, version string, write 
 				delivered.Add(1)
 			}
 			if !isOver.Load() {
-				log.Fatalf("%s: a watch has ended early", row)
+				log.Fatalf("%s: a watch has ended early", d.load.name)
 			}
 		}()
 	}
@@ -82,7 +95,7 @@ func (d *driver) deliver(row, title string, watchers int, version string, write 
 		return latencies
 	}
 	writeFor(*duration / warmUpShare)
-	d.count(row, fmt.Sprintf(title, watchers), watchers, func() []time.Duration { return writeFor(*duration) })
+	d.count(onlyRow, fmt.Sprintf(title, watchers), watchers, func() []time.Duration { return writeFor(*duration) })
 }
 
 // skipFrame reads one event of a protobuf watch, which has its length before it.
@@ -92,4 +105,9 @@ func skipFrame(frames *bufio.Reader) error {
 		return err
 	}
 	return errorOf(frames.Discard(4 + int(binary.BigEndian.Uint32(head))))
+}
+
+// skipLine reads one event of a JSON watch, which has to fit into the reader's buffer.
+func skipLine(lines *bufio.Reader) error {
+	return errorOf(lines.ReadSlice('\n'))
 }

@@ -1,5 +1,5 @@
-"""The driver `loads`. Each group of loads gets a new cluster of each side in each round, and the side that begins
-changes from round to round. docs/maintainers/benchmarks.md describes the variables.
+"""The driver `loads`. Each load gets a new cluster of each side in each round, and the side that begins changes
+from round to round. docs/maintainers/benchmarks.md describes the variables.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ def run() -> dict[str, Any]:
     with starters(names) as starts:
         for number in range(ROUNDS):
             for group, loads in groups.items():
-                rounds.append(take(starts, number, group, [f"-loads={','.join(loads)}", *flags]))
+                rounds.append(take(starts, number, group, flags, loads))
                 found["medians"] = medians.of(rounds)
                 report.write("loads", found)
     print(*medians.summary(found["medians"]), sep="\n")
@@ -52,10 +52,13 @@ def run() -> dict[str, Any]:
 def starters(names: Sequence[str]) -> Iterator[dict[str, Start]]:
     """Yield for each of these sides the function that starts a cluster with a number of simulated nodes."""
     _check(names)
-    with (versions.both if BASELINE in names else versions.alone)() as codes:
+    with (
+        (versions.both if BASELINE in names else versions.alone)() as codes,
+        codes[versions.TODAY].home() as certificates,
+    ):
         known = {
             OURS: partial(sides.balsa, codes[versions.TODAY]),
-            KUBERNETES: partial(sides.kubernetes, codes[versions.TODAY]),
+            KUBERNETES: partial(sides.kubernetes_in, certificates, codes[versions.TODAY]),
             BASELINE: lambda nodes: sides.balsa(codes[versions.BASELINE], nodes),
         }
         yield {name: known[name] for name in names}
@@ -71,12 +74,16 @@ def _check(names: Iterable[str]) -> None:
         print(f"Balsa is measured as pure Python: {native.why_not}.")
 
 
-def take(starts: Mapping[str, Start], number: int, group: str, flags: Sequence[str]) -> Round:
-    """Measure one round of a group on each side. `number` counts from 0."""
-    found = {}
-    for side in reversed(list(starts)) if number % 2 else starts:
-        print(f"{group}, round {number + 1}, {side}", flush=True)
-        found[side] = _measure(starts[side], NODES[group], flags)
+def take(
+    starts: Mapping[str, Start], number: int, group: str, flags: Sequence[str], loads: Sequence[str] = ()
+) -> Round:
+    """Measure one round of a group's loads, or only of `loads`, on each side. `number` counts from 0."""
+    found: Round = {side: {} for side in starts}
+    for load in loads or program.groups(group)[group]:
+        for side in reversed(list(starts)) if number % 2 else starts:
+            print(f"{load}, round {number + 1}, {side}", flush=True)
+            found[side].pop(START, None)  # the last cluster's start counts, and is the last row
+            found[side] |= _measure(starts[side], NODES[group], [*flags, f"-loads={load}"])
     return found
 
 

@@ -9,15 +9,17 @@ _OPENING = "<!-- bench:"
 _BLOCK = re.compile(rf"{_OPENING}([\w-]+) -->(?:(?!{_OPENING}).)*?<!-- /bench -->", re.DOTALL)
 
 
-def rewrite(page: str, blocks: Mapping[str, str]) -> str:
+def rewrite(page: str, blocks: Mapping[str, str | None]) -> str:
     """Fill each block of the page. A marker that begins its line gets paragraphs, and another a part of a sentence.
 
-    Raises ValueError for a marker that is unknown or not closed.
+    A block whose text is None stays as it is. Raises ValueError for a marker that is unknown or not closed.
     """
 
     def filled(found: re.Match[str]) -> str:
         if (name := found[1]) not in blocks:
             raise ValueError(f"there is no block {name}; there are {', '.join(blocks)}")
+        if blocks[name] is None:
+            return found[0]
         gap = "\n\n" if page[found.start() - 1 : found.start()] in ("", "\n") else ""
         return f"{_OPENING}{name} -->{gap}{blocks[name]}{gap}<!-- /bench -->"
 

@@ -18,7 +18,8 @@ from pathlib import Path
 from typing import Any
 
 from bench import report
-from bench.loads import rounds
+from bench.loads import program, rounds
+from bench.loads.medians import Round
 from bench.page import markers, tables
 from bench.page.tables import Saved
 from bench.versions import ROOT
@@ -48,18 +49,20 @@ def run() -> dict[str, Any]:
     parts = list(filter(None, os.environ.get("BENCH_PARTS", ",".join(_PARTS)).split(",")))
     if unknown := set(parts) - set(_PARTS):
         raise SystemExit(f"no such part: {', '.join(unknown)}; there are {', '.join(_PARTS)}")
+    loads = program.groups(os.environ.get("BENCH_LOADS", ",".join(rounds.NODES)))
+    parts = [each for each in parts if each in loads or each in _DRIVERS]
     stamp = _stamp()
     name = f"performance-page-{stamp['commit']}-{_digest(json.dumps(stamp))}"
     saved: Saved = report.read(name) or {"stamp": stamp, "rounds": {}, "drivers": {}}
-    _rewrite(saved)
+    _rewrite(parts, saved)
     failed = []
     with rounds.starters([rounds.OURS, rounds.KUBERNETES]) as starts:
-        for part in steps(parts, saved, rounds.ROUNDS):
+        for part in steps(parts, saved, rounds.ROUNDS, loads):
             if _stamp() != stamp:
                 raise SystemExit("the code has changed during the measurement")
-            if _measure(part, saved, starts):
+            if _measure(part, saved, starts, loads.get(part, ())):
                 report.write(name, saved)
-                _rewrite(saved)
+                _rewrite(parts, saved)
             else:
                 failed.append(part)
     if failed:
@@ -67,12 +70,18 @@ def run() -> dict[str, Any]:
     return saved
 
 
-def steps(parts: Sequence[str], saved: Saved, count: int) -> list[str]:
+def steps(
+    parts: Sequence[str], saved: Saved, count: int, loads: Mapping[str, Sequence[str]] | None = None
+) -> list[str]:
     """List what is left to measure: a round of each group of loads, the start, the other rounds, and the rest."""
+
+    def rounds_of(group: str) -> int:
+        taken = saved["rounds"].get(group, ())
+        return min(_counts(taken, loads[group]).values()) if loads else len(taken)
 
     def of_round(number: int) -> Iterator[str]:
         groups = (each for each in parts if each in rounds.NODES)
-        return (each for each in groups if len(saved["rounds"].get(each, ())) <= number)
+        return (each for each in groups if rounds_of(each) <= number)
 
     drivers = [each for each in parts if each in _DRIVERS and each not in saved["drivers"]]
     return [
@@ -83,7 +92,13 @@ def steps(parts: Sequence[str], saved: Saved, count: int) -> list[str]:
     ]
 
 
-def _measure(part: str, saved: Saved, starts: Mapping[str, rounds.Start]) -> bool:
+def _counts(taken: Sequence[Round], loads: Sequence[str]) -> dict[str, int]:
+    """Count the rounds that have each of these loads. A row is named after its load, or is one of its phases."""
+    names = [{*each[rounds.OURS], *(name.rpartition("/")[0] for name in each[rounds.OURS])} for each in taken]
+    return {load: sum(load in each for each in names) for load in loads}
+
+
+def _measure(part: str, saved: Saved, starts: Mapping[str, rounds.Start], loads: Sequence[str]) -> bool:
     """Add one step to the results, and return whether it succeeded. Its failure does not end the others."""
     began_s = time.monotonic()
     try:
@@ -91,7 +106,9 @@ def _measure(part: str, saved: Saved, starts: Mapping[str, rounds.Start]) -> boo
             saved["drivers"][part] = _run_driver(*_DRIVERS[part])
         else:
             taken = saved["rounds"].setdefault(part, [])
-            taken.append(rounds.take(starts, len(taken), part, [f"-loads={part}"]))
+            counts = _counts(taken, loads)
+            number = min(counts.values())
+            taken.append(rounds.take(starts, number, part, [], [it for it in loads if counts[it] == number]))
     except (subprocess.CalledProcessError, AssertionError):
         traceback.print_exc()
         return False
@@ -114,12 +131,12 @@ def _run_driver(driver: str, variables: Mapping[str, str]) -> dict[str, Any]:
     return report.read(driver)
 
 
-def _rewrite(saved: Saved) -> None:
+def _rewrite(parts: Sequence[str], saved: Saved) -> None:
     chosen = os.environ.get("BENCH_PAGE")
     if not chosen and rounds.SCALE != 1:
         raise SystemExit("a trial with BENCH_SCALE needs BENCH_PAGE, which names a copy of the page")
     for page in [Path(chosen)] if chosen else _PAGES:
-        page.write_text(markers.rewrite(page.read_text(), tables.blocks(saved)))
+        page.write_text(markers.rewrite(page.read_text(), tables.blocks_of(parts, saved)))
 
 
 def _stamp() -> dict[str, Any]:

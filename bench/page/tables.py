@@ -6,7 +6,7 @@ Every row that was measured is shown. A ratio by which Balsa loses is bold.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from statistics import median_low
 from typing import Any
 
@@ -19,6 +19,12 @@ _UNMEASURED = "an unmeasured number of times"
 _DELETES_NAMESPACES = re.compile(r"delete .*namespace")  # Kubernetes waits 5 s before it empties one
 _SIDES = (OURS, "kubernetes")
 _GROUPS = ("pods", "others", "requests")
+# The parts that fill each block, unless it is one of the loads.
+_FILLED_BY = {
+    **{each: (each,) for each in ("cores", "store", "faults", "growth")},
+    "cluster": ("start", "commands", "real-pods", "envtest"),
+    "network": ("dns", "services", "egress", "ingress"),
+}
 
 # "stamp": the commit and the machine; "rounds": those of each group of loads; "drivers": each other part's
 Saved = dict[str, Any]
@@ -54,15 +60,29 @@ def blocks(saved: Saved) -> dict[str, str]:
     }
 
 
+def blocks_of(parts: Collection[str], saved: Saved) -> dict[str, str | None]:
+    """Return the blocks that these parts fill, and None for the others. Each table that may outlast the stamp of
+    the loads names its own commit."""
+    stamp = saved["stamp"]
+    origin = f"\n\nThis is of commit {stamp['commit']}, on {stamp['cpu']} with Python {stamp['python']}."
+    found: dict[str, str | None] = {}
+    for name, text in blocks(saved).items():
+        is_filled = any(each in parts for each in _FILLED_BY.get(name, _GROUPS))
+        signed = text + origin if name in _FILLED_BY and text != MISSING else text
+        found[name] = signed if is_filled else None
+    return found
+
+
 def _stamp(saved: Saved) -> str:
     stamp = saved["stamp"]
     changed = ", with changes that were not committed" if stamp["changes"] else ""
     trial = f" **This is a trial at {stamp['scale']:g} of the size.**" if stamp["scale"] != 1 else ""
     extension = "with" if stamp["C extension"] else "without"
     return (
-        f"All figures are of commit {stamp['commit']}{changed}.{trial} The machine has {stamp['cpus']} cores "
-        f"({stamp['cpu']}) and Linux {stamp['kernel']}.\nBalsa runs on Python {stamp['python']}, {extension} its "
-        f"C extension. The peer is Kubernetes {stamp['kubernetes']} on etcd {stamp['etcd']}."
+        f"The loads are of commit {stamp['commit']}{changed}.{trial} The machine has {stamp['cpus']} cores "
+        f"({stamp['cpu']}) and Linux {stamp['kernel']}.\nBalsa runs on Python {stamp['python']} "
+        f"({stamp['python build']}), {extension} its C extension.\n"
+        f"The peer is Kubernetes {stamp['kubernetes']} on etcd {stamp['etcd']}."
     )
 
 
@@ -221,7 +241,11 @@ def _pair(row: Row, figure: str) -> str:
 
 
 def _speeds(row: Row) -> tuple[str, str]:
-    return _gain(row["speed"]), ", ".join(f"{each:.2f}" for each in row["speed by round"])
+    return _gain(row["speed"]), _by_round(row["speed by round"])
+
+
+def _by_round(ratios: Iterable[float]) -> str:
+    return ", ".join(f"{each:.2f}" for each in ratios)
 
 
 def _remarks(rows: Sequence[Row]) -> str:
@@ -239,10 +263,10 @@ def _remarks(rows: Sequence[Row]) -> str:
 
 def _store(figures: Figures) -> str:
     cells = (
-        (name, _number(row["balsa"]), _number(row["etcd"]), _gain(row["ratio"]))
+        (name, _number(row["balsa"]), _number(row["etcd"]), _gain(row["ratio"]), _by_round(row["by round"]))
         for name, row in figures.items()
     )
-    return _table(("measure", "Balsa", "etcd", "× as fast"), cells)
+    return _table(("measure", "Balsa", "etcd", "× as fast", "by round"), cells)
 
 
 def _faults(figures: Figures) -> str:

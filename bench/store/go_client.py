@@ -1,5 +1,6 @@
 """The store beside the etcd of tests/peers/go, measured with etcd's own Go client: three members each, with TLS
-and every sync on the checkout's disk, in turns. A ratio is Balsa's figure divided by etcd's."""
+and every sync on the checkout's disk, in turns. Each load gets new stores. A ratio is Balsa's figure divided by
+etcd's."""
 
 from __future__ import annotations
 
@@ -21,7 +22,7 @@ from bench.versions import BASELINE, ROOT
 from cluster.home import HOME_VARIABLE
 from tests.peers import go_programs
 
-_ROUNDS = len(NAMES)  # so a single client is at the leader in one of them
+_ROUNDS = len(NAMES)  # so a single client is at the leader in the first, and at each follower once
 _STARTS = 31  # etcd's start depends on a random election timeout
 _REST_S = 1.0
 _KEYS, _VALUE_BYTES = 500_000, 1024
@@ -63,14 +64,19 @@ def _programs() -> dict[str, list[str]]:
 
 async def _requests(programs: dict[str, list[str]]) -> dict[str, Any]:
     figures = {}
-    async with running(list(programs), programs) as clusters:
-        for row, flags in _REQUESTS.items():
+    for row, flags in _REQUESTS.items():
+        async with running(list(programs), programs) as clusters:
+            leaders = {kind: await each.leader() for kind, each in clusters.items()}
             turns = [
-                {kind: (await _load(each, first, *flags))["per_s"] for kind, each in clusters.items()}
-                for first in range(_ROUNDS)
+                {
+                    kind: (await _load(each, (leaders[kind] + turn) % len(NAMES), *flags))["per_s"]
+                    for kind, each in clusters.items()
+                }
+                for turn in range(_ROUNDS)
             ]
-            figures[f"{row}, per s"] = _compared(turns)
-            print(row, figures[f"{row}, per s"], flush=True)
+        by_round = [round(each["balsa"] / each["etcd"], 2) for each in turns]
+        figures[f"{row}, per s"] = {**_compared(turns), "by round": by_round}
+        print(row, figures[f"{row}, per s"], flush=True)
     return figures
 
 

@@ -3,6 +3,10 @@
 from __future__ import annotations
 
 import os
+from contextlib import contextmanager
+from functools import partial
+from itertools import count
+from types import SimpleNamespace
 from unittest import mock
 
 import pytest
@@ -11,6 +15,7 @@ from balsa_compat import hook
 
 with mock.patch.dict(os.environ), mock.patch.object(hook, "leave_out"):  # the package sets up its own process
     from bench.loads import cores, medians, usage
+    from bench.loads import rounds as driver
     from bench.page import markers, run, tables
 
 STAMP = {
@@ -23,6 +28,7 @@ STAMP = {
     "cpu": "Some CPU",
     "kernel": "6.1",
     "python": "3.11.2",
+    "python build": "the package of Some Linux",
     "C extension": True,
 }
 
@@ -100,6 +106,38 @@ def test_no_figure_of_an_earlier_run_stays_on_the_page() -> None:
     assert markers.rewrite(rewritten, found) == rewritten
 
 
+def test_a_run_of_some_parts_names_its_commit_and_leaves_the_other_tables() -> None:
+    kept = "<!-- bench:stamp -->then<!-- /bench -->\n<!-- bench:faults -->old<!-- /bench -->\n"
+    puts = {"balsa": 3, "etcd": 2, "ratio": 1.5, "by round": [1.4, 1.6]}
+    found = tables.blocks_of(["store"], {"stamp": STAMP, "rounds": {}, "drivers": {"store": {"puts": puts}}})
+    rewritten = markers.rewrite(f"{kept}<!-- bench:store -->old<!-- /bench -->", found)
+    assert rewritten.startswith(kept)
+    assert "| puts | 3.0 | 2.0 | 1.50 | 1.40, 1.60 |\n\nThis is of commit abc1234, on Some CPU" in rewritten
+
+
+def test_the_page_names_the_build_of_python() -> None:
+    assert "Python 3.11.2 (the package of Some Linux)" in blocks()["stamp"]
+
+
+def test_each_load_is_alone_on_a_new_cluster(monkeypatch) -> None:
+    clusters = []
+
+    @contextmanager
+    def start(side, _nodes):
+        clusters.append(cluster := SimpleNamespace(side=side, loads=[], start_s=1))
+        yield cluster
+
+    def measure(cluster, flags):
+        cluster.loads += flags[-1].removeprefix("-loads=").split(",")
+        return {name: row(name, per_s=1) for name in cluster.loads}
+
+    monkeypatch.setattr(driver.program, "measure", measure)
+    monkeypatch.setattr(driver.turns, "ticks", partial(next, ((0, each) for each in count())))
+    found = driver.take({side: partial(start, side) for side in "AB"}, 1, "requests", [], ["x", "y"])
+    assert [(each.side, *each.loads) for each in clusters] == [("B", "x"), ("A", "x"), ("B", "y"), ("A", "y")]
+    assert list(found["A"]) == list(found["B"]) == ["x", "y", "start"]
+
+
 @pytest.mark.parametrize(
     ("page", "message"),
     [
@@ -117,6 +155,13 @@ def test_a_run_goes_on_where_it_stopped() -> None:
     fresh, begun = {"rounds": {}, "drivers": {}}, {"rounds": {"pods": [{}, {}]}, "drivers": {"start": {}}}
     assert run.steps(parts, fresh, 2) == ["pods", "others", "start", "pods", "others", "dns"]
     assert run.steps(parts, begun, 3) == ["others", "others", "pods", "others", "dns"]
+
+
+def test_rounds_of_some_loads_do_not_count_for_the_others() -> None:
+    taken = [{"balsa": {"gc/collect": {}, "secrets/list": {}}}, {"balsa": {"secrets/list": {}}}]
+    saved = {"rounds": {"others": taken}, "drivers": {}}
+    assert run.steps(["others"], saved, 2, {"others": ["secrets"]}) == []
+    assert run.steps(["others"], saved, 2, {"others": ["gc", "secrets"]}) == ["others"]
 
 
 def test_the_projection_ends_at_the_busiest_process() -> None:
