@@ -7,12 +7,13 @@ such as times, stay with Python's functions.
 
 from __future__ import annotations
 
-from binascii import a2b_base64, b2a_base64
+import binascii
 from enum import IntEnum
 from functools import cache, partial
 from typing import Any
 
 import orjson
+import pybase64
 
 from control_plane.api import native
 from control_plane.api import protobuf_wire as wire
@@ -113,8 +114,13 @@ def _decode_special(message: wire.Message, data: bytes) -> Any:
 
 
 def _from_base64(value: str | bytes) -> bytes:
-    return value if isinstance(value, bytes) else a2b_base64(value)
+    if isinstance(value, bytes):
+        return value
+    try:
+        return pybase64.b64decode(value, validate=True)  # only the strict decoder uses SIMD
+    except binascii.Error:
+        return binascii.a2b_base64(value)
 
 
 def _to_base64(data: bytes) -> str:
-    return b2a_base64(data, newline=False).decode("ascii")
+    return pybase64.b64encode_as_string(data)

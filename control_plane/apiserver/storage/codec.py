@@ -105,7 +105,7 @@ def _is_ours(head: bytes) -> bool:
 def _insert_revision(stored: bytes, at: int, revision: int) -> bytes:
     at += len(_METADATA)
     separator = b"" if stored[at : at + 1] == b"}" else b","
-    return b'%b"resourceVersion":"%d"%b%b' % (stored[:at], revision, separator, stored[at:])
+    return b'%b"resourceVersion":"%d"%b' % (stored[:at], revision, separator) + memoryview(stored)[at:]
 
 
 def replace_revision(raw: bytes, revision: int) -> bytes:
