@@ -23,7 +23,7 @@ import uvloop
 
 from component_base.program import faults, logs, manual, shortage, time_slices, watchdog
 from component_base.program.flags import Parser
-from component_base.program.trimming import Trimmer
+from component_base.program.trimming import Trimmer, keep_freed_memory
 
 GRACE_PERIOD_S = 20.0
 SETTLED_S = 10.0
@@ -69,8 +69,8 @@ def run(
 ) -> int:
     """Parse the flags, run `main` in an event loop, and return the process's exit status.
 
-    With `works_in_batches` the process gets long time slices while it is busy. That is not for a process that
-    starts others.
+    With `works_in_batches` the process gets long time slices and keeps freed memory while it is busy. That is
+    not for a process that starts others.
     """
     args = parser.parse(argv)
     logs.setup(args.v, args.log_format)
@@ -127,6 +127,7 @@ async def _run_until_signal(args: argparse.Namespace, main: Main, works_in_batch
     watchdog.start()
     if works_in_batches:
         time_slices.follow_load()
+        keep_freed_memory()
     task = asyncio.create_task(main(args, lifecycle))
     waiter = asyncio.create_task(lifecycle.stopping.wait())
     await asyncio.wait([task, waiter], return_when=asyncio.FIRST_COMPLETED)

@@ -19,9 +19,21 @@ _LOAD_CPU_S, _QUIET_SHARE = 1.0, 0.02
 _WORTH_A_TRIM_CPU_S = 0.25  # a process that has done less since its last trim has freed next to nothing
 _IDLE_POLL_S, _LOAD_POLL_S = IDLE_S, 1.0
 
+# By default glibc returns the buffers of large values at once, and each of their pages faults again for the next.
+_M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
+_KEPT_FREE_BYTES, _MAPPED_FROM_BYTES = 32 << 20, 8 << 20
+
 _malloc_trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
 
 before_release: list[Callable[[], object]] = []  # each callback drops a cache's unused entries
+
+
+def keep_freed_memory() -> None:
+    """Make glibc keep freed memory for the next request, until a `Trimmer` returns it after the load."""
+    if _malloc_trim is not None:
+        mallopt = ctypes.CDLL(None).mallopt
+        mallopt(_M_TRIM_THRESHOLD, _KEPT_FREE_BYTES)
+        mallopt(_M_MMAP_THRESHOLD, _MAPPED_FROM_BYTES)
 
 
 class Trimmer:
