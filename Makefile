@@ -1,7 +1,14 @@
 # `make help` lists the targets. Everything is installed into .venv, and nothing outside this directory.
 
-PYTHON ?= $(shell for each in python3.15 python3.14 python3.13 python3.12 python3.11 python3; do \
-	"$$each" -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 16))' 2>/dev/null && { echo "$$each"; break; }; done)
+# The newest Python on the PATH. One that was built without optimisation, as pyenv builds them, is a fifth slower: the
+# distribution's takes its place if that has all that an installation needs.
+SUPPORTED := import sys; (3, 11) <= sys.version_info < (3, 16) or sys.exit(1)
+SLOW := import sys, sysconfig; sys.exit(sys.base_prefix == "/usr" or "-optimizations" in sysconfig.get_config_var("CONFIG_ARGS"))
+COMPLETE := import ensurepip, sysconfig; open(sysconfig.get_path("include") + "/Python.h")
+SYSTEM_PYTHON := /usr/bin/python3
+PYTHON ?= $(shell exec 2>/dev/null; for each in python3.15 python3.14 python3.13 python3.12 python3.11 python3; do \
+	"$$each" -c '$(SUPPORTED)' || continue; \
+	"$$each" -c '$(SLOW)' && $(SYSTEM_PYTHON) -c '$(SUPPORTED); $(COMPLETE)' && each=$(SYSTEM_PYTHON); echo "$$each"; break; done)
 BIN := .venv/bin
 WORKERS ?= $(shell cores=$$(nproc 2>/dev/null || echo 1); [ $$cores -lt 4 ] && echo $$cores || echo 4)
 ARGS ?=

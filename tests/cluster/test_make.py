@@ -186,3 +186,22 @@ def test_a_number_that_is_another_process_by_now_is_left_alone(tmp_path: Path) -
         time.sleep(0.05)
         assert other.poll() is None
         other.kill()
+
+
+@pytest.mark.parametrize(("is_slow", "is_complete"), [(True, True), (True, False), (False, True)])
+def test_a_slow_python_gives_way_to_a_complete_one_of_the_system(tmp_path, is_slow, is_complete) -> None:
+    for name, question, is_so in (
+        ("python3.15", "-optimizations", is_slow),
+        ("system", "ensurepip", is_complete),
+    ):
+        (tmp_path / name).write_text(f'#!/bin/sh\ncase "$*" in *{question}*) exit {int(not is_so)}; esac\n')
+        (tmp_path / name).chmod(0o755)
+    command = [
+        "make",
+        f"--file={ROOT}/Makefile",
+        "--eval=say:; @echo $(PYTHON)",
+        "say",
+        "SYSTEM_PYTHON=system",
+    ]
+    chosen = subprocess.check_output(command, cwd=tmp_path, env={"PATH": f"{tmp_path}:{os.environ['PATH']}"})
+    assert chosen == (b"system\n" if is_slow and is_complete else b"python3.15\n")
