@@ -155,4 +155,5 @@ def _platform_score(platform_: Any, wanted: str) -> int:
         return 1
     if platform_.get("os") != "linux" or platform_.get("architecture") != wanted:
         return 0
-    return 3 if platform_.get("variant", "") in ("", "v8", "v7") else 2
+    baselines = ("", "v1") if wanted == "amd64" else ("", "v8", "v7")
+    return 3 if platform_.get("variant", "") in baselines else 2

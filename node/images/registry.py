@@ -137,12 +137,18 @@ class _Place:
                 raise kind_of(status)(await answers.refusal(answer, "HEAD"))
 
     async def document(self, path: str, limit_bytes: int) -> tuple[bytes, str]:
-        async with await self.ask("GET", path, {"Accept": ACCEPT}) as answer:
-            await self._raise_for_status(answer, "GET", f"content at {answer.url}")
-            try:
-                return await answers.read(answer, limit_bytes), answer.content_type
-            except (aiohttp.ClientError, TimeoutError, OSError) as error:
-                raise PullFailed(f'failed to do request: Get "{answer.url}": {broken_off(error)}') from error
+        """Fetch a manifest or a configuration, again if it is cut off. Raises PullFailed."""
+        tries = 0
+        while True:
+            async with await self.ask("GET", path, {"Accept": ACCEPT}) as answer:
+                await self._raise_for_status(answer, "GET", f"content at {answer.url}")
+                try:
+                    return await answers.read(answer, limit_bytes), answer.content_type
+                except (aiohttp.ClientError, TimeoutError, OSError) as error:
+                    tries += 1
+                    if tries >= MAX_RESUMES or isinstance(error, TimeoutError):
+                        why = broken_off(error)
+                        raise PullFailed(f'failed to do request: Get "{answer.url}": {why}') from error
 
     async def ask(self, method: str, path: str, headers: dict[str, str]) -> aiohttp.ClientResponse:
         """Send a request to the registry, authenticating once to each server on the way that answers 401.

@@ -43,6 +43,7 @@ class Tree:
         self._real: dict[str, str] = {"": root}  # directory of the layer -> where it is
         self._directories: dict[str, tarfile.TarInfo | None] = {}  # by place, to be finished at the end
         self._opaque: set[str] = set()
+        self._devices: set[str] = set()  # which are left out, and so are the hard links to them
         self._entries = 0
         self.size_bytes = 0
 
@@ -83,6 +84,7 @@ class Tree:
             self._make_directory(entry, place)
             return
         if entry.type in (tarfile.CHRTYPE, tarfile.BLKTYPE):
+            self._devices.add(place)
             return
         if entry.isreg():
             self._write(entry, self._create(place), data)
@@ -152,7 +154,8 @@ class Tree:
         try:
             os.link(target, place, follow_symlinks=False)
         except FileNotFoundError as error:
-            raise Damaged(f"the hard link {entry.name!r} points to no file of its layer") from error
+            if target not in self._devices:
+                raise Damaged(f"the hard link {entry.name!r} points to no file of its layer") from error
 
     def _apply_whiteout(self, parent: str, name: str) -> None:
         if name == OPAQUE:

@@ -33,6 +33,7 @@ _SET_UP_TIMEOUT_S = 40.0
 CONNECT_TIMEOUT_S = 3.0  # after that, the time for the server to show that it accepts connections at all
 CONNECT_TRIES = 2  # a busy machine may itself be slow, and an unreachable registry has consequences
 PROGRESS_TIMEOUT_S = 60.0  # the longest silence of a server that has answered
+_MAX_HEADER_BYTES = 64 * 1024  # the signed URL in a redirect may be longer than aiohttp's default
 MAX_REDIRECTS = 10
 MAX_CONNECTIONS = 16
 AGENT = "balsa"
@@ -82,6 +83,7 @@ class Web:
             cookie_jar=aiohttp.DummyCookieJar(),
             auto_decompress=False,
             read_bufsize=1 << 20,
+            max_field_size=_MAX_HEADER_BYTES,
         )
         self._contexts: dict[object, ssl.SSLContext] = {}
 

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import json
+import os
+import tarfile
 from pathlib import Path
 from typing import Any
 
 import pytest
 from aiohttp import web
 
-from node.images import worker
+from node.images import manifest, worker
 from node.images.errors import Damaged, PullFailed, Unreachable
 from node.images.pull import Puller
 from node.images.store import Store
@@ -133,3 +135,38 @@ async def test_an_unforeseen_error_is_answered(store: Store, puller: Puller) -> 
     """Without an answer the pod would wait for ever, and keep one of the node's few places for pulls."""
     answer = await worker.outcome({"pull": "127.0.0.1/a:1"}, puller, store)
     assert answer["kind"] == "PullFailed"
+
+
+async def test_a_long_redirect_and_a_configuration_that_is_cut_off(
+    registry: Registry, puller: Puller
+) -> None:
+    async def misbehave(request: web.Request) -> Answer:
+        if (
+            not request.path.endswith(image.id)
+            or len(asked := [it for it in registry.asked if image.id in it]) > 2
+        ):
+            return None
+        if len(asked) == 1:
+            return web.Response(status=307, headers={"Location": f"{request.path}#{'x' * 20_000}"})
+        await (answer := web.StreamResponse(headers={"Content-Length": "99"})).prepare(request)
+        await answer.write(b"{")
+        request.transport.close()
+        return answer
+
+    image, registry.interceptor = Image([]), misbehave
+    assert (await puller.pull(registry.push("a:1", image))).id == image.id
+
+
+@pytest.mark.slow
+async def test_a_hard_link_to_a_device_is_left_out_with_it(registry: Registry, puller: Puller) -> None:
+    link = {"type": tarfile.LNKTYPE, "linkname": "null"}
+    image = Image([layer(("null", {"type": tarfile.CHRTYPE}), ("same", link), ("a", b"1"))])
+    assert os.listdir((await puller.pull(registry.push("a:1", image))).layers[0]) == ["a"]  # noqa: PTH208
+
+
+def test_of_amd64_the_variant_for_all_processors_is_chosen() -> None:
+    platform = {"os": "linux", "architecture": "amd64"}
+    entries = [
+        {"digest": IMAGE.id, "size": it, "platform": platform | {"variant": f"v{it}"}} for it in (3, 1, 2)
+    ]
+    assert manifest.parse(json.dumps({"manifests": entries}).encode(), wanted="amd64").size_bytes == 1
