@@ -5,10 +5,13 @@ helpers that those name. As in kubelet, the best match for a name is tried first
 from __future__ import annotations
 
 import base64
+import errno
 import hashlib
 import json
 import os
+import shutil
 import subprocess
+import sys
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
@@ -23,6 +26,18 @@ DOCKER_HUB = "https://index.docker.io/v1/"  # the name of docker.io in these fil
 IS_TOKEN = "<token>"  # noqa: S105 the user name that says so
 _SOURCE = "balsa.dev/source"  # a key of a pod's document, which says what Secret it is from
 _TROUBLE = "balsa.dev/trouble"  # the key of a document that says why a credential helper has not answered
+_NOT_FOUND = "credentials not found"  # how a helper says that it has none for this registry
+_MAX_FAILURE_CHARS = 300
+_BECOME = """\
+import contextlib, os, sys
+_, source, uid, gid, *command = sys.argv
+sys.path.insert(0, source)
+from node import linux
+with contextlib.suppress(OSError):
+    linux.unshare(linux.CLONE_NEWUSER)
+    linux.map_one_user((0, 0), (int(uid), int(gid)))
+os.execvp(command[0], command)
+"""
 Document = Mapping[str, Any]
 
 
@@ -107,10 +122,10 @@ def _auth_files(environment: Mapping[str, str]) -> Iterator[Path]:
 
 
 def _ask(program: str, domain: str) -> Document:
-    """Ask a credential helper. Without a terminal it cannot prompt, and its output is never quoted."""
+    """Ask a credential helper. Without a terminal it cannot prompt, and only the text of a failure is quoted."""
     try:
         done = subprocess.run(
-            [program, "get"],
+            _as_the_user([program, "get"]),
             input=(DOCKER_HUB if domain == DOCKER else domain).encode(),
             capture_output=True,
             timeout=HELPER_TIMEOUT_S,
@@ -124,11 +139,43 @@ def _ask(program: str, domain: str) -> Document:
             _TROUBLE: f"{program} did not answer within {HELPER_TIMEOUT_S:g} s, and may wait to be unlocked"
         }
     except OSError as error:
-        return {_TROUBLE: f"{program} cannot be run ({error.strerror})"}
+        # One directory on the PATH that this user may not enter makes every missing program a forbidden one.
+        why = error.strerror if shutil.which(program, os.F_OK) else os.strerror(errno.ENOENT)
+        return {_TROUBLE: f"{program} cannot be run ({why})"}
+    except subprocess.CalledProcessError as error:
+        return _failure(program, error)
     except (subprocess.SubprocessError, ValueError, KeyError, TypeError):
         return {}  # the helper has no credentials for this registry
     entry = {"identitytoken": secret} if name == IS_TOKEN else {"username": name, "password": secret}
     return {"auths": {domain: entry}}
+
+
+def _failure(program: str, error: subprocess.CalledProcessError) -> Document:
+    """Describe a helper's failure. The protocol has it on standard output, where an answer would be JSON."""
+    message = (error.stdout or error.stderr or b"").decode(errors="replace").partition("{")[0]
+    if not message.strip() or _NOT_FOUND in message:
+        return {}
+    return {_TROUBLE: f"{program} has failed: {' '.join(message.split())[:_MAX_FAILURE_CHARS]!a}"}
+
+
+def _as_the_user(command: list[str]) -> list[str]:
+    """Return a command that runs with the IDs that the root of this user namespace has outside. As UID 0, gpg would
+    look for another agent than the user's, and D-Bus would refuse it."""
+    uid, gid = map(_outside_id, ("uid_map", "gid_map"))
+    if not (uid and _is_rootless() and shutil.which(command[0])):
+        return command
+    source = str(Path(__file__).parents[2])
+    return [sys.executable, "-I", "-S", "-c", _BECOME, source, str(uid), str(gid), *command]
+
+
+def _is_rootless() -> bool:
+    """Tell whether this is a namespace of Balsa's, and not a container whose own root runs the cluster."""
+    return os.geteuid() == 0 and Path("/").stat().st_uid != 0
+
+
+def _outside_id(name: str) -> int:
+    ranges = (line.split() for line in Path("/proc/self", name).read_text().splitlines())
+    return next((int(outside) for inside, outside, _ in ranges if inside == "0"), 0)
 
 
 def _decode(entry: Any) -> Credentials | None:

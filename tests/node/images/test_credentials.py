@@ -81,3 +81,25 @@ def test_which_credential_helper_is_asked(
     documents = credentials.of_user(domain, helpers, {"HOME": str(tmp_path), "DOCKER_CONFIG": str(tmp_path)})
     assert credentials.lookup(documents, f"{domain}/a") == ([found] if found else [])
     assert sum("auths" in each for each in documents) == bool(found)
+
+
+@pytest.mark.parametrize(
+    ("output", "reported"),
+    [
+        (b"gpg: no agent\n", ["docker-credential-pass has failed: 'gpg: no agent'"]),
+        (b"credentials not found in native keychain\n", []),
+        (b'{"Secret": "planted"}', []),
+    ],
+)
+def test_a_helpers_failure_is_told_but_never_its_answer(
+    tmp_path: Path, monkeypatch, output, reported
+) -> None:
+    def run(command: list[str], **_: object) -> None:
+        raise subprocess.CalledProcessError(1, command, output, b"")
+
+    monkeypatch.setattr(subprocess, "run", run)
+    (tmp_path / "config.json").write_text('{"credsStore": "pass"}')
+    assert (
+        credentials.troubles(credentials.of_user("a.test", True, {"DOCKER_CONFIG": str(tmp_path)}))
+        == reported
+    )
