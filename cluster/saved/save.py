@@ -28,10 +28,9 @@ from cluster.saved.file import Image, ImageName, Index, Part
 from cluster.settings.kinds import Setting
 from cluster.snapshots.restore import State, States, with_states
 from cluster.state import pod_rights, relocation
-from node.images import pack
+from node.images import export, pack
 from node.images.errors import InvalidName
 from node.images.layers import EMPTY
-from node.images.manifest import architecture
 from node.images.reference import normalise
 from node.images.store import Name, Store, directory
 from node.images.stream import CHUNK_BYTES
@@ -284,8 +283,7 @@ class _Layers:
             )
         document = self._store.document(image_id) or {}
         layers = [self._pack_layer(each) for each in document["layers"] if each != EMPTY]
-        rootfs = {"type": "layers", "diff_ids": [diff_id for diff_id, _ in layers]}
-        made = {"os": "linux", "architecture": architecture(), "config": document["config"], "rootfs": rootfs}
+        made = export.config_for(document["config"], [diff_id for diff_id, _ in layers])
         return Image(image_id, listed, json.dumps(made).encode(), [part for _, part in layers])
 
     def _copy_layer(self, diff_id: str) -> Part:

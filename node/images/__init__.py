@@ -5,5 +5,5 @@ pulling        client and worker (the process that pulls), pull, concurrency
 registries     registry, hosts (mirrors), web (HTTP), answers, authentication, challenges, credentials
 other sources  archive (image files), engines (Docker and Podman), docker_context, docker_settings, containerd
 the store      store, layers, packed, uses (images in use), powers (root or rootless layout), disk (free space)
-unpacking      unpacker, unpack, stream, tar, tree, parents; pack is the reverse
+unpacking      unpacker, unpack, stream, tar, tree, parents; pack and export are the reverse
 """

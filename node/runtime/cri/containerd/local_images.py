@@ -8,21 +8,17 @@ from __future__ import annotations
 
 import asyncio
 import fcntl
-import io
-import json
-import tarfile
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import closing
 from functools import partial
 from pathlib import Path
 
-from node.images import manifest
+from node.images import export
 from node.images.archive import Archive, Found, image_id_of
 from node.images.concurrency import locked
 from node.images.engines import Engine, Finder
 from node.images.errors import EngineFailed, ImagesError, Unanswered
 from node.images.store import LOADED, Store
-from node.images.unpacker import Part
 from node.runtime.interface import ImageError, RuntimeError_
 
 LIST_TIMEOUT_S, LIST_INTERVAL_S = 10.0, 0.02
@@ -85,20 +81,15 @@ class LocalImages:
             exported, archive = self._store.spool(), self._store.spool()
             try:
                 if engine is None:
-                    image = self._image_from_store(source_id)
+                    image = export.as_loaded(self._store, source_id)
                 else:
                     image = await asyncio.to_thread(_export_from_engine, engine, reference, exported)
-                await asyncio.to_thread(_write, image, reference, archive)
+                await asyncio.to_thread(export.write, image, reference, archive)
                 await self._load(archive)
             finally:
                 exported.unlink(missing_ok=True)
                 archive.unlink(missing_ok=True)
         return image_id_of(image)
-
-    def _image_from_store(self, image_id: str) -> Found:
-        config = self._store.packed_config(image_id).read_bytes()
-        files = map(self._store.packed_layer, manifest.config_of(config)["rootfs"]["diff_ids"])
-        return Found((), config, tuple(Part(each, 0, each.stat().st_size) for each in files))
 
 
 async def _listed(image_id: str, present_id: Callable[[], Awaitable[str]]) -> None:
@@ -114,22 +105,3 @@ def _export_from_engine(engine: Engine, reference: str, file: Path) -> Found:
     engine.export(reference, file)
     with closing(Archive(file)) as archive:
         return archive.runnable()
-
-
-def _write(image: Found, reference: str, file: Path) -> None:
-    """Write the image to an archive in the format of `docker save`."""
-    layers = {f"layer-{number}": part for number, part in enumerate(image.layers)}
-    listing = [{"Config": "config.json", "RepoTags": [reference], "Layers": list(layers)}]
-    with tarfile.open(file, "w") as archive:
-        for name, data in (("manifest.json", json.dumps(listing).encode()), ("config.json", image.config)):
-            archive.addfile(_tar_entry(name, len(data)), io.BytesIO(data))
-        for name, part in layers.items():
-            with part.file.open("rb") as source:
-                source.seek(part.offset)
-                archive.addfile(_tar_entry(name, part.size_bytes), source)
-
-
-def _tar_entry(name: str, size_bytes: int) -> tarfile.TarInfo:
-    entry = tarfile.TarInfo(name)
-    entry.size = size_bytes
-    return entry
