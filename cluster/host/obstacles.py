@@ -150,12 +150,26 @@ def _user_mapping_obstacles(host: Host) -> Iterator[Obstacle]:
         )
 
 
+def low_ports(lowest: int, first_open: int) -> Change:
+    """Return the change that lets ordinary users listen from port `lowest` on, and not only from `first_open`."""
+    effect = (
+        f"let every user and program of this machine listen on the ports {lowest} to {first_open - 1}, on all "
+        "addresses, and so pose as its web, mail or print server"
+    )
+    return _sysctl(effect, "net.ipv4.ip_unprivileged_port_start", str(lowest), str(first_open))
+
+
 def _lift_sysctl_restriction(name: str, forbidding: str) -> Change:
-    file, setting = f"/etc/sysctl.d/99-balsa-{name.partition('.')[2]}.conf", f"{name}={RESTRICTIONS[name][1]}"
+    effect = "let every program of this machine make user namespaces"
+    return _sysctl(effect, name, RESTRICTIONS[name][1], forbidding)
+
+
+def _sysctl(effect: str, name: str, value: str, before: str) -> Change:
+    file, setting = f"/etc/sysctl.d/99-balsa-{name.partition('.')[2]}.conf", f"{name}={value}"
     return Change(
-        "let every program of this machine make user namespaces",
+        effect,
         [Command(["tee", file], f"{setting}\n"), Command(["sysctl", "-w", setting])],
-        [Command(["sysctl", "-w", f"{name}={forbidding}"]), Command(["rm", "-f", file])],
+        [Command(["sysctl", "-w", f"{name}={before}"]), Command(["rm", "-f", file])],
     )
 
 

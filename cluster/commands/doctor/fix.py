@@ -8,14 +8,18 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from cluster import source, surroundings
+from cluster import settings, source, surroundings
+from cluster.cluster_file import reader
+from cluster.cluster_spec import ClusterSpec
 from cluster.commands.hints import as_typed
 from cluster.errors import ClusterError
 from cluster.host import changes, description, obstacles
 from cluster.host.obstacles import Command
 from cluster.past.history_text import printable
+from cluster.state import project, urls
 from component_base.program import user_directories
 
+_FIRST_OPEN_PORT = Path("/proc/sys/net/ipv4/ip_unprivileged_port_start")
 _CHECK = """\
 import sys
 sys.path.insert(0, sys.argv[1])
@@ -25,11 +29,43 @@ print("; ".join(each.cause for each in obstacles.find(description.describe())))
 
 
 def fix(is_agreed: bool) -> int:
-    """Remove the obstacles to running images on this machine, once the user has agreed."""
-    found = obstacles.find(description.describe())
-    if not found:
+    """Remove the obstacles to running images on this machine, once the user has agreed. Then offer the web's
+    ports to a project that publishes them."""
+    found, ports = obstacles.find(description.describe()), _moved_web_ports()
+    if found:
+        _remove(found, is_agreed)
+    elif not ports:
         print("nothing has to change: images can run here, also those that change their user")
-        return 0
+    if ports:
+        _open_ports(ports, is_agreed)
+    return 0
+
+
+def _moved_web_ports() -> list[int]:
+    """List those of 80 and 443 that the project in this directory publishes, and that this user may not open."""
+    try:
+        chosen = reader.read(file).chosen if (file := project.nearest_file()) else {}
+        spec = settings.apply(ClusterSpec(), {key: it for key, it in chosen.items() if key == "ports"})
+    except ClusterError:  # `balsa up` reports it
+        return []
+    moved = {each.port for each in settings.PORTS.of(spec) if urls.served_port(each) != each.port}
+    return sorted(moved.intersection(urls.DEFAULT_PORTS.values()))
+
+
+def _open_ports(ports: Sequence[int], is_agreed: bool) -> None:
+    named = " and ".join(f"port {each}" for each in ports)
+    change = obstacles.low_ports(ports[0], int(_FIRST_OPEN_PORT.read_text()))
+    print(f"this project publishes {named}, which only root may open here. Other ports stand in meanwhile.")
+    _confirm([(f"to {change.effect}", change.do)], is_agreed)
+    changes.make(_changes_file(), [change])
+    if _moved_web_ports():
+        raise ClusterError(f"the commands succeeded, but this machine still refuses {named}")
+    print(
+        as_typed(f"`balsa down && balsa up` now opens {named}. `balsa doctor --undo` takes this change back.")
+    )
+
+
+def _remove(found: Sequence[obstacles.Obstacle], is_agreed: bool) -> None:
     if not (wanted := [each.change for each in found if each.change]):
         raise ClusterError(" ".join(obstacles.summary(found)))
     print(obstacles.summary(found)[0])
@@ -39,7 +75,6 @@ def fix(is_agreed: bool) -> int:
         advice = "".join(f" {each.advice}" for each in found if each.advice)
         raise ClusterError(f"the commands succeeded, but {left}.{advice} `balsa doctor` has more")
     print(as_typed("images can run here now. `balsa doctor --undo` takes these changes back."))
-    return 0
 
 
 def undo(is_agreed: bool) -> int:

@@ -134,3 +134,16 @@ def test_a_record_that_cannot_be_read_changes_nothing(ubuntu, sudo, text, expect
     fix._changes_file().write_text(text)
     assert expected in ubuntu.balsa("doctor --fix --yes")
     assert (sudo(), fix._changes_file().read_text()) == ([], text)
+
+
+@pytest.mark.parametrize(("port", "is_offered"), [(80, True), (25, False)])
+def test_a_project_with_a_web_port_is_offered_it(sim, sudo, tmp_path, monkeypatch, port, is_offered):
+    (file := tmp_path / "balsa.yaml").write_text(f"ports: ['{port}:80']")
+    (first := tmp_path / "first").write_text("1024")
+    monkeypatch.setattr(fix.project, "nearest_file", lambda: file)
+    monkeypatch.setattr(fix, "_FIRST_OPEN_PORT", first)
+    monkeypatch.setattr(fix.urls, "refusal", lambda *_: 0 if (tmp_path / "calls").read_text() else 13)
+    assert ("on the ports 80 to 1023" in sim.balsa("doctor --fix"), sudo()) == (is_offered, [])
+    assert "exit" not in sim.balsa("doctor --fix --yes") + sim.balsa("doctor --undo --yes")
+    values = [each.rpartition("=")[2] for each in sudo() if each.startswith("sysctl")]
+    assert values == (["80", "1024"] if is_offered else [])
