@@ -12,6 +12,7 @@ ClusterError               one line for the user, who can do something about it
 ├── PortTaken
 ├── StartFailed
 ├── NoSuchProcess
+├── Superseded             a newer edit has made a wait pointless
 └── Interrupted            by the user: exit status 130
 """
 
@@ -34,6 +35,9 @@ class ClusterError(Exception):
 
     def __str__(self) -> str:
         return redacted(super().__str__())
+
+
+class Superseded(ClusterError): ...
 
 
 class AlreadyRunning(ClusterError): ...

@@ -7,8 +7,11 @@ releases     install and upgrade Helm's releases; `helm` runs that program, `rel
 pruning      delete what a file no longer has, once the rest works
 uses         what still refers to an object: pods, revisions, and what those need
 collisions   which old object a new one cannot work beside
+routes       where Services and Ingresses lead, and which edit would turn one into a dead end
 doubts       why a file may not mean a deletion; `sources` finds the files, and `outlines` the half-saved ones
 losses       what a deletion would take with it; nothing that holds data goes without the user's consent
 hindered     which workloads this machine keeps from running
 answers      which URLs answer, and why the others do not
+watched      which files a cluster file depends on; `edits` notices their changes
+other_clusters   the storage classes and kinds that manifests for k3d expect
 """

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
-from cluster.application import inventory, losses
+from cluster.application import collisions, helm, inventory, losses, other_clusters
 from cluster.application.doubts import Doubts
 from cluster.application.inventory import Inventory
 from cluster.application.losses import Losses
@@ -65,10 +65,18 @@ def _apply_and_record(run: Run, manifest: Manifest, live: Object | None) -> Obje
             made, is_new = run.objects.apply(wanted)
             report_replaced(run, live)
     except Refusal as error:
-        raise refused(manifest, error) from error
+        remedy = _remedy(live, wanted, error)
+        raise ClusterError("; ".join(filter(None, (str(refused(manifest, error)), remedy)))) from error
     is_own = is_new or (entry.is_own and (entry.uid == meta.uid_of(made) or inventory.is_only_applied(made)))
     run.inventory.put(wanted, meta.uid_of(made), is_own=is_own)
     return made
+
+
+def _remedy(live: Object | None, wanted: Object, error: Refusal) -> str:
+    if "can not be less than" in error.fields.get("spec.resources.requests.storage", ""):
+        size = meta.nested(live, "spec", "resources", "requests", "storage")
+        return f"a claim cannot shrink: write `storage: {size}` again, or rename it to get a new, empty one"
+    return other_clusters.replacement(wanted) if "no matches for kind" in str(error) else ""
 
 
 def check_scaling(run: Run, live: Object, wanted: Object, manager: str) -> None:
@@ -110,12 +118,32 @@ def _other_content(live: Object, wanted: Object) -> str:
 
 
 def remove(run: Run, live: Object) -> None:
-    """Delete an object, and wait for its pods too, so that they do not run beside those of its successor."""
-    run.objects.delete(live, "Foreground")
+    """Delete an object that is to be made again. Its pods go first, unless they can serve until those of its
+    successor are ready: their ReplicaSets are then entered in the inventory, and so are pruned after the wait."""
+    if serves_on := run.inventory.may_delete and collisions.can_run_twice(live):
+        for each in run.objects.list("apps/v1", "ReplicaSet", "replicasets", meta.namespace_of(live)):
+            if meta.is_controlled_by(each, live):
+                run.inventory.put(each, meta.uid_of(each), is_own=True)
+                run.inventory.objects[Key.of(each)].release = helm.release_of(each)
+        run.inventory.save()
+    run.objects.delete(live, "Orphan" if serves_on else "Foreground")
     run.objects.await_gone(live)
 
 
 def report_replaced(run: Run, previous: Object) -> None:
-    run.progress.done(f"{Key.of(previous)} replaced")
-    if Key.of(previous)[:2] == losses.STATEFUL_SET and previous["spec"].get("volumeClaimTemplates"):
-        run.progress.warn(f"claims that {Key.of(previous)} still has keep their size and class")
+    key = Key.of(previous)
+    run.progress.done(f"{key} replaced")
+    if key[:2] != losses.STATEFUL_SET:
+        return
+    before, after = _claim_templates(previous), _claim_templates(run.objects.find(previous))
+    for each in sorted(before - after):
+        run.progress.warn(
+            f"{key} no longer has the claim template {each}, so its pods start without that data. It is still in "
+            f"the claims {each}-{key.name}-N, and comes back with that name"
+        )
+    if before & after:
+        run.progress.warn(f"claims that {key} still has keep their size and class")
+
+
+def _claim_templates(stateful_set: Object | None) -> set[str]:
+    return set(map(meta.name_of, meta.nested(stateful_set, "spec", "volumeClaimTemplates") or ()))

@@ -29,6 +29,16 @@ def collides(objects: Objects, live: Object, wanted: Object) -> bool:
     return any(_is_single_node_claim(objects, each) for each in shared) and objects.find(wanted) is None
 
 
+def can_run_twice(live: Object) -> bool:
+    """Tell whether this is a Deployment whose pods can run beside those of its successor."""
+    if (
+        Key.of(live)[:2] != ("apps", "Deployment")
+        or meta.nested(live, "spec", "strategy", "type") == "Recreate"
+    ):
+        return False
+    return not (_exclusive_ports_and_addresses(live) or _written_claims(live))
+
+
 def without_node_ports(live: Object, rivals: Iterable[Object]) -> Object | None:
     """Return a Service as it can stay beside its rivals, so that old pods still reach it by its name. Return None
     for another kind, or if a rival needs its cluster IP."""

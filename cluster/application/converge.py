@@ -10,10 +10,11 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
-from cluster.application import applying, doubts, helm, pruning, release_names, releases
+from cluster.application import applying, doubts, helm, other_clusters, pruning, release_names, releases
 from cluster.application.applying import Run
 from cluster.application.inventory import Inventory
 from cluster.application.outlines import Outline
+from cluster.application.routes import Routes
 from cluster.cluster_file.description import Chart, Description
 from cluster.errors import ClusterError
 from cluster.home import Home
@@ -52,15 +53,21 @@ def converge(
     rebuilt: Collection[str],
     vet: Callable[[list[Object]], None],
     works: Callable[[list[Object]], bool] = lambda _: True,
+    wait: Callable[[list[Object]], None] | None = None,
 ) -> list[Object]:
     """Make the cluster match its cluster file: install the charts, apply the manifests, delete what the file
     no longer lists, and return the file's objects. `works` waits for those and tells whether they are ready; if it
-    does not, or raises, nothing is deleted. Raises ClusterError."""
+    does not, or raises, nothing is deleted. With `wait`, which waits for some workloads, Services and Ingresses
+    keep leading to the old pods until the new ones are ready. Raises ClusterError."""
     charts, wanted = _with_release_names(run, charts), [each.content for each in listed]
     run.inventory.outlines |= {name: each for name, each in run.doubts.outlines.items() if each.spans}
-    installed, made = _add(run, charts, listed, rebuilt, vet)
+    declared = [*wanted, *(each for it in charts.values() for each in it or ())]
+    held = _held_routes(run, declared, listed) if wait and None not in charts.values() else []
+    other_clusters.provide_classes(run.objects, declared, run.progress)
+    installed, made = _add(run, charts, listed, rebuilt, vet, [each for each, _ in held])
     pruning.lift_restrictions(run, wanted, list(charts), installed)
     try:
+        made += _switch(run, held, wait) if wait else ()
         is_ready = works([*installed, *made])
     except ClusterError:
         pruning.postpone(run, wanted, list(charts))
@@ -70,6 +77,32 @@ def converge(
     else:
         pruning.postpone(run, wanted, list(charts))
     return [*installed, *made]
+
+
+def _held_routes(
+    run: Run, declared: Sequence[Object], listed: Sequence[Manifest]
+) -> list[tuple[Manifest, list[Object]]]:
+    """Return the Services and Ingresses that are to wait for workloads, each with those. Raises ClusterError if one
+    that serves would become a dead end."""
+    routes = Routes(run.objects, declared)
+    if damage := next(filter(None, map(routes.damage, declared)), ""):
+        raise ClusterError(
+            f"nothing was applied, since the application would no longer answer: {damage}; --wait=0s applies it "
+            "all the same"
+        )
+    return [(each, awaited) for each in listed if (awaited := routes.awaited_by(each.content))]
+
+
+def _switch(
+    run: Run, held: Sequence[tuple[Manifest, list[Object]]], wait: Callable[[list[Object]], None]
+) -> Iterator[Object]:
+    for manifest, awaited in held:
+        try:
+            wait(awaited)
+        except ClusterError:
+            run.progress.warn(f"{Key.of(manifest.content)} still leads to the earlier pods")
+            raise
+        yield from applying.apply(run, [manifest])
 
 
 def _with_release_names(run: Run, charts: Previews) -> Previews:
@@ -83,11 +116,14 @@ def _add(
     listed: Sequence[Manifest],
     rebuilt: Collection[str],
     vet: Callable[[list[Object]], None],
+    held: Sequence[Manifest],
 ) -> tuple[list[Object], list[Object]]:
-    """Install the charts and apply the manifests, and return the objects of each."""
+    """Install the charts and apply the manifests but for those `held`, and return the objects of each."""
     wanted = [each.content for each in listed]
     previewed = [each for it in charts.values() for each in it or ()]
     make_room = partial(pruning.make_room, run, wanted, list(charts))
+    for chart, preview in charts.items():
+        releases.adopt(run, chart, pruning.moved(run, wanted, list(charts), preview or ()))
     if charts and None not in charts.values():
         make_room(previewed, previewed)
     _remove_stand_ins(run, wanted, previewed)
@@ -103,13 +139,13 @@ def _add(
         )
     # What needs room comes last, so that nothing has gone if another manifest is refused.
     blocked = pruning.blocked(run, wanted, list(charts), installed)
-    rest = [each for each in listed if each not in first]
+    rest = [each for each in listed if each not in first and each not in held]
     made += applying.apply(run, [each for each in rest if each.content not in blocked])
     if late := [each for each in rest if each.content in blocked]:
         make_room(installed, [each.content for each in late])
         made += applying.apply(run, late)
     if listed:
-        run.progress.done(f"{counted(len(listed), 'object')} applied")
+        run.progress.done(f"{counted(len(made), 'object')} applied")
     return installed, made
 
 

@@ -11,7 +11,7 @@ from functools import partial
 from http import HTTPStatus
 from typing import NamedTuple
 
-from cluster.application import collisions, helm, losses, releases, uses
+from cluster.application import collisions, helm, losses, releases, routes, uses
 from cluster.application.applying import TO_AGREE, Run
 from cluster.application.inventory import Inventory
 from cluster.application.losses import Losses
@@ -46,6 +46,14 @@ def blocked(
     return [each for it in _Pruner(run, listed, charts, of_charts).in_the_way(listed) for each in it.rivals]
 
 
+def moved(
+    run: Run, listed: Sequence[Object], charts: Sequence[Chart], of_chart: Sequence[Object]
+) -> list[Object]:
+    """Return the live objects that have moved from the manifests into a chart. Raises ClusterError."""
+    found = _Pruner(run, listed, charts, of_chart).own_objects()
+    return [live for _, live in found if _matching_objects(live, of_chart)]
+
+
 def make_room(
     run: Run,
     listed: Sequence[Object],
@@ -54,7 +62,7 @@ def make_room(
     newcomers: Sequence[Object] | None = None,
 ) -> None:
     """Right before `newcomers` are made, by default all objects, remove what the cluster file no longer lists and
-    would make them fail, such as an object that has moved into a chart, or a renamed workload with its host port.
+    would make them fail, such as a renamed workload with its host port.
     Raises ClusterError, and removes nothing, if one of them is invalid."""
     pruner = _Pruner(run, listed, charts, of_charts)
     found = list(pruner.in_the_way([*listed, *of_charts] if newcomers is None else newcomers))
@@ -81,9 +89,22 @@ def prune(run: Run, listed: Sequence[Object], charts: Sequence[Chart], of_charts
     longer lists. Call it once everything that the file lists works. Raises ClusterError."""
     if run.doubts.of_all and any(stale(run.inventory, listed, charts)):
         run.progress.warn(f"nothing is deleted, because {run.doubts.of_all}")
+    elif dead_end := _dead_end(run, listed, charts, of_charts):
+        run.progress.warn(f"nothing is deleted, because {dead_end}")
     elif run.inventory.may_delete:
         _Pruner(run, listed, charts, of_charts).prune()
         run.inventory.outlines = run.doubts.outlines
+
+
+def _dead_end(
+    run: Run, listed: Sequence[Object], charts: Sequence[Chart], of_charts: Sequence[Object]
+) -> str:
+    """Describe a Service or an Ingress that leads nowhere, and may replace one that would be deleted."""
+    (keys, names), declared = stale(run.inventory, listed, charts), [*listed, *of_charts]
+    places = {each.namespace for each in keys if each[:2] in (routes.SERVICE, routes.INGRESS)}
+    places |= {each.partition("/")[0] for each in names}
+    near = (each for each in declared if Key.of(each).namespace in places)
+    return next(filter(None, map(routes.Routes(run.objects, declared).dead_end, near)), "")
 
 
 def postpone(run: Run, listed: Sequence[Object], charts: Sequence[Chart]) -> None:
@@ -108,6 +129,11 @@ def _check_valid(run: Run, wanted: Object) -> None:
 
 def _deletion_rank(key: Key) -> int:
     return _LAST.index(key[:2]) + 1 if key[:2] in _LAST else 0
+
+
+def _is_adopted(live: Object) -> bool:
+    """Tell whether this is the ReplicaSet of a replaced Deployment, and belongs to a Deployment again."""
+    return live["kind"] == "ReplicaSet" and meta.controller_of(live) is not None
 
 
 def _is_same(live: Object, obj: Object) -> bool:
@@ -156,7 +182,7 @@ class _Pruner:
         """Yield the stale objects that are still those which `balsa up` has made for this file alone."""
         for key in self._keys:
             live = self._run.objects.find(self._run.inventory.objects[key].stub())
-            if not live or not self._is_own(key, live):
+            if not live or _is_adopted(live) or not self._is_own(key, live):
                 continue
             if not _matching_objects(live, [*self._listed, *self._of_others]):
                 yield key, live
@@ -192,7 +218,7 @@ class _Pruner:
     def _prune_object(self, key: Key) -> None:
         entries = self._run.inventory.objects
         live = self._run.objects.find(entries[key].stub())
-        if live is None or meta.is_deleting(live):
+        if live is None or meta.is_deleting(live) or _is_adopted(live):
             del entries[key]
         elif _matching_objects(live, self._all_declared_objects()):
             del entries[key]  # the same object is still wanted, under another key

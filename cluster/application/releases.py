@@ -22,12 +22,24 @@ from cluster.application.losses import Losses
 from cluster.cluster_file.description import Chart
 from cluster.errors import ClusterError
 from cluster.lifecycle import builds, tools
-from cluster.lifecycle.objects import Key, Refusal
+from cluster.lifecycle.objects import MANAGER, Key, Refusal
 from control_plane.api import meta
 from control_plane.api.meta import Object
 
 _MANAGER = "helm"
 _KEEPER = "balsa-keep"  # this field manager has nothing but the annotation that Helm keeps an object for
+_ADOPTER = "balsa-adopt"  # and this one has the marks by which Helm adopts it
+
+
+def adopt(run: Run, chart: Chart, moved: Sequence[Object]) -> None:
+    """Mark objects that have moved into a chart as its release's, so that Helm takes them over as they run. Until
+    it has, they count as dropped by that release. Raises ClusterError."""
+    name = helm.name_of(chart)
+    for live in moved:
+        if helm.release_of(live) != name and (entry := run.inventory.objects.get(Key.of(live))):
+            entry.release = name
+            run.inventory.save()
+            run.objects.apply(helm.marked(_identity(live), name), _ADOPTER)
 
 
 def install(
@@ -55,7 +67,7 @@ def install(
         if is_current and _restore(run, name, last):
             run.progress.done(f"{chart} unchanged")
             return _installed(run, name, last, preview)
-    replaced = _prepare(run, chart, last, planned, make_room) if last else []
+    replaced = _prepare(run, chart, last, planned, make_room) if last else _prepare_first(run, chart, planned)
     entry.underway, entry.generated = last.revision + 1 if last else 1, None
     run.inventory.save()
     with run.progress.during(str(chart)):
@@ -87,14 +99,28 @@ def _installed(run: Run, name: str, release: Release, preview: list[Object] | No
         if (entry := run.inventory.objects.get(Key.of(each))) and entry.release == name:
             if live := run.objects.find(each):
                 _apply_annotations(run, live, {})
+                _hand_over(run, name, live, each)
             del run.inventory.objects[Key.of(each)]
     return release.objects
 
 
+def _hand_over(run: Run, name: str, live: Object, rendered: Object) -> None:
+    """Take from an adopted object the fields that only its earlier manifest had."""
+    managers = {each.get("manager") for each in live["metadata"].get("managedFields") or ()}
+    if MANAGER in managers:
+        with suppress(Refusal):  # an immutable field stays
+            # Helm 3 owns only the fields that it has changed.
+            run.objects.apply(helm.marked(losses.without_placeholders(live, rendered), name), _MANAGER)
+            run.objects.apply(_identity(live))
+
+
 def _apply_annotations(run: Run, live: Object, annotations: dict[str, str]) -> None:
+    run.objects.apply(_identity(live, annotations=annotations), _KEEPER)
+
+
+def _identity(live: Object, **more: object) -> Object:
     metadata = {key: value for key, value in live["metadata"].items() if key in ("namespace", "name", "uid")}
-    typed = {key: live[key] for key in ("apiVersion", "kind")}
-    run.objects.apply(typed | {"metadata": metadata | {"annotations": annotations}}, _KEEPER)
+    return {key: live[key] for key in ("apiVersion", "kind")} | {"metadata": metadata | more}
 
 
 def is_own(entry: ReleaseEntry, release: Release) -> bool:
@@ -206,8 +232,22 @@ def _prepare(
     _check_placeholders(run, chart, planned.objects)
     _keep_dropped(run, chart, [each for key, each in before.items() if key not in kept])
     make_room(planned.objects)
+    return _remove_unchangeable(run, name, before, planned.objects)
+
+
+def _prepare_first(run: Run, chart: Chart, planned: Release) -> list[Object]:
+    """Do for the objects that a new release adopts what `_prepare` does for an upgrade."""
+    name, entries = helm.name_of(chart), run.inventory.objects
+    adopted = [it for it in planned.objects if Key.of(it) in entries and entries[Key.of(it)].release == name]
+    _check_placeholders(run, chart, adopted)
+    return _remove_unchangeable(run, name, {}, adopted)
+
+
+def _remove_unchangeable(
+    run: Run, name: str, before: dict[Key, Object], planned: Sequence[Object]
+) -> list[Object]:
     replaced = []
-    for wanted in planned.objects:
+    for wanted in planned:
         if (live := run.objects.find(wanted)) and meta.is_deleting(live):
             run.objects.await_gone(live)
         elif live and (why := _why_unchangeable(run, live, before.get(Key.of(wanted), wanted), wanted)):

@@ -7,7 +7,7 @@ import errno
 import os
 import sys
 import time
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from urllib.parse import quote
 
@@ -16,13 +16,14 @@ from cluster.application import answers, hindered
 from cluster.client import FAILURES, ClusterClient
 from cluster.cluster_spec import ClusterSpec
 from cluster.commands.hints import as_typed
-from cluster.errors import ClusterError
+from cluster.errors import ClusterError, Superseded
 from cluster.home import Home
 from cluster.lifecycle import builds
 from cluster.lifecycle.objects import Key
 from cluster.lifecycle.progress import Progress
 from cluster.past import history_text
-from cluster.state.urls import served_port
+from cluster.state import project
+from cluster.state.urls import DEFAULT_PORTS, served_port
 from cluster.wording import brief, counted, some
 from control_plane.api import ingress_classes, load_balancers, meta, protocols
 from control_plane.api.meta import Object
@@ -32,7 +33,7 @@ from node.proxy.host_ports import TakenPort
 
 _WORKLOADS = {"Deployment": "apps/v1", "StatefulSet": "apps/v1", "DaemonSet": "apps/v1", "Job": "batch/v1"}
 _NETWORKING = "networking.k8s.io/v1"
-_POLL_S = 0.25
+_FIRST_POLL_S, _POLL_S, _BACKOFF = 0.04, 0.25, 1.1
 _READY, _PENDING, _FAILED = "ready", "pending", "failed"
 # A Job's state, by the reason of the event with which it ends.
 _ENDS = {"Completed": _READY} | dict.fromkeys(
@@ -48,10 +49,15 @@ _ENDS = {"Completed": _READY} | dict.fromkeys(
 
 
 def wait(
-    client: ClusterClient, home: Home, objects: Sequence[Object], limit_s: float, progress: Progress
+    client: ClusterClient,
+    home: Home,
+    objects: Sequence[Object],
+    limit_s: float,
+    progress: Progress,
+    is_superseded: Callable[[], bool] = lambda: False,
 ) -> None:
     """Wait until workloads are rolled out and Ingresses served. Raises ClusterError when the time is up, a Job
-    has failed or this machine keeps pods from running, after printing the causes."""
+    has failed or this machine keeps pods from running, after printing the causes, and Superseded."""
     workloads = _filter_workloads(objects)
     held = [
         each
@@ -63,7 +69,7 @@ def wait(
             f"not waited for, because paused or suspended: {some(list(map(_kind_slash_name, held)))}"
         )
     pending = [*workloads, *_own_ingresses(client, objects)]
-    deadline, watch = time.monotonic() + limit_s, hindered.Watch(client)
+    deadline, watch, poll_s = time.monotonic() + limit_s, hindered.Watch(client), _FIRST_POLL_S
     while states := [
         (each, state) for each in pending if (state := _fetch_readiness(client, each)) != _READY
     ]:
@@ -79,8 +85,10 @@ def wait(
         if time.monotonic() >= deadline:
             names = _explain(home, pending, progress)
             raise ClusterError(f"the cluster runs, but after {limit_s:g} s these are not ready: {names}")
+        if is_superseded():
+            raise Superseded("there is a newer edit")
         progress.waiting(_kind_slash_name(pending[0]))
-        time.sleep(_POLL_S)
+        time.sleep(poll_s := min(poll_s * _BACKOFF, _POLL_S))
     if len(workloads) > len(held):
         progress.done(f"{counted(len(workloads) - len(held), 'workload')} ready")
 
@@ -241,7 +249,9 @@ def check_ports(before: ClusterSpec | None, spec: ClusterSpec, progress: Progres
     mappings = settings.PORTS.of(spec)
     for each in mappings:
         if (served := served_port(each, mappings)) != each.port:
-            allow = "sudo sysctl net.ipv4.ip_unprivileged_port_start=0"
+            allow = f"sudo sysctl net.ipv4.ip_unprivileged_port_start={each.port}"
+            if each.port in DEFAULT_PORTS.values() and project.nearest_file():
+                allow = as_typed("balsa doctor --fix")
             progress.warn(f"port {each.port} needs root, so {served} stands for it; `{allow}` allows it")
         is_open = each.place in held or each.is_node_port or ":" in each.address
         if not is_open and (number := refusal(each.address, served, each.protocol)):

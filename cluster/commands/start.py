@@ -8,7 +8,7 @@ import sys
 import time
 from argparse import Namespace, _ActionsContainer
 from collections.abc import Callable, Mapping
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -142,6 +142,7 @@ def start(
     contents: Contents | None = None,
     delete_data: bool = False,
     vet: Callable[[list[dict[str, Any]]], None] = lambda _: None,
+    is_superseded: Callable[[], bool] = lambda: False,
 ) -> list[str]:
     """Fetch the images, start the cluster, install the cluster file's charts and manifests in it, and return
     the URLs at which they should answer. `vet` is shown a chart's objects before they are installed. Raises
@@ -181,13 +182,13 @@ def start(
     up.up(home, wish, exec_=exec_, meanwhile=meanwhile)
     started()
     client = ClusterClient(home, spec_file.load(home) or up.specification(home, wish))
-    try:
-        if converges:
-            agrees = cache(partial(application.agrees, progress, delete_data))
-            fresh = rebuilt if was_running else None
-            _converge(client, described, contents, fresh, progress, agrees, vet, wait_s)
-    finally:
-        progress.clear()
+    if converges:
+        deploy(
+            *(client, described, contents, rebuilt if was_running else None, progress, vet),
+            wait_s=wait_s,
+            delete_data=delete_data,
+            is_superseded=is_superseded,
+        )
     return application.urls(client, contents.objects)
 
 
@@ -204,15 +205,17 @@ def _try_load_spec(home: Home) -> ClusterSpec | None:
     return None
 
 
-def _converge(
+def deploy(
     client: ClusterClient,
     described: Description,
     contents: Contents,
     rebuilt: set[str] | None,
     progress: Progress,
-    agrees: Callable[[str], bool],
     vet: Callable[[list[dict[str, Any]]], None],
+    *,
     wait_s: float,
+    delete_data: bool,
+    is_superseded: Callable[[], bool],
 ) -> None:
     """Apply the cluster file's charts and manifests, restart the workloads whose image was rebuilt, wait for
     them, and prune what the file no longer lists. `rebuilt` is None if all containers have just been created.
@@ -227,15 +230,23 @@ def _converge(
         known.images.update(ids)
         if not wait_s:
             return application.is_ready(client, objects)
-        with known.unlocked(progress):
-            application.wait(client, home, objects, wait_s, progress)
+        wait(objects)
         return True
 
+    def wait(objects: list[dict[str, Any]]) -> None:
+        with known.unlocked(progress):
+            application.wait(client, home, objects, wait_s, progress, is_superseded)
+
     home, ids = client.home, wanted.ids(client.home, described.builds)
-    with inventory.opened(home, described.file, progress) as known:
+    agrees = cache(partial(application.agrees, progress, delete_data))
+    with ExitStack() as stack:
+        stack.callback(progress.clear)
+        known = stack.enter_context(inventory.opened(home, described.file, progress))
         # An earlier command may have built an image, and then have failed.
         newer = {name for name, each in ids.items() if known.images.get(name, each) != each}
         outdated = newer | (rebuilt or set())
         doubted = doubts.find(known, described, contents.outlines, contents.manifests)
         run = applying.Run(home, Objects(client, progress.waiting), known, progress, agrees, doubted)
-        contents.objects = converge.converge(run, contents.charts, contents.manifests, outdated, vet, works)
+        contents.objects = converge.converge(
+            run, contents.charts, contents.manifests, outdated, vet, works, wait if wait_s else None
+        )

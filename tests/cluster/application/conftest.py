@@ -42,6 +42,7 @@ class Project:
             SimpleNamespace(spec=SimpleNamespace(server=str), api_context=None), lambda _: None
         )
         self.helm, self.works, self.doubts = Helm(self), lambda _: True, Doubts()
+        self.wait, self.deletions = None, []
         save = inventory.Inventory.save
         patch.setattr(inventory.Inventory, "save", lambda it: self.is_killed or save(it))
         patch.setattr(client, "request", self._request)
@@ -75,7 +76,7 @@ class Project:
                 lambda it: self.asked.append(it) or self.agrees,
                 self.doubts,
             )
-            converge.converge(run, charts, plain, rebuilt, lambda _: None, self.works)
+            converge.converge(run, charts, plain, rebuilt, lambda _: None, self.works, self.wait)
         lines = out.getvalue().replace(f"chart {self.namespace}/", "chart ").splitlines()
         return [each.strip() for each in lines if not each.endswith(" applied")]
 
@@ -95,7 +96,8 @@ class Project:
 
     def _request(self, method, url, _context, body=None, headers=None):
         if method == "DELETE" and body:  # no garbage collector would finish it
-            body = body.replace(b"Foreground", b"Background")
+            self.deletions.append(body)
+            body = body.replace(b"Foreground", b"Background").replace(b"Orphan", b"Background")
         answer = self.api.request(method, url.removesuffix("?"), body, headers)
         return self.intercept(method, urlsplit(url)) or (answer.status, answer.raw)
 

@@ -384,8 +384,13 @@ def test_a_real_coredns_takes_the_place_of_the_stand_ins_but_not_of_an_edited_co
 
 
 def test_an_object_moves_into_a_chart_and_back(project):
-    project.up(moved := settings(project))
-    assert project.up(project.chart(moved)) == ["configmap/a deleted", "chart db"]
+    def check_marks():
+        assert helm.release_of(project.objects.find(moved)) == f"{project.namespace}/db"
+
+    project.up(settings(project, data={"a": "b", "only": "before"}))
+    uid, project.helm.before_applying = project.uid(moved := settings(project)), check_marks
+    assert project.up(project.chart(moved)) == ["chart db"]
+    assert (project.uid(moved), project.objects.find(moved)["data"]) == (uid, {"a": "b"})
     assert (project.up(moved), bool(project.uid(moved))) == (["chart db uninstalled"], True)
 
 

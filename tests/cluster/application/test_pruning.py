@@ -33,14 +33,14 @@ def test_an_object_that_a_release_has_adopted_stays(project):
     assert project.up() == [f"! configmap/a {OTHERS}"]
 
 
-def test_only_what_is_in_the_way_goes_before_the_rest_is_applied(project):
+def test_nothing_goes_before_the_rest_is_applied(project):
     project.up(
         moved := settings(project), old := settings(project, "old"), project.chart(settings(project, "b"))
     )
     before = project.uid(moved)
     with pytest.raises(ClusterError):
         project.up(project.chart(moved, name="new"), settings(project, "Not a name"))
-    assert (project.uid(moved) != before, bool(project.uid(old)), "db" in project.helm.releases) == (
+    assert (project.uid(moved) == before, bool(project.uid(old)), "db" in project.helm.releases) == (
         True,
         True,
         True,
@@ -49,9 +49,9 @@ def test_only_what_is_in_the_way_goes_before_the_rest_is_applied(project):
 
 def test_what_is_in_the_way_is_gone_before_helm_runs(project, monkeypatch):
     monkeypatch.setattr(objects, "_GONE_TIMEOUT_S", -1)
-    project.up(held := settings(project, metadata={"finalizers": ["a.io/b"]}))
+    project.up(settings(project, immutable=True, metadata={"finalizers": ["a.io/b"]}))
     with pytest.raises(ClusterError, match="is still being deleted"):
-        project.up(project.chart(held))
+        project.up(project.chart(settings(project, data={"a": "other"})))
 
 
 def test_a_release_that_another_file_lists_or_that_is_uninstalled_is_only_forgotten(project):

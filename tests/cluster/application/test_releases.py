@@ -192,7 +192,8 @@ def test_only_what_helm_would_delete_is_taken_over_and_a_plain_secret_needs_no_y
 
 
 def test_a_chart_gets_back_only_what_it_has_dropped_itself(project):
-    project.up(data := claim(project))
+    project.by_hand(data := claim(project))
+    project.up(data)
     project.works = lambda _: False
     project.up(project.chart(data))
     assert [each.name for each in noted(project).objects] == ["data"]

@@ -235,11 +235,11 @@ def test_a_load_balancer_gives_up_its_node_port_too(project):
     assert project.up(service(project, "b"))[0] == "service/a gave up its node ports"
 
 
-def test_a_renamed_service_gets_its_cluster_ip_and_one_that_moves_into_a_chart_is_made_again(project):
+def test_a_renamed_service_gets_its_cluster_ip_and_one_that_moves_into_a_chart_is_adopted(project):
     project.up(old := service(project, "a"))
     address = project.objects.find(old)["spec"]["clusterIP"]
     assert project.up(service(project, "b", clusterIP=address)) == ["service/a deleted"]
-    assert project.up(project.chart(service(project, "b"))) == ["service/b deleted", "chart db"]
+    assert project.up(project.chart(service(project, "b"))) == ["chart db"]
 
 
 @pytest.mark.parametrize("wrong", ["the rival", "a field of the rival", "another"])
@@ -314,7 +314,8 @@ def test_not_a_quota_of_standard_input_or_of_another_file(project, file):
 def test_a_claim_that_moves_into_a_chart_is_not_made_again(project):
     project.agrees = True
     project.up(data := claim(project))
-    assert project.up(project.chart(data))[0].endswith("persistentvolumeclaim/data is still in use")
+    uid = project.uid(data)
+    assert (project.up(project.chart(data)), project.uid(data)) == (["chart db"], uid)
 
 
 def test_a_doubt_deletes_nothing_and_is_named_only_if_something_would_go(project):
@@ -340,12 +341,6 @@ def test_a_name_does_not_make_two_objects_the_same_but_a_namespace_does_not_part
     role = project.make("ClusterRole", project.namespace, "rbac.authorization.k8s.io/v1")
     project.up(role | {"metadata": {"name": project.namespace}}, settings(project))
     assert project.up(role, project.make("ServiceAccount", "a")) == ["configmap/a deleted"]
-
-
-def test_what_has_to_stay_in_the_way_of_a_chart_is_named_once(project):
-    project.up(project.chart(settings(project)), data := claim(project))
-    lines = project.up(project.chart(settings(project, data={})), project.chart(data, name="second"))
-    assert sum(STAYS in each for each in lines) == 1
 
 
 def test_nothing_is_said_of_a_release_of_the_users_before_the_wait(project):

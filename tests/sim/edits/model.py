@@ -13,12 +13,13 @@ from control_plane.api import meta
 from control_plane.api.meta import Object
 from tests.control_plane.fakeapi.merging import merge
 from tests.control_plane.fakeapi.where import parse
-from tests.sim.edits.checks import RESOURCES, needs
+from tests.sim.edits.checks import CLAIM, RESOURCES, needs
 from tests.sim.edits.project import HISTORY
 
 Name = tuple[str, str]  # kind and name
 _KINDS = {resource: kind for _, kind, resource in RESOURCES} | {"namespaces": "Namespace"}
 _REVISIONS = {"Deployment": "ReplicaSet", "StatefulSet": "ControllerRevision"}
+_SELECTOR = ("spec", "selector")
 
 
 class Refused(Exception):
@@ -65,6 +66,10 @@ class Model:
             return 200, self.apply(
                 {key: body[key] for key in ("apiVersion", "kind", "spec")} | _only_name(body), "put"
             )
+        if method == "DELETE" and body and body.get("propagationPolicy") == "Orphan":
+            for each in self.of_kind("ReplicaSet"):
+                if meta.is_controlled_by(each, self.objects[name]):
+                    del each["metadata"]["ownerReferences"]
         return 200, self.delete(name) if method == "DELETE" else self.objects[name]
 
     def apply(self, obj: Object, manager: str, *, is_dry: bool = False) -> Object:
@@ -77,6 +82,12 @@ class Model:
         for each in applied.values():
             made = merge(made, each, strategic=False)
         old = self.objects.get(name) or {"metadata": {"uid": f"u{next(self._numbers)}", "generation": 0}}
+        if (
+            name[0] in _REVISIONS
+            and "spec" in old
+            and meta.nested(made, *_SELECTOR) != meta.nested(old, *_SELECTOR)
+        ):
+            raise Refused(422, "field is immutable", "spec.selector")
         made["metadata"] = made["metadata"] | {
             "namespace": "default",
             "uid": meta.uid_of(old),
@@ -107,7 +118,7 @@ class Model:
         if (
             not isinstance(spec, dict)
             or "replicsa" in spec
-            or (spec and obj["kind"] not in ("Service", *_REVISIONS))
+            or (spec and obj["kind"] not in ("Service", "Ingress", CLAIM, *_REVISIONS))
         ):
             raise Refused(400, "unknown field")
         others = (each for each in self.of_kind("Service") if meta.name_of(each) != meta.name_of(obj))
@@ -120,7 +131,7 @@ class Model:
         for kind in (*_REVISIONS.values(), "Pod"):
             uids = set(map(meta.uid_of, self.objects.values()))
             for each in self.of_kind(kind):
-                if meta.controller_of(each)["uid"] not in uids:
+                if (owner := meta.controller_of(each)) and owner["uid"] not in uids:
                     self.delete((kind, meta.name_of(each)))
         for each in (*self.of_kind("Deployment"), *self.of_kind("StatefulSet")):
             if meta.nested(each, "spec", "template", "spec", "containers"):
@@ -130,6 +141,10 @@ class Model:
         template, is_set = workload["spec"]["template"], workload["kind"] == "StatefulSet"
         name = f"{meta.name_of(workload)}-{zlib.crc32(orjson.dumps(template, option=orjson.OPT_SORT_KEYS))}"
         kind = _REVISIONS[workload["kind"]]
+        for each in self.of_kind("ReplicaSet"):
+            labels = meta.labels(each["spec"]["template"]).items()
+            if not meta.controller_of(each) and workload["spec"]["selector"]["matchLabels"].items() <= labels:
+                each["metadata"]["ownerReferences"] = [meta.controller_reference(workload)]
         fields = {"data": {"spec": {"template": template}}} if is_set else {"spec": {"template": template}}
         revision = self.objects.pop((kind, name), None) or self._child(
             workload, "apps/v1", kind, name, fields

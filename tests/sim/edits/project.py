@@ -37,11 +37,15 @@ class App:
     file: str
     kind: str = "Deployment"
     version: int = 1
-    typo: str = ""  # in "selector", "reference", "field" or "syntax"
+    typo: str = ""  # in "selector", "reference", "field", "syntax", "backend" or "service"
     node_port: int = 0
     host_port: int = 0
     has_account: bool = False
     token: str = ""  # the name of a Secret that is filled by hand
+    has_claim: bool = False
+    ingress: str = ""  # the name of its Ingress
+    track: str = ""  # a further label in the selector of its workload
+    has_plain_names: bool = False  # in a chart too, so that a move there keeps them
 
 
 @dataclass(frozen=True)
@@ -89,7 +93,7 @@ def _objects(app: App) -> Iterator[dict]:
         metadata = {"name": own_name, "labels": {"app": app.label}}
         return {"apiVersion": version, "kind": kind, "metadata": metadata, **fields}
 
-    name = f"RELEASE-{app.name}" if app.home == CHART else app.name
+    name = f"RELEASE-{app.name}" if app.home == CHART and not app.has_plain_names else app.name
     settings = name if app.home == OVERLAY else f"{name}-v{app.version}"
     if app.has_account:
         role, subject = (
@@ -103,14 +107,27 @@ def _objects(app: App) -> Iterator[dict]:
         yield made("v1", "Secret", app.token, data={"token": ""})
     if app.home != OVERLAY:
         yield made("v1", "ConfigMap", settings, data={"version": f"v{app.version}"})
-    labels = {"app": app.label, "instance": name}
+    if app.has_claim:
+        spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
+        yield made("v1", "PersistentVolumeClaim", name, spec=spec)
+    selected = {"app": app.label, "instance": name}
+    labels = selected | ({"track": app.track} if app.track else {})
     template = {"metadata": {"labels": labels}, "spec": _pod(app, name, settings)}
     spec = {"revisionHistoryLimit": HISTORY, "selector": {"matchLabels": dict(labels)}, "template": template}
     spec |= {"strategy": {"type": "Recreate"}} if app.host_port else {}
     yield made("apps/v1", app.kind, name, spec={"replicsa" if app.typo == "field" else "replicas": 1, **spec})
     port = {"port": 80} | ({"nodePort": app.node_port} if app.node_port else {})
-    spec = {"type": "NodePort" if app.node_port else "ClusterIP", "selector": labels, "ports": [port]}
+    # Helm switches a chart's Service at once, so only those of manifests follow the workload's selector.
+    selected = dict(selected if app.home == CHART else labels) | (
+        {"a": "typo"} if app.typo == "service" else {}
+    )
+    spec = {"type": "NodePort" if app.node_port else "ClusterIP", "selector": selected, "ports": [port]}
     yield made("v1", "Service", name, spec=spec)
+    if app.ingress:
+        backend = {"service": {"name": "misspelt" if app.typo == "backend" else name, "port": {"number": 80}}}
+        paths = [{"path": "/", "pathType": "Prefix", "backend": backend}]
+        spec = {"rules": [{"host": f"{app.label}.localhost", "http": {"paths": paths}}]}
+        yield made("networking.k8s.io/v1", "Ingress", f"{name}-{app.ingress}", spec=spec)
 
 
 def _pod(app: App, name: str, settings: str) -> dict:
@@ -120,6 +137,9 @@ def _pod(app: App, name: str, settings: str) -> dict:
         container["envFrom"].append({"secretRef": {"name": secret}})
     container |= {"ports": [{"containerPort": 80, "hostPort": app.host_port}]} if app.host_port else {}
     pod = {"terminationGracePeriodSeconds": 0, "containers": [container]}
+    pod |= (
+        {"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": name}}]} if app.has_claim else {}
+    )
     # An account that is merely left out stays, as in Kubernetes: the deprecated field `serviceAccount` has it too.
     pod["serviceAccountName"] = name if app.has_account else "default"
     return pod | ({"nodeSelector": {"kubernetes.io/os": "linx"}} if app.typo == "selector" else {})
@@ -153,6 +173,8 @@ def _add(rng: Random, project: Project, home: str = "") -> Project:
         host_port=host_port if kind == "Deployment" and rng.random() < 0.2 else 0,
         has_account=rng.random() < 0.3,
         token=f"{label}-token" if rng.random() < 0.4 else "",
+        has_claim=rng.random() < 0.25,
+        ingress="web" if rng.random() < 0.4 else "",
     )
     return replace(project, apps=(*project.apps, app))
 
@@ -173,7 +195,19 @@ def _of_one(changes: Callable[[Random, App], dict]) -> Callable[[Random, Project
 def _typo(rng: Random, app: App) -> dict:
     """A StatefulSet ends its only pod before it tries the next, so it gets only typos that are refused."""
     kinds = ("field", "syntax") + (("selector", "reference") * 2 if app.kind == "Deployment" else ())
+    kinds += ("service", "backend") if app.ingress else ("service",)
     return {"version": app.version + 1, "typo": rng.choice(kinds)}
+
+
+def _new_selector(rng: Random, app: App) -> dict:
+    """The pods of a StatefulSet, and those with a claim, have to end before their workload is replaced."""
+    if app.kind != "Deployment" or app.has_claim:
+        return {}
+    return {"track": f"t{_fresh(rng)}", "typo": rng.choice((app.typo, "reference"))}
+
+
+def _renamed_ingress(rng: Random, app: App) -> dict:
+    return {"ingress": f"i{_fresh(rng)}", "typo": rng.choice((app.typo, "backend"))}
 
 
 def _move_folder(rng: Random, project: Project) -> Project:
@@ -181,6 +215,12 @@ def _move_folder(rng: Random, project: Project) -> Project:
     return replace(
         project, folders=tuple(name if at == moved else it for at, it in enumerate(project.folders))
     )
+
+
+def _name_release(rng: Random, project: Project) -> Project:
+    """Two releases cannot have the same object, so all names follow the release's again."""
+    apps = tuple(replace(each, has_plain_names=False) for each in project.apps)
+    return replace(project, apps=apps, release=f"r{_fresh(rng)}")
 
 
 def _branch(rng: Random, project: Project) -> Project:
@@ -195,13 +235,16 @@ EDITS: dict[str, Callable[[Random, Project], Project]] = {
     "renamed application": _of_one(lambda rng, _: {"name": f"n{_fresh(rng)}"}),
     "renamed file": _of_one(lambda rng, _: {"file": f"f{_fresh(rng)}.yaml"}),
     "moved application": _of_one(lambda rng, _: {"home": rng.choice(HOMES)}),
+    "moved into the chart": _of_one(lambda _, app: {"home": CHART, "has_plain_names": True}),
+    "new selector": _of_one(_new_selector),
+    "renamed ingress": _of_one(_renamed_ingress),
     "account": _of_one(lambda _, app: {"has_account": not app.has_account}),
     "other token": _of_one(lambda rng, _: {"token": rng.choice(("", f"t{_fresh(rng)}"))}),
     "new application": _add,
     "removed application": _remove,
     "moved folder": _move_folder,
     "renamed chart": lambda rng, project: replace(project, title=f"c{_fresh(rng)}"),
-    "named release": lambda rng, project: replace(project, release=f"r{_fresh(rng)}"),
+    "named release": _name_release,
     "another branch": _branch,
 }
 

@@ -3,7 +3,7 @@ finishes that. After every command:
 
 answers    an application that answered still does, unless the edit removed it
 undo       a revision that `kubectl rollout undo` can reach has all that it ever had
-secrets    no generated or hand-written value is gone without a yes
+secrets    no generated or hand-written value, and no claim, is gone without a yes
 mishap     a mishap deletes nothing
 works      a command that waits for a sound project succeeds, and all its applications answer
 collected  after that, only what a revision needs or no file can bring back is left over
@@ -23,7 +23,7 @@ import pytest
 
 from cluster.application import helm
 from tests.sim.edits import project as projects
-from tests.sim.edits.checks import Name, State
+from tests.sim.edits.checks import BY_INGRESS, Name, State
 from tests.sim.edits.project import EDITS, MISHAPS, Files, Project
 from tests.sim.edits.worlds import Command, Modelled, World
 
@@ -141,7 +141,12 @@ class Simulation:
             raise Violation("secrets", f"the values of {sorted(map(before.secrets.get, lost))} are gone")
         self._check_revisions()
         # An application with a host port has to stop before its next pod can start.
-        wanted = {(each.label, 0) for each in project.apps if mishap or not each.host_port}
+        serving = [each for each in project.apps if mishap or not each.host_port]
+        if not (mishap or command.waits):  # such a command switches Services and Ingresses at once
+            serving = [each for each in serving if not (each.track or each.typo in ("backend", "service"))]
+        wanted = {(each.label, 0) for each in serving} | {
+            (it.label, BY_INGRESS) for it in serving if it.ingress
+        }
         if silent := (wanted & before.answering) - self._state.answering:
             raise Violation("answers", f"{sorted(silent)} no longer answer")
         if project.is_sound and command.waits and not (mishap or outcome.is_killed):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cluster.application import doubts, losses, uses
+from cluster.application import collisions, doubts, losses, pruning, releases, routes, uses
 from cluster.commands import application
 from tests.sim.edits.simulation import modelled
 from tests.tiers import later_cases_slow
@@ -12,6 +12,11 @@ from tests.tiers import later_cases_slow
 DEFECTS = {
     "no wait": (application, "wait", lambda *_: None),
     "no references": (uses.Uses, "user_of", lambda *_: None),
+    "no adoption": (releases, "adopt", lambda *_: None),
+    "no dead ends": (pruning, "_dead_end", lambda *_: ""),
+    "no damage": (routes.Routes, "damage", lambda *_: ""),
+    "no held routes": (routes.Routes, "awaited_by", lambda *_: []),
+    "no orphans": (collisions, "can_run_twice", lambda _: False),
     "no doubts": (doubts, "find", lambda *_: doubts.Doubts()),
     "no values of others": (losses, "keys_of_others", lambda _: set()),
     "no generated values": (
