@@ -27,6 +27,14 @@ class Chart:
 
 
 @dataclass(frozen=True, slots=True)
+class BuildSecret:
+    """What `RUN --mount=type=secret` can ask for: a file, or the environment variable of this name."""
+
+    id: str
+    source: Path | str
+
+
+@dataclass(frozen=True, slots=True)
 class Build:
     """An image to build. `args` are NAME=VALUE. `reaches_out`: its context is not below the file's directory."""
 
@@ -36,6 +44,8 @@ class Build:
     target: str = ""
     args: tuple[str, ...] = ()
     reaches_out: bool = False
+    secrets: tuple[BuildSecret, ...] = ()
+    no_cache: bool = False
 
     def __str__(self) -> str:
         return f"image {self.name}"

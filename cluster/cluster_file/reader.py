@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 import sys
 from dataclasses import replace
 from functools import partial
@@ -13,7 +14,7 @@ import yaml
 
 from cluster import settings
 from cluster.cluster_file import bounded, entries, kind, nodes
-from cluster.cluster_file.description import Build, Chart, Description
+from cluster.cluster_file.description import Build, BuildSecret, Chart, Description
 from cluster.cluster_file.entries import BadFile, Entry
 from cluster.components import COMPONENTS
 from cluster.home import checked_name
@@ -28,9 +29,10 @@ HEAD = {"apiVersion": "balsa.dev/v1", "kind": "Cluster"}
 OTHER_KEYS = ("$schema", "name", "kind-config", "flags", "images", "manifests")
 ARCHIVE_STARTS, ARCHIVE_ENDS = (".", "/", "~"), (".tar", ".tar.gz", ".tgz", ".tar.zst")
 CHART_KEYS = ("chart", "name", "namespace", "values", "version", "repo")
-BUILD_KEYS = ("name", "build", "dockerfile", "target", "args")
+BUILD_KEYS = ("name", "build", "dockerfile", "target", "args", "secrets")
 MAX_BYTES = 1 << 20
 STANDARD_INPUT = Path("-")
+_SECRET_WORD = re.compile(r"[\w.-]+")  # builders take it among options with commas between
 
 
 def read(file: Path) -> Description:
@@ -202,6 +204,7 @@ def _parse_build(entry: Entry, directory: Path) -> Build:
     if not (context := _parse_path(given["build"], directory)).is_dir():
         given["build"].fail(f"{context} is no directory; name a Dockerfile with the key dockerfile")
     args = given["args"].pairs() if "args" in given else {}
+    secrets = given["secrets"].pairs() if "secrets" in given else {}
     return Build(
         name,
         context,
@@ -209,7 +212,21 @@ def _parse_build(entry: Entry, directory: Path) -> Build:
         given["target"].text() if "target" in given else "",
         tuple(f"{key}={each.text()}" for key, each in args.items()),
         reaches_out=not context.resolve().is_relative_to(directory.resolve()),
+        secrets=tuple(_parse_secret(key, each, directory) for key, each in secrets.items()),
     )
+
+
+def _parse_secret(name: str, entry: Entry, directory: Path) -> BuildSecret:
+    if not _SECRET_WORD.fullmatch(name):
+        entry.fail(f"{name!r} cannot be the ID of a secret")
+    given = entry.fields(("file", "env")) if entry.is_mapping else {}
+    if len(given) != 1:
+        entry.fail("expected {file: PATH} or {env: NAME}")
+    if "file" in given:
+        return BuildSecret(name, _parse_path(given["file"], directory))
+    if not _SECRET_WORD.fullmatch(variable := given["env"].text()):
+        given["env"].fail("expected the name of a variable")
+    return BuildSecret(name, variable)
 
 
 def _parse_image(entry: Entry, directory: Path) -> str | Path:

@@ -113,8 +113,10 @@ def _chart_schema() -> Schema:
 
 def _build_schema() -> Schema:
     args = {"type": "object", "additionalProperties": _SCALAR}
+    source = {**_closed_object_schema({"file": _TEXT, "env": _TEXT}), "minProperties": 1, "maxProperties": 1}
+    secrets = {"type": "object", "additionalProperties": source}
     return {
-        **_closed_object_schema(dict.fromkeys(reader.BUILD_KEYS, _TEXT) | {"args": args}),
+        **_closed_object_schema(dict.fromkeys(reader.BUILD_KEYS, _TEXT) | {"args": args, "secrets": secrets}),
         "required": ["name", "build"],
     }
 

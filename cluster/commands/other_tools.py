@@ -68,9 +68,7 @@ def advice(words: Sequence[str]) -> str:
         case ["addons", "enable", name, *_] if name in _ADDONS:
             return _ADDONS[name]
         case ["ip", *_]:
-            return "this machine reaches NodePorts at 127.0.0.1, and not at the address of a node"
-        case ["image", "build", *_] if words[1] == "build":
-            return "build it with Docker or Podman, whose images the cluster finds"
+            return "write 127.0.0.1 in its place: this machine reaches NodePorts there, and not at a node's address"
     meant = _translate_minikube(words, line) or _translate_k3d(words, line)
     return f"did you mean `{shlex.join(meant)}`?" if meant else ""
 
@@ -82,7 +80,7 @@ def _translate_minikube(words: Sequence[str], line: _Line) -> list[str]:
             return ["kubectl", *(words[words.index("--") + 1 :] if "--" in words else words[1:])]
         case ["start", *_]:
             versions = [".".join(it.lstrip("v").split(".")[:2]) for it in line.values("--kubernetes-version")]
-            nodes = _as_flag("--nodes", line.values("-n", "--nodes"))
+            nodes = _as_flag("--nodes", line.values("-n", "--nodes") or ["1"])  # as minikube has one
             ports = _as_flag("--ports", _ports(line.values("--ports")))
             return ["balsa", "up", *name, *nodes, *ports, *_as_flag("--kubernetes-version", versions)]
         case ["stop" | "delete" as verb, *_]:
@@ -124,7 +122,7 @@ def _translate_k3d(words: Sequence[str], line: _Line) -> list[str]:
 
 
 def _settings_of_k3d(line: _Line) -> Iterator[str]:
-    if line.values("-a", "--agents", "-s", "--servers"):
+    if line.arguments[1] == "create" or line.values("-a", "--agents", "-s", "--servers"):
         yield from ("--nodes", str(line.count("-a", "--agents") + (line.count("-s", "--servers") or 1)))
     yield from _as_flag("--ports", _ports(line.values("-p", "--port")))
     yield from _as_flag("--mounts", [each.partition("@")[0] for each in line.values("-v", "--volume")])

@@ -6,7 +6,8 @@ from __future__ import annotations
 import os
 import shlex
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -58,16 +59,46 @@ def _home_for_file(file: Path) -> Home:
     return Home.named(name) if (name := reader.read(file).name) else beside
 
 
+def accept(
+    home: Home, file: Path | None, described: Description, objects: Iterable[dict[str, Any]], must_ask: bool
+) -> tuple[Callable[[], None], Callable[[list[dict[str, Any]]], None]]:
+    """Ask the user to confirm the risks of a project's balsa.yaml, such as host mounts, and return two callbacks.
+
+    The first records the file and its accepted risks once the cluster runs. The second checks a Helm chart's
+    objects, as rendered against the running cluster, for further risks. Nothing is asked without `must_ask`: naming
+    the file with -f counts as confirmation. Raises ClusterError.
+    """
+    if file is None or file.name != project.FILE_NAME:
+        return lambda: None, lambda _: None
+    found, accepted = risks(described, objects), project.accepted(home)
+    if must_ask:
+        confirm(home, file, found)
+
+    def confirm_risks(rendered: list[dict[str, Any]]) -> None:
+        if more := [each for each in risks(described, rendered) if each not in found]:
+            if must_ask:
+                confirm(home, file, [each for each in more if each not in accepted])
+            found.extend(more)
+            project.record(home, file, found)
+
+    return partial(project.record, home, file, found), confirm_risks
+
+
 def risks(described: Description, objects: Iterable[dict[str, Any]]) -> list[str]:
     """List the security risks of a cluster file and its objects, for the user to confirm: settings that reach
-    outside the cluster, extra flags of components, builds from outside the project, and host mounts. It
-    changes nothing."""
+    outside the cluster, extra flags of components, builds from outside the project or with secrets, and host
+    mounts. It changes nothing."""
     chosen = described.chosen
     found = settings.risks(chosen)
     found += [
         f"gives {name} the flag {flag}" for name, flags in chosen.get("flags", {}).items() for flag in flags
     ]
     found += [f"builds {each} from {each.context.resolve()}" for each in described.builds if each.reaches_out]
+    found += [
+        f"gives {it.source.resolve() if isinstance(it.source, Path) else f'${it.source}'} to the build of {each}"
+        for each in described.builds
+        for it in each.secrets
+    ]
     found += [f"mounts {path} of this machine into pods" for each in objects for path in _host_paths(each)]
     return list(dict.fromkeys(found))
 

@@ -1,41 +1,116 @@
-"""Builds the images that a cluster file lists, with the user's own Docker or Podman."""
+"""Builds the images that a cluster file lists, with the user's own Docker, Podman or Buildah."""
 
 from __future__ import annotations
 
+import os
+import re
 import shutil
 import subprocess
-import time
 from collections.abc import Collection, Iterator
 from contextlib import suppress
+from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
 from typing import Any
 
-from cluster.cluster_file.description import Build
+from cluster.cluster_file import bounded
+from cluster.cluster_file.description import Build, BuildSecret
 from cluster.errors import ClusterError
 from cluster.lifecycle import tools
 from component_base.program.redaction import secret_values
 from control_plane.api import meta
 from node.images.errors import InvalidName
 from node.images.reference import normalise
+from node.images.store import LOADED, Store
 
-_BUILDERS = ("docker", "podman")
+VARIABLE = "BALSA_BUILDER"
+OWN = "balsa"
+TIMEOUT_S = 3600.0
+_BUILDERS = ("docker", "podman", "buildah")
+_DOCKERFILES = ("Dockerfile", "dockerfile", "Containerfile")
+_WORD = re.compile(r"[\w.:/-]+")
 _ASK_TIMEOUT_S = 60.0
-_BUILD_TIMEOUT_S = 3600.0
 _RESTARTABLE = ("Deployment", "StatefulSet", "DaemonSet")
 
 
 def build(wanted: Build, scratch: Path) -> str:
-    """Build an image that a cluster file lists with Docker or Podman, and return its ID. Raises ClusterError."""
+    """Build an image with Docker, Podman or Buildah, and return its ID. Raises ClusterError."""
     flags = [f"--tag={wanted.name}", f"--iidfile={scratch / 'id'}"]
     flags += [f"--file={wanted.dockerfile.absolute()}"] if wanted.dockerfile else []
     flags += [f"--target={wanted.target}"] if wanted.target else []
     flags += [f"--build-arg={each}" for each in wanted.args]
+    flags += [f"--secret=id={each.id},{_source_option(each)}" for each in wanted.secrets]
+    flags += ["--no-cache"] if wanted.no_cache else []
+    flags += ["--layers", "--format=docker"] if builder() == "buildah" else []
     flags += ["--load"] if _needs_load(builder()) else []
     flags.append(str(wanted.context.absolute()))
-    hidden = secret_values(dict(each.partition("=")[::2] for each in wanted.args))  # a failed step is quoted
-    tools.run(str(wanted), builder(), "build", *flags, timeout_s=_BUILD_TIMEOUT_S, hidden=hidden)
+    tools.run(
+        str(wanted), builder(), "build", *flags, timeout_s=TIMEOUT_S, hidden=secret_texts(wanted), merged=True
+    )
     return (scratch / "id").read_text().strip()
+
+
+def _source_option(secret: BuildSecret) -> str:
+    if not isinstance(secret.source, Path):
+        return f"env={secret.source}"
+    if "," in str(path := secret.source.absolute()):
+        raise ClusterError(f"{builder()} takes no secret from {path}, since that has a comma")
+    return f"src={path}"
+
+
+def value_of(secret: BuildSecret) -> bytes:
+    """Read a build's secret. Raises ClusterError."""
+    if isinstance(secret.source, Path):
+        return bounded.read(secret.source)
+    if secret.source not in os.environ:
+        raise ClusterError(f"the secret {secret.id} needs the variable {secret.source}, which is not set")
+    return os.fsencode(os.environ[secret.source])
+
+
+def secret_texts(wanted: Build) -> list[str]:
+    """List what must be masked where the output of a build is quoted. Raises ClusterError."""
+    lines = (
+        it.strip() for each in wanted.secrets for it in value_of(each).decode(errors="replace").splitlines()
+    )
+    return [*secret_values(dict(each.partition("=")[::2] for each in wanted.args)), *filter(None, lines)]
+
+
+def dockerfile_of(wanted: Build) -> Path:
+    """Return the Dockerfile of a build. Raises ClusterError if there is none."""
+    places = [wanted.dockerfile] if wanted.dockerfile else [wanted.context / each for each in _DOCKERFILES]
+    if (found := next(filter(Path.is_file, places), None)) is None:
+        raise ClusterError(f"{wanted} needs the file {places[0]}")
+    return found
+
+
+def lend_bases(wanted: Build, store: Store, scratch: Path) -> None:
+    """Give the engine those loaded images that a build mentions and that it lacks. Raises ClusterError."""
+    from node.images import export  # few commands need it
+
+    program, file = builder(), scratch / "base.tar"
+    asks = ("inspect", "--type=image")
+    loads = ("pull", f"docker-archive:{file}") if program == "buildah" else ("load", f"--input={file}")
+    for each in mentioned_images(wanted):
+        known = store.name_of(each)
+        if (
+            known
+            and known.source == LOADED
+            and store.is_packed(known.id)
+            and not _works(program, *asks, each)
+        ):
+            export.write(export.as_loaded(store, known.id), each, file)
+            tools.run(f"the base image {each}", program, *loads)
+
+
+def mentioned_images(wanted: Build) -> set[str]:
+    """Return every word of a build's Dockerfile and arguments that could name an image, as a full name."""
+    text, found = " ".join(wanted.args), set()
+    with suppress(ClusterError):  # the engine reports it
+        text += " " + bounded.read(dockerfile_of(wanted)).decode(errors="replace")
+    for word in _WORD.findall(text):
+        with suppress(InvalidName):
+            found.add(normalise(word))
+    return found - {normalise(wanted.name)}
 
 
 def _needs_load(program: str) -> bool:
@@ -49,29 +124,36 @@ def save(wanted: Build, image_id: str, scratch: Path) -> Path:
     is given the ID, so that its prefix `localhost/` stays out. Docker is given the name: with containerd's store,
     buildx may report the digest of the image's configuration, which Docker does not know as an ID."""
     image = normalise(wanted.name) if builder() == "docker" else image_id
-    tools.run(str(wanted), builder(), "save", f"--output={scratch / 'image.tar'}", image)
-    return scratch / "image.tar"
+    file = scratch / "image.tar"
+    if builder() == "buildah":
+        tools.run(str(wanted), "buildah", "push", image, f"docker-archive:{file}")
+    else:
+        tools.run(str(wanted), builder(), "save", f"--output={file}", image)
+    return file
 
 
 @cache
 def builder() -> str:
-    """Return "docker" or "podman", whichever is first found to work; Docker's client may be installed without
-    an engine. Raises ClusterError."""
-    for name in filter(shutil.which, _BUILDERS):
-        with suppress(subprocess.TimeoutExpired):
-            asked = subprocess.run(
-                [name, "version"], capture_output=True, timeout=_ASK_TIMEOUT_S, check=False
-            )
-            if not asked.returncode:
-                return name
-    raise ClusterError(
-        "building an image needs Docker or Podman, and neither `docker version` nor `podman version` works"
-    )
+    """Return the builder that $BALSA_BUILDER names, or else the first of the user's that works, or else OWN.
+    Docker's client may be installed without an engine. Raises ClusterError."""
+    if not (chosen := os.environ.get(VARIABLE)):
+        return next((each for each in filter(shutil.which, _BUILDERS) if _works(each, "version")), OWN)
+    if chosen not in (*_BUILDERS, OWN):
+        raise ClusterError(f"{VARIABLE} is {chosen!r}, and none of {', '.join(_BUILDERS)} and {OWN}")
+    return chosen
+
+
+def _works(*command: str) -> bool:
+    with suppress(subprocess.TimeoutExpired, OSError):
+        return not subprocess.run(
+            command, capture_output=True, timeout=_ASK_TIMEOUT_S, check=False
+        ).returncode
+    return False
 
 
 def restart_patch() -> dict[str, Any]:
     """Return the patch that `kubectl rollout restart` sends to make a workload replace its pods."""
-    now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+    now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")  # two builds may end within a second
     return {"spec": {"template": {"metadata": {"annotations": {"kubectl.kubernetes.io/restartedAt": now}}}}}
 
 

@@ -196,22 +196,25 @@ def run(
     timeout_s: float = _TIMEOUT_S,
     inherited: Iterable[int] = (),
     hidden: Iterable[str] = (),
+    merged: bool = False,
 ) -> bytes:
     """Run one of the user's programs, such as helm or docker, and return its standard output. It inherits the
-    descriptors `inherited`, and `what` names the task in error messages, which mask the `hidden` values. Raises
-    ClusterError."""
+    descriptors `inherited`, and `what` names the task in error messages, which mask the `hidden` values. With
+    `merged` they quote both streams. Raises ClusterError."""
     _require_program(what, program)
     # These would send helm to another server or context than its kubeconfig has.
     environment = {name: value for name, value in os.environ.items() if not name.startswith("HELM_KUBE")}
     try:
         done = subprocess.run(
-            [program, *arguments], stdin=subprocess.DEVNULL, capture_output=True, timeout=timeout_s,
+            [program, *arguments], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT if merged else subprocess.PIPE, timeout=timeout_s,
             env=environment, check=False, pass_fds=tuple(inherited),
         )  # fmt: skip
     except subprocess.TimeoutExpired:
         raise ClusterError(f"{program} has not finished {what} within {timeout_s:.0f} s") from None
     if done.returncode:
-        why = brief(redacted(done.stderr.decode(errors="replace").strip(), hidden))[-_MAX_ERROR_CHARS:]
+        output = done.stdout if merged else done.stderr
+        why = brief(redacted(output.decode(errors="replace").strip(), hidden))[-_MAX_ERROR_CHARS:]
         raise ClusterError(f"{program} fails for {what}: {why}")
     return done.stdout
 

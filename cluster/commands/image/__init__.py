@@ -5,7 +5,8 @@
 A name without a tag stands for all its tags. The node agents look at the directory whenever a container is made, so
 that a pod that waits for its image goes on by itself.
 
-store     `ls`, `pull`, `load` and `prune`
+store     `ls`, `pull`, `load`, `tag` and `prune`
+build     `build`
 wanted    provides the images that a cluster file lists
 progress  the progress bar
 """
@@ -21,7 +22,7 @@ from typing import Any
 from urllib.parse import quote, unquote
 
 from certs.files import write_atomic
-from cluster.commands.image import store
+from cluster.commands.image import build, store
 from cluster.errors import ClusterError, NotRunning, StateDamaged
 from cluster.home import Home
 from component_base.program import output
@@ -55,7 +56,12 @@ def arguments(parser: ArgumentParser) -> None:
     )
     loading.add_argument("--name", default="", help="name of an image whose archive does not say it")
     loading.set_defaults(act=store.load)
-    actions.add_parser("prune", help="remove all images that no cluster uses").set_defaults(act=store.prune)
+    build.arguments(actions.add_parser("build", help="build an image from a Dockerfile"))
+    tagging = actions.add_parser("tag", help="give an image a further name")
+    tagging.add_argument("names", nargs=2, metavar="NAME", help="the image's name, and then the further one")
+    tagging.set_defaults(act=_tag)
+    pruning = actions.add_parser("prune", help="remove the build cache, and all images that no cluster uses")
+    pruning.set_defaults(act=store.prune)
     removing = actions.add_parser(
         "rm", help="remove the command that was set for an image, or else the image"
     )
@@ -94,6 +100,11 @@ def run(args: Namespace) -> int:
     except ImagesError as error:
         raise ClusterError(str(error)) from error
     return result
+
+
+def _tag(home: Home, args: Namespace) -> int:
+    store.tag(home, *args.names)
+    return 0
 
 
 def _require_cluster(home: Home) -> None:

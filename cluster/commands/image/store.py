@@ -8,7 +8,7 @@ import sys
 import tempfile
 import time
 from argparse import Namespace
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from cluster.client import ClusterClient, other_servers
@@ -16,6 +16,7 @@ from cluster.commands.hints import as_typed
 from cluster.commands.image.progress import Bar
 from cluster.errors import ClusterError
 from cluster.home import Home
+from cluster.lifecycle.progress import Progress
 from cluster.state import pod_rights, spec_file
 from cluster.state.images import decided_for_host
 from cluster.wording import mib
@@ -162,11 +163,41 @@ async def load_archive(store: Store, home: Home, file: Path, name: str, *, quiet
         raise ClusterError(f"cannot load {file}: {error}") from error
     finally:
         bar.clear()
-    for each in loaded:
-        for reference in each.names:
-            decisions.forget(home.images, reference)
-            if not quietly:
-                print(f"loaded {reference}")
+    names = [reference for each in loaded for reference in each.names]
+    for reference in () if quietly else names:
+        print(f"loaded {reference}")
+    announce(home, names)
+
+
+def tag(home: Home, name: str, further: str) -> None:
+    """Give an image of the store a further name, which no pull replaces. Raises ClusterError, InvalidName."""
+    store, reference = Store(directory(), home.images), normalise(further)
+    if "@" in reference:
+        raise ClusterError(f"{further} has a digest, which no image can be given")
+    if (known := store.name_of(normalise(name))) is None:
+        raise ClusterError(f"there is no image {name}; `balsa image ls` lists them")
+    if store.is_packed(known.id) and store.packed_config(known.id).exists():
+        store.name(reference, known.id, source=LOADED)
+        announce(home, [reference])
+    else:
+        pod_rights.call(lambda: _load_copy(Store(directory(), home.images), home, known.id, reference))
+
+
+def _load_copy(store: Store, home: Home, image_id: str, reference: str) -> None:
+    """Load a pulled image under another name. No registry has that name, so the store must keep its archives."""
+    from node.images import export  # few commands need it
+
+    with tempfile.TemporaryDirectory(dir=store.root) as scratch:
+        export.write(
+            export.of_store(store, image_id, Path(scratch)), reference, file := Path(scratch, "image.tar")
+        )
+        asyncio.run(load_archive(store, home, file, reference, quietly=True))
+
+
+def announce(home: Home, references: Iterable[str]) -> None:
+    """Make a cluster use the images that have just come into the store under these names."""
+    for each in references:
+        decisions.forget(home.images, each)
     _copy_to_other_machines(home)
 
 
@@ -192,8 +223,14 @@ def _copy_to_other_machines(home: Home) -> None:
 
 
 def prune(_: Home, __: Namespace) -> int:
-    store = open_store()
-    used, freed = uses.in_use(store.root), store.sweep()
+    from cluster.builder import cache  # few commands need it
+
+    store, progress = open_store(), Progress(sys.stdout, time.monotonic())
+    cached = cache.prune(store, progress.waiting)
+    progress.clear()
+    if cached:
+        print("removed the build cache")
+    used, freed = uses.in_use(store.root), cached + store.sweep()
     for each in store.held():
         if each.id not in used:
             freed += store.remove_unused(each.id)

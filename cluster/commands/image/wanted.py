@@ -4,18 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import sys
-import tempfile
 from collections.abc import Sequence
-from functools import partial
 from pathlib import Path
 
 from cluster import settings
 from cluster.cluster_file.description import Build
 from cluster.cluster_spec import ClusterSpec
+from cluster.commands.image import build as building
 from cluster.commands.image import store as commands
 from cluster.errors import ClusterError
 from cluster.home import Home
-from cluster.lifecycle import builds
 from cluster.lifecycle.progress import Progress
 from cluster.state import pod_rights
 from node.images import engines
@@ -40,14 +38,10 @@ def build(home: Home, wanted: Sequence[Build], progress: Progress) -> set[str]:
     for each in wanted:
         reference = normalise(each.name)
         before = store.name_of(reference)
-        with tempfile.TemporaryDirectory(prefix="balsa-build-") as scratch, progress.during(str(each)):
-            image_id = builds.build(each, Path(scratch))
-            if before is None or before.id != image_id or store.find(reference) is None:
-                archive = builds.save(each, image_id, Path(scratch))
-                pod_rights.call(partial(_load_archive_quietly, store, home, archive, reference))
+        building.build(home, each, progress)
         if before is not None and (after := store.name_of(reference)) is not None and after.id != before.id:
             replaced.add(reference)
-        progress.done(str(each))
+        progress.done(f"built {each.name}")
     return replaced
 
 
@@ -55,11 +49,6 @@ def ids(home: Home, built: Sequence[Build]) -> dict[str, str]:
     """Return the ids of images that were built, by name."""
     store, names = Store(directory(), home.images), (normalise(each.name) for each in built)
     return {name: found.id for name in names if (found := store.name_of(name))}
-
-
-def _load_archive_quietly(store: Store, home: Home, archive: Path, reference: str) -> None:
-    store.create()
-    asyncio.run(commands.load_archive(store, home, archive, reference, quietly=True))
 
 
 async def _load_or_pull_images(home: Home, images: Sequence[str | Path], mode: PullMode) -> None:

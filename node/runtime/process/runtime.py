@@ -97,6 +97,11 @@ class ProcessRuntime:
     def isolated(self) -> bool:
         return self._host.isolation.isolated
 
+    @property
+    def has_layers_on_disk(self) -> bool:
+        """Tell whether an overlay can write to the file system of the runtime's directory."""
+        return self._host.isolation.layers_on_disk
+
     def node_limiter(self, cpu_quota_us: int) -> limits.Limiter:
         """Return the limiter of the cgroup that holds all pods, and keep containers within its CPU quota."""
         limiter = dataclasses.replace(self._host.limiter, node_quota_us=cpu_quota_us)

@@ -7,7 +7,7 @@ import pytest
 from cluster.commands import other_tools, parser
 
 MEANT = {
-    "start --driver=docker --cpus 4": "balsa up",
+    "start --driver=docker --cpus 4": "balsa up --nodes 1",
     "start -p dev -n 2 --kubernetes-version=v1.33.1": "balsa up --name dev --nodes 2 --kubernetes-version 1.33",
     "stop -p dev": "balsa down --name dev",
     "delete --all": "balsa down --delete --all",
@@ -16,7 +16,7 @@ MEANT = {
     "kubectl -- get pods -A": "kubectl get pods -A",
     "addons enable registry": "balsa up --registry",
     "cluster create dev -p 8080:80@loadbalancer --agents 2": "balsa up --name dev --nodes 3 --ports 8080:80",
-    "cluster create -v /a:/b@all --registry-create r:5000": "balsa up --mounts /a:/b --registry",
+    "cluster create -v /a:/b@all --registry-create r:5000": "balsa up --nodes 1 --mounts /a:/b --registry",
     "cluster delete dev": "balsa down --name dev --delete",
     "image import -c dev shop:1": "balsa image load shop:1",
     "kubeconfig get dev": "balsa kubeconfig --name dev --content",
@@ -36,7 +36,15 @@ def test_a_command_gets_its_equivalent(typed, meant, capsys):
 
 @pytest.mark.parametrize(
     "typed",
-    ["", "image load import", "image rm build", "kubeconfig --name get", "node --node-name add", "net ip"],
+    [
+        "",
+        "image build -t a .",
+        "image load import",
+        "image rm build",
+        "kubeconfig --name get",
+        "node --node-name add",
+        "net ip",
+    ],
 )
 def test_own_commands_are_left_alone(typed):
     assert other_tools.advice(typed.split()) == ""

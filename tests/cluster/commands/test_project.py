@@ -195,7 +195,7 @@ def test_charts_and_kustomizations_go_through_the_users_programs(sim, shop, monk
 
     commands = []
     monkeypatch.setenv("HELM_KUBEAPISERVER", "https://192.0.2.1")
-    monkeypatch.setattr(tools, "subprocess", SimpleNamespace(run=run, DEVNULL=None))
+    monkeypatch.setattr(tools, "subprocess", SimpleNamespace(run=run, DEVNULL=None, PIPE=None))
     monkeypatch.setattr(tools, "shutil", SimpleNamespace(which=lambda name: name))
     monkeypatch.setattr(tools, "digest", lambda _: "DIGEST")
     monkeypatch.setattr(helm, "_helm_version", lambda: (4, 2))
@@ -381,12 +381,12 @@ def test_an_image_is_built_and_only_a_changed_one_restarts_its_workloads(sim, sh
     commands, image_id = [], "sha256:" + "a" * 64
     monkeypatch.setattr(tools, "run", run)
     monkeypatch.setattr(builds, "builder", lambda: "podman")
-    monkeypatch.setattr(wanted, "_load_archive_quietly", load)
+    monkeypatch.setattr(wanted.building, "_load_archive_quietly", load)
     monkeypatch.setattr(wanted.pod_rights, "call", lambda work: work())
     template = {"spec": {"containers": [{"name": "web", "image": "shop:dev"}]}}
     write(sim, json.dumps(DEPLOYMENT | {"spec": {"template": template}}), "app/a.yaml")
     write(sim, "images: [{name: 'shop:dev', build: app, target: dev, args: {A: 1}}]\nmanifests: [app]")
-    assert "✓ image shop:dev" in shop(f"up {TINY} --wait 0s")
+    assert "✓ built shop:dev" in shop(f"up {TINY} --wait 0s")
     assert re.fullmatch(
         r"podman build --tag=shop:dev --iidfile=\S+ --target=dev --build-arg=A=1 \S+/app", commands[0]
     )

@@ -1,0 +1,92 @@
+"""One container on Balsa's own runtime, outside any cluster, in which commands can be run.
+
+It has the network of this process, and ends with this process, also if that is killed.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+from cluster.builder import buildah
+from cluster.errors import ClusterError
+from cluster.home import Home
+from node.images.interface import PullMode
+from node.images.store import Store
+from node.network.loopback import LoopbackNetwork
+from node.runtime.interface import (
+    ContainerConfig,
+    MemoryVolume,
+    Mount,
+    SandboxConfig,
+    SecurityContext,
+    Sink,
+    Streams,
+)
+from node.runtime.process.images import ImageStore
+from node.runtime.process.runtime import ProcessRuntime, kill_all
+
+_NAME = "builder"
+_INPUTS_BYTES = 256 << 20
+_RESOLVER = Path("/etc/resolv.conf")
+# Buildah mounts each step's files. It drops this capability before it runs the step.
+_SECURITY = SecurityContext(run_as_user=0, add_capabilities=("SYS_ADMIN",))
+
+
+@dataclass(frozen=True, slots=True)
+class Container:
+    """A running container. `inputs` is a directory in its memory, which it has at `buildah.INPUTS`."""
+
+    runtime: ProcessRuntime
+    id: str
+    inputs: Path
+
+    async def run(self, command: Sequence[str], output: Sink) -> int:
+        """Run a command, and return its exit code. Both of its streams go to `output`, in their order."""
+        merged = ["sh", "-c", 'exec "$@" 2>&1', "sh", *command]
+        return await self.runtime.exec(self.id, merged, Streams(stdout=output))
+
+
+@asynccontextmanager
+async def running(
+    root: Path, home: Home, store: Store, image: str, mounts: Sequence[Mount], environment: Mapping[str, str]
+) -> AsyncIterator[Container]:
+    """Run a container of an image in the store, with `root` for its files. Raises ClusterError, RuntimeError_."""
+    network = LoopbackNetwork(root, _NAME, "", "10.0.0.0/24")
+    network.lifeline_pid = os.getpid()
+    images = ImageStore(root / "images", store, PullMode.ALWAYS, owner=root)
+    runtime = ProcessRuntime(root, network, [home.root], images)
+    try:
+        await runtime.start()
+        if images.obstacle:
+            raise ClusterError(
+                f"no builder can run on this machine, where {images.obstacle}; see `balsa doctor`"
+            )
+        yield await _start(runtime, root, image, mounts, environment)
+    finally:
+        await runtime.close()
+        kill_all(root)
+
+
+async def _start(
+    runtime: ProcessRuntime, root: Path, image: str, mounts: Sequence[Mount], environment: Mapping[str, str]
+) -> Container:
+    (inputs := root / "inputs").mkdir()
+    memory = [MemoryVolume(str(inputs), _INPUTS_BYTES)]
+    sandbox = await runtime.run_pod_sandbox(
+        SandboxConfig("", _NAME, _NAME, 0, _NAME, str(root), host_network=True, memory_volumes=memory)
+    )
+    own = [Mount(buildah.INPUTS, str(inputs), of_node=True)]
+    if _RESOLVER.exists():
+        own.append(Mount(str(_RESOLVER), str(_RESOLVER), read_only=True))
+    config = ContainerConfig(
+        *(_NAME, 0, image, ["sleep"], ["1000000"], list(environment.items()), f"{_NAME}/0.log"),
+        mounts=[*own, *mounts],
+        security=_SECURITY,
+    )
+    made = await runtime.create_container(sandbox, config)
+    await runtime.start_container(made)
+    return Container(runtime, made, runtime.sandbox_root(sandbox) / inputs.relative_to("/"))

@@ -1,0 +1,192 @@
+"""The builder around a stand-in for Buildah's container. tests/e2e/test_builds.py has the real one."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import tarfile
+from contextlib import asynccontextmanager
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from cluster import cli
+from cluster.builder import buildah, cache, container, own
+from cluster.cluster_file import reader
+from cluster.commands import project_file
+from cluster.errors import ClusterError
+from cluster.lifecycle import builds, tools
+from cluster.state import pod_rights
+from node.images import archive
+from node.images.store import Store
+from node.images.unpacker import Unpacker
+from tests.cluster.builder import images
+from tests.node.images.build import Image, layer
+
+BASE, MADE = "docker.io/library/base:latest", "docker.io/library/made:latest"
+
+
+class Buildah:
+    """Builds `result` on the image `base`, or prints `failure`."""
+
+    def __init__(self, store: Store, inputs: Path) -> None:
+        self.store, self.inputs, self.runtime = store, inputs, SimpleNamespace(has_layers_on_disk=True)
+        self.result, self.failure, self.has_base = Image([layer(("a", b"1"))], pack=bytes), "", False
+        self.verbs, self.copied, self.environment = [], [], {}
+
+    @asynccontextmanager
+    async def running(self, _root, _home, _store, _image, mounts, environment):
+        self.scratch, self.environment = Path(mounts[1].host_path, buildah.SCRATCH), environment
+        yield self
+
+    async def run(self, command, output) -> int:
+        self.verbs.append(verb := "prune" if "--prune" in command else command[1])
+        self.has_base = {"pull": True, "rmi": False}.get(verb, self.has_base)
+        if verb == "push":
+            self._push(self.scratch / buildah.LAYOUT)
+        if verb == "build" and (
+            message := self.failure if self.has_base else "Error: base: image not known\n"
+        ):
+            await output.write(message.encode())
+            return 1
+        (self.scratch / buildah.ID_FILE).write_text(self.result.id)
+        return 0
+
+    def _push(self, layout: Path) -> None:
+        (layout / "index.json").write_text(json.dumps({"manifests": [{"digest": self.result.digest}]}))
+        for digest, data in self.result.blobs.items():
+            if not (file := layout / "blobs/sha256" / digest[7:]).exists():
+                self.copied.append(data)
+                file.write_bytes(data)
+
+    def load(self, name: str, content: bytes) -> None:
+        asyncio.run(archive.load(self.store, images.archive(self.inputs, name, [layer(("b", content))])))
+
+
+@pytest.fixture
+def fake(tmp_path, monkeypatch):
+    async def unpack(_, _part, diff_id):
+        (made.store.layers.directory / diff_id[7:]).mkdir()
+
+    (inputs := tmp_path / "inputs").mkdir()
+    (tmp_path / "Dockerfile").write_text("FROM base\n")
+    made = Buildah(Store(tmp_path / "images"), inputs)
+    monkeypatch.chdir(tmp_path)
+    for name, value in {
+        "IMAGES": made.store.root,
+        "HOME": tmp_path / "home",
+        "BUILDER_IMAGE": "builder",
+    }.items():
+        monkeypatch.setenv(f"BALSA_{name}", str(value))
+    monkeypatch.setattr(builds, "builder", lambda: builds.OWN)
+    monkeypatch.setattr(pod_rights, "call", lambda work: work())
+    monkeypatch.setattr(own, "is_offline", lambda: False)
+    monkeypatch.setattr(container, "running", made.running)
+    monkeypatch.setattr(Unpacker, "unpack", unpack)
+    made.load("builder", b"builder")
+    made.load("base", b"base")
+    return made
+
+
+def build(*flags: str) -> int:
+    return cli.main(["image", "build", "-t", "made", *flags, "."])
+
+
+def test_a_base_is_imported_when_it_is_missed_and_when_it_has_changed(fake):
+    assert (build("-t", "also:1"), build()) == (0, 0)
+    assert fake.verbs == ["build", "pull", "build", "push", "build"]
+    assert fake.store.find(MADE).id == fake.store.find("docker.io/library/also:1").id == fake.result.id
+    fake.load("base", b"newer")
+    build()
+    assert fake.verbs[5:] == ["rmi", "build", "pull", "build"]
+
+
+def test_only_new_layers_are_copied_and_old_results_go(fake, monkeypatch):
+    monkeypatch.setattr(own, "_BUILDS_BETWEEN_PRUNES", 1)
+    build()
+    first, fake.result = fake.result, Image([*fake.result.layers, layer(("c", b"2"))], pack=bytes)
+    build()
+    assert [fake.copied.count(each) for each in fake.result.layers] == [1, 1]
+    assert (first.id in fake.store.ids(), fake.verbs.count("prune")) == (False, 1)
+
+
+def test_a_failure_shows_its_step_as_text_without_secrets(fake, monkeypatch, capsys):
+    monkeypatch.setenv("KEY", "planted-key")
+    fake.failure = "STEP 1/2: FROM base\nearlier\nSTEP 2/2: RUN make\n\x1b[2Jplanted-key planted-argument\n"
+    assert build("--secret=id=KEY", "--build-arg=TOKEN=planted-argument") == 1
+    message = capsys.readouterr().err
+    assert "has failed:\n  STEP 2/2: RUN make\n" in message
+    assert [each for each in ("earlier", "planted", "\x1b") if each in message] == []
+    assert ("KEY" in fake.environment, fake.store.name_of(MADE)) == (False, None)
+
+
+def test_a_base_that_is_missed_twice_ends_the_build(fake):
+    fake.failure = "Error: base: image not known\n"
+    assert (build(), fake.verbs) == (1, ["build", "pull", "build"])
+
+
+@pytest.mark.parametrize(
+    ("output", "base"),
+    [
+        ("Error: creating build container: a.test:5000/b:1: image not known\n", "a.test:5000/b:1"),
+        ('Error: building at STEP "x": COPY --from=b:1: no stage or image found with that name\n', "b:1"),
+        ("STEP 1/1: FROM a:1@sha256:0\nError: a@sha256:0: image not known\n", "a:1@sha256:0"),
+        ('Error: other: image not known\nError: building at STEP "RUN x": exit status 1\n', ""),
+    ],
+)
+def test_only_buildahs_own_error_names_a_missing_base(output, base):
+    assert buildah.missing_base(output) == base
+
+
+@pytest.mark.parametrize(
+    ("flag", "message"),
+    [
+        ("--secret=id=a,env=UNSET", "UNSET, which is not set"),
+        ("-fgone", "needs the file gone"),
+        ("-tA B", "valid"),
+    ],
+)
+def test_bad_input_builds_nothing(fake, capsys, flag, message):
+    assert (build(flag), fake.verbs) == (1, [])
+    assert message in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("number", "is_kept"), [(1, True), (2, False)])
+def test_a_cache_of_format_1_opens_and_another_is_begun_again(tmp_path, number, is_kept):
+    (storage := tmp_path / "cache/buildah").mkdir(parents=True)
+    fixture = json.loads(Path(__file__).with_name("record-format-1.json").read_text())
+    storage.with_name("record.json").write_text(json.dumps(fixture | {"format": number}))
+    assert (BASE in cache.Cache(storage.parent).record.bases, storage.exists()) == (is_kept, is_kept)
+
+
+@pytest.mark.parametrize("has_it", [False, True])
+def test_an_engine_gets_a_loaded_base_unless_it_has_that_name(fake, tmp_path, monkeypatch, has_it):
+    def load(*words):
+        with tarfile.open(words[-1].removeprefix("--input=")) as given:
+            loaded.extend(json.load(given.extractfile("manifest.json"))[0]["RepoTags"])
+
+    loaded = []
+    monkeypatch.setattr(builds, "builder", lambda: "docker")
+    monkeypatch.setattr(builds, "_works", lambda *_: has_it)
+    monkeypatch.setattr(tools, "run", load)
+    builds.lend_bases(builds.Build("made", tmp_path), fake.store, tmp_path)
+    assert loaded == ([] if has_it else [BASE])
+
+
+def described(directory: Path, secrets: str):
+    (file := directory / "balsa.yaml").write_text(f"images: [{{name: a, build: ., secrets: {secrets}}}]")
+    return reader.read(file)
+
+
+def test_a_projects_secrets_need_the_users_consent(tmp_path):
+    found = project_file.risks(described(tmp_path, "{a: {env: KEY}, b: {file: /etc/passwd}}"), [])
+    assert found == [f"gives {each} to the build of image a" for each in ("$KEY", "/etc/passwd")]
+
+
+@pytest.mark.parametrize(
+    "secrets", ["{'a,src=/x': {env: A}}", "{a: {env: 'A,src=/x'}}", "{a: text}", "{a: {}}"]
+)
+def test_a_secret_cannot_add_an_option(tmp_path, secrets):
+    with pytest.raises(ClusterError, match=r"expected|cannot be the ID"):
+        described(tmp_path, secrets)
