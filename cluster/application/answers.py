@@ -26,7 +26,7 @@ from node.proxy import host_ports
 
 MAX_EXPLAINED = 3
 # Routes and endpoints follow a ready pod within moments, but a pod without a readiness probe may not listen yet.
-_FAILING_S, _NOT_FOUND_S, _POLL_S = 10.0, 1.0, 0.25
+_FAILING_S, _NOT_FOUND_S, _POLL_S = 10.0, 1.0, 0.1
 _NOT_FOUND = 404
 _INGRESS, _SERVICE = ("networking.k8s.io", "Ingress"), ("", "Service")
 
@@ -124,6 +124,15 @@ def lines(client: ClusterClient, objects: Sequence[Object], wait_s: float) -> It
         f"{each} has no URL, since no port of this machine leads to its controller" for each in without
     )
     yield from explanations(client.home, list(dict.fromkeys([*failing, *without])))
+
+
+def do_answer(client: ClusterClient, objects: Sequence[Object], wait_s: float) -> bool | None:
+    """Tell whether the URLs of these Ingresses and Services answer within `wait_s`, or return None if they have
+    none. Raises ClusterError."""
+    outcomes = _probe_all_offers(client, [each for each in offers(client, objects) if each.key], wait_s)
+    if not outcomes:
+        return None
+    return not any(urls.fails(each) or offer.verdict.doubt for offer, each in outcomes.items())
 
 
 def _dead_ports(known: Urls, offered: Sequence[Offer]) -> Iterator[str]:

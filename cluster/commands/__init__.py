@@ -8,7 +8,7 @@ share, with `preflight` for the machine, `application` for what follows the mani
 and `project_file` for the balsa.yaml that `up` finds.
 `selection` and `implied` find the cluster that a user means, and `targets` the processes.
 
-lifecycle       up, down, run, status, ls, doctor/
+lifecycle       up with watch, down, run, status, ls, doctor/
 access          env, kubeconfig, net, dashboard
 machines        token, join, cloud
 diagnosis       logs, why, export

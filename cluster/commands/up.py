@@ -47,6 +47,12 @@ _STORE_ADVICE = (
     "balsa store status",
 )
 
+# What must not be repeated at each edit. A slip in an editor is no consent to losing data.
+_ONCE = {"from": "saved"} | {
+    each: each.replace("-", "_")
+    for each in ("dry-run", "delete-after", "delete-data", "delete-volumes", "move-data", "cluster-reset")
+}
+
 _kubectl = cache(kubectl_version.kubectl)
 
 
@@ -55,6 +61,7 @@ def arguments(parser: ArgumentParser) -> None:
     settings_arguments(parser)
     switch = partial(parser.add_argument, action="store_true")
     switch("--dry-run", help="only print what would change; into a pipe, also the processes with their flags")
+    switch("--watch", help="build and apply again after each edit, and show the pods' logs, until Ctrl-C")
     switch("--schema", help="print the JSON schema of cluster files, and exit")
     parser.add_argument(
         "--delete-after",
@@ -144,6 +151,9 @@ def run(args: Namespace) -> int:
         raise ClusterError("--cluster-reset does not apply to a cluster made with --store-only")
     if args.autostart and args.delete_after:
         raise ClusterError("--autostart and --delete-after exclude each other")
+    args.watch = getattr(args, "watch", False)  # a calling program may omit it
+    if args.watch and (once := [flag for flag, key in _ONCE.items() if getattr(args, key)]):
+        raise ClusterError(f"--watch and --{once[0]} exclude each other")
     began, is_home_chosen = time.monotonic(), bool(os.environ.get(HOME_VARIABLE))
     # A test's cluster, a saved one and a lone store are independent of the project in this directory.
     is_apart = args.file or args.saved or args.delete_after or args.store_only == ON
@@ -152,6 +162,25 @@ def run(args: Namespace) -> int:
     described = start.description(args)
     if described.name and not found and not os.environ.get(HOME_VARIABLE):
         selection.select(described.name)
+    start_cluster = partial(_start, args, is_home_chosen=is_home_chosen, must_ask=found is not None)
+    if not args.watch:
+        return start_cluster(described, began)
+    if described.file is None or not described.file.is_file():
+        raise ClusterError(f"--watch needs a cluster file: write a {USUAL_FILE}, or name one with -f")
+    from cluster.commands import watch
+
+    return watch.run(args, described.file, start_cluster, must_ask=found is not None)
+
+
+def _start(
+    args: Namespace,
+    described: Description,
+    began: float,
+    is_superseded: Callable[[], bool] = lambda: False,
+    *,
+    is_home_chosen: bool,
+    must_ask: bool,
+) -> int:
     home = Home.resolve()
     request = ChangeRequest(
         start.merged(described.chosen, chosen(args)),
@@ -186,7 +215,7 @@ def run(args: Namespace) -> int:
     if not home.spec.exists():
         _mention_alternatives(home)
     contents = start.Contents(described)
-    started, confirm_risks = _as_project(home, args.file, described, contents, must_ask=found is not None)
+    started, confirm_risks = project_file.accept(home, args.file, described, contents.objects, must_ask)
     if not (is_home_chosen or home.name):
         _link_state(home)
     owner.choose(home, args.delete_after)
@@ -206,6 +235,7 @@ def run(args: Namespace) -> int:
             contents=contents,
             delete_data=args.delete_data,
             vet=confirm_risks,
+            is_superseded=is_superseded,
         )
     except Waiting as error:
         if (request.chosen.keys() - {"listen"}) or request.reset or contents.objects or described.charts:
@@ -287,31 +317,6 @@ def _taken_ports(home: Home, spec: ClusterSpec | None, *, is_copy: bool) -> list
 
         found += application.taken_node_ports(ClusterClient(home, spec))
     return list({each[:5]: each for each in found}.values())
-
-
-def _as_project(
-    home: Home, file: Path | None, described: Description, contents: start.Contents, must_ask: bool
-) -> tuple[Callable[[], None], Callable[[list[dict[str, Any]]], None]]:
-    """Ask the user to confirm the risks of a project's balsa.yaml, such as host mounts, and return two callbacks.
-
-    The first records the file and its accepted risks once the cluster runs. The second checks a Helm chart's
-    objects, as rendered against the running cluster, for further risks. Nothing is asked without `must_ask`: naming
-    the file with -f counts as confirmation. Raises ClusterError.
-    """
-    if file is None or file.name != USUAL_FILE.name:
-        return lambda: None, lambda _: None
-    risks, accepted = project_file.risks(described, contents.objects), project.accepted(home)
-    if must_ask:
-        project_file.confirm(home, file, risks)
-
-    def confirm_risks(objects: list[dict[str, Any]]) -> None:
-        if more := [each for each in project_file.risks(described, objects) if each not in risks]:
-            if must_ask:
-                project_file.confirm(home, file, [each for each in more if each not in accepted])
-            risks.extend(more)
-            project.record(home, file, risks)
-
-    return partial(project.record, home, file, risks), confirm_risks
 
 
 def _mention_alternatives(home: Home) -> None:

@@ -18,6 +18,7 @@ from pathlib import Path
 
 from cluster.errors import ClusterError
 from cluster.home import Home
+from cluster.lifecycle.progress import MovingLine
 from cluster.log_view import remote, sources
 from cluster.log_view.lines import Line, Log
 from cluster.log_view.selection import Find, Selection
@@ -54,6 +55,22 @@ def show(home: Home, selection: Selection, span: Span, find: Find, args: Namespa
             return replace(wanted, mirror=Path(directory))
 
         _print_merged_logs(home, selection, span, find, args, mirrored)
+
+
+def follow(home: Home, selection: Callable[[], Wanted]) -> None:
+    """Print the lines that this machine's selected logs get from now on, without end. Each replaces what a
+    terminal has on its last line."""
+    printer = _Printer(Namespace(grep="", timestamps=False))
+    live = [each for each in sources.find(home, selection()) if sources.is_live(each.path)]
+    for each in live:
+        _read_recent_lines(each, 0, "")
+
+    def print_lines(lines: Iterable[Line]) -> None:
+        if found := list(lines):
+            MovingLine(sys.stdout).clear()
+            printer(found)
+
+    _follow_logs(home, iter(selection, None), live, print_lines)
 
 
 def _print_merged_logs(

@@ -9,12 +9,13 @@ import shutil
 import subprocess
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
 from cluster.application import helm
 from cluster.client import ClusterClient
-from cluster.commands import application, selection
+from cluster.commands import application, selection, watch
 from cluster.commands.image import wanted
 from cluster.components import ingress_controller
 from cluster.errors import ClusterError
@@ -421,3 +422,33 @@ def test_a_node_port_is_tried_while_its_service_has_no_ready_pod(sim, monkeypatc
         sim.put("services", name, spec={"ports": [{"protocol": "TCP", "nodePort": number}]})
     sim.put("endpoints", "served", subsets=[{"addresses": [{"ip": "10.0.0.1"}]}])
     assert [each.port for each in application.taken_node_ports(ClusterClient(sim.home, sim.spec))] == [30001]
+
+
+def test_watching_applies_each_edit_outlives_errors_and_asks_for_new_risks(sim, shop, monkeypatch):
+    def take():
+        if not saves:
+            raise KeyboardInterrupt
+        name, text = saves.pop(0)
+        write(sim, text, name)
+        return [(sim.directory / name).resolve()], 0.0
+
+    def namespace(name, **more):
+        return json.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}, **more})
+
+    saves = [
+        ("app/b.yaml", "kind: ["),
+        ("app/b.yaml", namespace("risky", spec={"hostPath": {"path": "/etc"}})),
+        ("app/b.yaml", namespace("second")),
+        ("balsa.yaml", "manifests: [app]\nmounts: ['/etc:/etc']"),
+    ]
+    monkeypatch.setattr(watch, "Edits", lambda: Mock(take=take))
+    monkeypatch.setattr(watch, "forks", Mock(start=lambda _: 0))
+    write(sim, namespace("first"), "app/a.yaml")
+    assert "--watch needs a cluster file" in shop("up --watch")
+    write(sim, "manifests: [app]")
+    assert "exclude each other" in shop("up --watch --delete-data")
+    printed = shop(f"up --watch {TINY}")
+    assert {"first", "second", "risky"} & set(sim.names("namespaces")) == {"first", "second"}
+    assert printed.count("changed: nothing was changed; to accept that") == 2
+    assert "app/b.yaml changed: ready after" in printed
+    assert "the cluster goes on running" in printed
