@@ -72,7 +72,7 @@ GROUPS = (
     Group(
         "manual",
         E2E,
-        f"packaging/ {_e2e('first_session tutorial raft_lesson prepared edits kind kit envtest')}",
+        f"packaging/ {_e2e('first_session builds tutorial raft_lesson prepared edits kind kit envtest')}",
         "README.md docs/ pyproject.toml cluster/ balsa_cluster/",
     ),
     Group("core", E2E, _e2e("core"), ""),

@@ -1,0 +1,3 @@
+ports: ["8080:80"]
+images: [{name: "hello:dev", build: web}]
+manifests: [k8s]
