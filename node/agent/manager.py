@@ -50,6 +50,7 @@ class PodManager:
         self._found: dict[str, list[SandboxStatus]] = {}  # sandboxes that an earlier agent left, by pod UID
         self._containers: dict[str, list[ContainerStatus]] = {}  # their containers, by sandbox
         self._events_task: asyncio.Task[None] | None = None
+        self._is_closed = False
         self.mirrors: dict[tuple[str, str], Object] = {}
         # Further admission checks for a new pod, which raise Rejected.
         self.check: Callable[[Object], None] = lambda _: None
@@ -65,6 +66,7 @@ class PodManager:
 
     async def close(self) -> None:
         """Cancel the tasks that reconcile this node's pods. The containers keep running."""
+        self._is_closed = True
         tasks = [*self._tasks.values(), *([self._events_task] if self._events_task else [])]
         for task in tasks:
             task.cancel()
@@ -75,6 +77,8 @@ class PodManager:
     def added(self, pod: Object) -> None:
         if is_mirror(pod):
             self._track_mirror_pod(pod)
+            return
+        if self._is_closed:  # it has forgotten its sandboxes, and would start the pod beside them
             return
         if not _has_safe_names(pod):
             return

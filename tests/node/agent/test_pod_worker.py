@@ -15,6 +15,7 @@ from control_plane.client.clock import SystemClock
 from node.agent import settling
 from node.agent.confinement import SeccompProfiles
 from node.agent.downward import NodeFacts
+from node.agent.manager import PodManager
 from node.agent.parts import Parts
 from node.agent.pod_worker import PodWorker
 from node.agent.view import Host, Outcome
@@ -294,6 +295,17 @@ async def test_a_restarted_agent_takes_over_what_runs(world: World) -> None:
     await eventually(lambda: world.condition(pod, "Ready") == "True")
     assert world.runtime.running("main") == before
     assert [what for what, _ in world.runtime.calls] == ["start"]
+
+
+async def test_an_agent_that_is_stopping_starts_no_pod_a_second_time(world: World, tmp_path) -> None:
+    node = {"metadata": {"name": "node"}, "status": {"allocatable": {"pods": "9"}}}
+    manager = PodManager(world.parts, lambda: node, tmp_path)
+    manager.added(pod := make_pod())
+    await eventually(lambda: world.runtime.running("main"))
+    await manager.close()
+    tasks = asyncio.all_tasks()
+    manager.updated(pod, pod)  # the informer runs on while the last statuses are written
+    assert asyncio.all_tasks() == tasks
 
 
 async def test_a_lost_sandbox_is_made_again(world: World) -> None:
