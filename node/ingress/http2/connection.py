@@ -84,7 +84,7 @@ class Http2Connection(Http2Endpoint, DataProtocol):
         self._transport: asyncio.Transport | None = None
         self._encoder = hpack.Encoder()
         self._decoder = HpackDecoder(MAX_HEADER_BYTES)
-        self._nuisances = 0
+        self._nuisances = self._pings = 0
         self._will_send = False
         self.max_streams = MAX_STREAMS
         self.streams: dict[int, Stream] = {}
@@ -120,6 +120,7 @@ class Http2Connection(Http2Endpoint, DataProtocol):
     def flush(self, stream: Stream) -> None:
         """Send as much of the stream's queued data as both flow-control windows and the socket allow."""
         self._sending[stream.id] = stream
+        self._pings = 0  # gRPC answers data with a ping, to size its window
         self._send_soon()
 
     def open_window(self, stream: Stream, size: int) -> None:
@@ -225,7 +226,7 @@ class Http2Connection(Http2Endpoint, DataProtocol):
 
     def _on_finished(self, number: int) -> None:
         self.streams.pop(number, None)
-        self._nuisances = 0
+        self._nuisances = self._pings = 0
 
     def _on_settings(self, settings: dict[int, int]) -> None:
         self._count_nuisance()
@@ -240,7 +241,8 @@ class Http2Connection(Http2Endpoint, DataProtocol):
         super()._on_reset(number, code)
 
     def _on_ping(self, answer: bytes) -> None:
-        self._count_nuisance()
+        self._pings += 1
+        self._refuse_flood()
         self._write(answer)
 
     def _on_goaway(self) -> None:
@@ -248,5 +250,8 @@ class Http2Connection(Http2Endpoint, DataProtocol):
 
     def _count_nuisance(self) -> None:
         self._nuisances += 1
-        if self._nuisances > MAX_NUISANCES:
+        self._refuse_flood()
+
+    def _refuse_flood(self) -> None:
+        if self._nuisances + self._pings > MAX_NUISANCES:
             raise Http2Error(ErrorCode.ENHANCE_YOUR_CALM, "too many resets and pings")

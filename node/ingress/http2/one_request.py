@@ -3,6 +3,7 @@ response is parsed and sent back as frames."""
 
 from __future__ import annotations
 
+import time
 from http import HTTPStatus
 
 from component_base.transport.http2_frames import ErrorCode
@@ -24,6 +25,7 @@ class OverHttp1:
         self._owed = 0  # the window to give back to the client when the server takes more
         self._held = False
         self._unsent = 0
+        self._since_s = time.monotonic()  # when the last part of the request came
 
     def start(self) -> None:
         assert self._exchange is not None
@@ -34,15 +36,20 @@ class OverHttp1:
         if exchange is not None:
             exchange.cancel()
 
+    def check(self, now_s: float) -> None:
+        """Answer 504 if the backend has been silent for too long."""
+        exchange = self._exchange
+        if exchange is not None and not exchange.is_answered and now_s - self._since_s > exchange.timeout_s:
+            exchange.cancel()
+            self.refuse(504, f"no answer within {exchange.timeout_s:.0f} s")
+
     # ---- from the client's stream
 
     def data(self, data: bytes, end: bool) -> None:
-        if self._exchange is None:
-            return
-        part = data
+        part, self._since_s = data, time.monotonic()
         if self._request.length == CHUNKED:
             part = chunk(data) + (LAST_CHUNK if end else b"")
-        if part:
+        if part and self._exchange is not None:
             self._exchange.from_client(part)
         self._owed += len(data)
         self._pay()
@@ -95,14 +102,18 @@ class OverHttp1:
 
     def answered(self, keep_alive: bool) -> None:
         self._exchange = None
+        self.hold_back(False)
         if self._body is not None and not self._body.done:  # it ended with its connection
             self._stream.send_data(b"", True)
 
     def refuse(self, status: int, why: str) -> None:
         self._exchange = None
         text = f"{why}\n".encode() if why else HTTPStatus(status).phrase.encode()
-        self._stream.send_headers([(b":status", b"%d" % status), (b"content-type", b"text/plain")], False)
-        self._stream.send_data(text, True)
+        is_head = self._request.method == b"HEAD"
+        self._stream.send_headers([(b":status", b"%d" % status), (b"content-type", b"text/plain")], is_head)
+        if not is_head:
+            self._stream.send_data(text, True)
+        self.hold_back(False)
 
     def abort(self) -> None:
         self._exchange = None

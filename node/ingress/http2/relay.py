@@ -4,6 +4,7 @@ backend speaks it (gRPC), over HTTP/1.1 otherwise."""
 from __future__ import annotations
 
 import asyncio
+import re
 from collections import defaultdict
 from typing import Protocol
 
@@ -20,6 +21,7 @@ from node.proxy.rules import Backend
 
 MAX_WAITING_BYTES = 1024 * 1024
 OF_A_CONNECTION = CONNECTION_HEADERS | {b"host", b"te"}
+_NAME, _NOT_IN_A_VALUE = re.compile(rb":?[!-9;-@\[-~]+"), re.compile(rb"[\0\r\n]")  # RFC 9113, 8.2.1
 
 
 class Http2Servers:
@@ -83,7 +85,10 @@ class Http2Client:
         self.proxy.closed(self)
 
     def check(self, now_s: float) -> None:
-        """Do nothing: an idle HTTP/2 connection costs little, and gRPC clients keep theirs open."""
+        """Answer 504 for silent backends. An idle connection stays: it costs little, and gRPC clients keep it."""
+        for stream in list(self.connection.streams.values()):
+            if isinstance(stream.taker, _Call):
+                stream.taker.check(now_s)
 
     def end_when_idle(self) -> None:
         self.connection.go_away()
@@ -111,7 +116,13 @@ class _Call:
         self._connecting: asyncio.Task[None] | None = None
         self._waiting: list[tuple[bytes, bool]] = []
         self._timer: asyncio.TimerHandle | None = None
+        self._is_head = self._is_refused = False
+        self._missing_bytes: int | None = None  # of the content-length
         self.answered = False
+
+    def check(self, now_s: float) -> None:
+        if self._over_http1 is not None:
+            self._over_http1.check(now_s)
 
     def is_forbidden(self) -> bool:
         if self._plan is None or self._backend is None:
@@ -121,9 +132,10 @@ class _Call:
     # ---- from the client
 
     def headers(self, headers: Headers, end: bool) -> None:
-        if self._plan is not None:  # trailers
+        if self._plan is not None or self._is_refused:  # trailers
             self.data(b"", True)
             return
+        self._is_head = (b":method", b"HEAD") in headers
         try:
             request = _request(headers, end)
         except BadMessage as error:
@@ -134,6 +146,7 @@ class _Call:
             self.say(plan.status, plan.text, plan.lines)
             return
         self._plan = plan
+        self._missing_bytes = None if request.length == CHUNKED else request.length
         if plan.http2:
             work = self._lead(plan, end)
             self._connecting = asyncio.get_running_loop().create_task(work)
@@ -146,12 +159,24 @@ class _Call:
             self._over_http1.start()
 
     def data(self, data: bytes, end: bool) -> None:
-        if self._over_http1 is not None:
+        if self._is_refused:
+            self.stream.took(len(data))  # many clients read no answer before they have sent all
+        elif self._breaks_length(len(data), end):
+            self.reset(ErrorCode.CANCEL)
+            self.stream.reset(ErrorCode.PROTOCOL_ERROR)
+        elif self._over_http1 is not None:
             self._over_http1.data(data, end)
         elif self._server is not None:
             self._server.send_data(data, end)
         elif sum(len(part) for part, _ in self._waiting) < MAX_WAITING_BYTES:
             self._waiting.append((data, end))
+
+    def _breaks_length(self, size: int, end: bool) -> bool:
+        """Count a part of the body, and tell whether the body differs from its content-length (RFC 9113, 8.1.1)."""
+        if self._missing_bytes is None:
+            return False
+        self._missing_bytes -= size
+        return self._missing_bytes < 0 or (end and self._missing_bytes > 0)
 
     def sent(self, size: int) -> None:
         if self._over_http1 is not None:
@@ -208,8 +233,12 @@ class _Call:
         body = f"{text}\n".encode()
         headers = [(b":status", b"%d" % status), (b"content-type", b"text/plain; charset=utf-8")]
         headers += [_pair(line) for line in lines.split(b"\r\n") if line]
-        self.stream.send_headers(headers, False)
-        self.stream.send_data(body, True)
+        self.stream.send_headers(headers, self._is_head)
+        if not self._is_head:
+            self.stream.send_data(body, True)
+        self._is_refused = True
+        self.stream.took(sum(len(part) for part, _ in self._waiting))
+        self._waiting.clear()
 
 
 class _Answer:
@@ -245,13 +274,19 @@ class _Answer:
 def _request(headers: Headers, end: bool) -> Request:
     """Convert HTTP/2 headers to a Request by way of the HTTP/1.1 parser, so that both versions refuse the
     same requests. Raises BadMessage."""
+    if any(not _NAME.fullmatch(name) or _NOT_IN_A_VALUE.search(value) for name, value in headers):
+        raise BadMessage(400, "a header field has a character that HTTP/2 forbids")
     pseudo = {name: value for name, value in headers if name.startswith(b":")}
     names = {name: value for name, value in headers if name in (b"host", b"content-length")}
     lines = [
         name + b": " + value
         for name, value in headers
-        if not name.startswith(b":") and name not in OF_A_CONNECTION and name != b"content-length"
+        if not name.startswith(b":")
+        and name not in OF_A_CONNECTION
+        and name not in (b"content-length", b"cookie")
     ]
+    if cookies := [value for name, value in headers if name == b"cookie"]:
+        lines.append(b"cookie: " + b"; ".join(cookies))
     try:
         method, target = pseudo[b":method"], pseudo[b":path"]
         host = pseudo.get(b":authority") or names[b"host"]
@@ -261,7 +296,9 @@ def _request(headers: Headers, end: bool) -> Request:
     if b"content-length" in names:
         lines.append(b"Content-Length: " + names[b"content-length"])
     request = read_request(b"\r\n".join((start, *lines)))
-    if not end and not request.length:
+    if end and request.length:
+        raise BadMessage(400, "the request has a content-length, but no body")
+    if not end and b"content-length" not in names:
         request.length = CHUNKED
     return request
 

@@ -177,9 +177,7 @@ class ClientConnection(asyncio.BaseProtocol):
         if self._shortcut is not None:
             self._shortcut.expand()
         if self.exchange is not None:
-            for each in self._copies:
-                each.from_client(data)
-            data = self.exchange.from_client(data)
+            data = self._forward_body(self.exchange, data)
             if not data:
                 return
         elif self._surplus is not None:
@@ -191,6 +189,23 @@ class ClientConnection(asyncio.BaseProtocol):
             self._next()
         elif len(self._early) > MAX_EARLY_BYTES:
             self.hold_back(True)
+
+    def _forward_body(self, exchange: Exchange, data: bytes) -> bytes:
+        """Pass more of a request on, and return the bytes that follow it."""
+        if not exchange.rest.done:
+            self._since_s = time.monotonic()  # the backend's time begins when it has the whole request
+        try:
+            for each in self._copies:
+                each.from_client(data)
+            return exchange.from_client(data)
+        except BadMessage as error:
+            self.exchange = None
+            exchange.cancel()
+            if exchange.is_answered:
+                self.abort()
+            else:
+                self._give_up(error.status, str(error))
+            return b""
 
     def _take_shortcut(self, data: bytes) -> bool:
         """Forward `data` if it is exactly one plain request, and return whether it was."""

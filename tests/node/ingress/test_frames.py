@@ -9,7 +9,7 @@ from typing import Any
 import hpack
 import pytest
 
-from node.ingress.http2 import connection
+from node.ingress.http2 import connection, relay
 from tests.node.ingress.wires import Wire, Wires
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
@@ -335,3 +335,75 @@ async def test_a_call_without_a_server(
     wires.lead_to(*ports, http2=True)
     (_, _, headers), data = await client.send(call())
     assert (headers[":status"], data[2], len(set(wires.dialed))) == ("503", f"web: {why}\n".encode(), tried)
+
+
+async def test_a_server_may_ping_after_each_message_but_not_without_end(wires, client, monkeypatch) -> None:
+    monkeypatch.setattr(connection, "MAX_NUISANCES", 3)
+    wires.lead_to(80, http2=True)
+    await client.send(call(flags=0))
+    server, ping = Peer(wires.servers[0]), frame("ping", 0, bytes(8))
+    await server.send(frame("settings"))
+    for _ in range(9):
+        await client.send(frame("data", 1, b"message"))
+        assert (await server.send(ping))[-1][0] == "ping"
+    assert (await server.send(ping * 3))[-1] == ("goaway", 0, (0, 11))
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"x": "1\r\nx-b: 2"},
+        {"x: 1\r\ny": "2"},
+        {"x:a": "1"},
+        {":authority": "web\r\nx-b: 2"},
+        {"Host": "other"},
+    ],
+)
+async def test_a_field_never_becomes_two(wires: Wires, client: Peer, fields) -> None:
+    assert ((await client.send(call(**fields)))[0][2][":status"], wires.dialed) == ("400", [])
+
+
+def test_cookies_are_joined() -> None:
+    pseudo = [(b":method", b"GET"), (b":path", b"/"), (b":authority", b"web")]
+    request = relay._request([*pseudo, (b"cookie", b"a=1"), (b"cookie", b"b=2")], end=True)
+    assert b"cookie: a=1; b=2" in request.lines
+
+
+@pytest.mark.parametrize(("length", "body"), [("5", b"four"), ("3", b"four"), ("0", b"a")])
+async def test_a_body_of_another_length_is_refused(wires: Wires, client: Peer, length, body) -> None:
+    assert await client.send(call(flags=0, content_length=length), frame("data", 1, body, END)) == [
+        ("reset", 1, 1)
+    ]
+    assert wires.servers[0].state == "aborted"
+
+
+async def test_a_length_without_a_body_is_refused(client: Peer) -> None:
+    assert (await client.send(call(content_length="5")))[0][2][":status"] == "400"
+
+
+async def test_the_timeout_counts_from_the_last_part_of_a_body(wires: Wires, client: Peer) -> None:
+    older = wires.client()
+    await older.send(b"POST / HTTP/1.1\r\nHost: web\r\nContent-Length: 4\r\n\r\n")
+    await client.send(call(flags=0))
+    for _ in range(4):
+        await asyncio.sleep(40)
+        await older.send(b"a")
+        assert (await client.send(frame("data", 1, b"a")), older.take()) == ([("window", 1, 1)], b"")
+    await asyncio.sleep(70)
+    assert (client.frames()[0][2][":status"], older.take()[:12]) == ("504", b"HTTP/1.1 504")
+
+
+async def test_a_late_bad_chunk_is_refused(wires: Wires) -> None:
+    older = wires.client()
+    await older.send(b"POST / HTTP/1.1\r\nHost: web\r\nTransfer-Encoding: chunked\r\n\r\n", b"no size\r\n")
+    assert (older.take()[:12], wires.servers[0].state) == (b"HTTP/1.1 400", "aborted")
+
+
+@pytest.mark.parametrize(("path", "more"), [("/own", {}), ("/", {}), ("/", {"http2": True})])
+async def test_a_refused_upload_can_end_and_head_gets_no_body(wires: Wires, client: Peer, path, more) -> None:
+    wires.lead_to(1, **more)
+    sent = await client.send(call(path=path, flags=0) + frame("data", 1, bytes(16 * KIB)) * 16)
+    assert ("window", 1) in [each[:2] for each in sent]
+    assert [(each[0], each[-1]) for each in await client.send(call(3, path, **{":method": "HEAD"}))] == [
+        ("headers", "end")
+    ]
