@@ -12,7 +12,8 @@ from tests.sim.edits.simulation import Simulation, modelled
 from tests.sim.edits.worlds import Real
 
 SMALL = ("--stores=1", "--apiservers=1", "--schedulers=1", "--controller-managers=1", "--nodes=1")
-SEEDS = (28, 45, 50)  # none of them kills Helm itself, which only the stand-in allows
+# A renamed Ingress, a move into the chart, and a new selector. None kills Helm, which only the stand-in allows.
+SEEDS = (110, 131, 145)
 
 
 @pytest.mark.long

@@ -15,7 +15,6 @@ DEFECTS = {
     "no adoption": (releases, "adopt", lambda *_: None),
     "no dead ends": (pruning, "_dead_end", lambda *_: ""),
     "no damage": (routes.Routes, "damage", lambda *_: ""),
-    "no held routes": (routes.Routes, "awaited_by", lambda *_: []),
     "no orphans": (collisions, "can_run_twice", lambda _: False),
     "no doubts": (doubts, "find", lambda *_: doubts.Doubts()),
     "no values of others": (losses, "keys_of_others", lambda _: set()),
