@@ -22,7 +22,8 @@ MAY_HOLD_SECRETS = (
 )
 NAME_FILES_WITH_SECRETS = ("DOCKER_CONFIG", "REGISTRY_AUTH_FILE", "KUBECONFIG", "ETCDCTL_KEY")
 HARMLESS = """
-BALSA_AT BALSA_CLUSTERS BALSA_ENGINES BALSA_FAULTS BALSA_HOME BALSA_IMAGES BALSA_LAUNCHED BALSA_NAME
+BALSA_AT BALSA_BUILDER BALSA_BUILDER_IMAGE
+BALSA_CLUSTERS BALSA_ENGINES BALSA_FAULTS BALSA_HOME BALSA_IMAGES BALSA_LAUNCHED BALSA_NAME
 BALSA_OFFLINE BALSA_PURE_PYTHON BALSA_QUICK_STOP BALSA_RUN BALSA_SUPERVISOR BALSA_UTF8 BALSA_WATCHDOG
 CNI_COMMAND CNI_CONTAINERID CNI_NETNS COMP_LINE DOCKER_CONTEXT ETCDCTL_CACERT ETCDCTL_CERT HELM_DRIVER HOME
 KIND_CLUSTER_NAME KIND_EXPERIMENTAL_PROVIDER LC_ALL NO_COLOR NO_PROXY PATH PYTEST_XDIST_WORKER SHELL
@@ -37,6 +38,8 @@ COMPUTED = {
     "balsa_cluster/pytest_store.py": "it removes etcdctl's",
     "cluster/commands/dashboard.py": "whether there is a display",
     "cluster/commands/env.py": "it prints only the names",
+    "cluster/commands/image/build.py": "a build's arguments: tests/cluster/builder/test_builder.py",
+    "cluster/lifecycle/builds.py": "a build's secrets: tests/cluster/builder/test_builder.py",
     "cluster/machines/autostart.py": "KEPT_VARIABLES, which a unit shows to everybody",
     "cluster/supervisor/spawn.py": "it restores what it has set",
     "node/images/web.py": "the proxies: tests/node/images/test_proxies.py",

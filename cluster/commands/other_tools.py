@@ -68,7 +68,7 @@ def advice(words: Sequence[str]) -> str:
         case ["addons", "enable", name, *_] if name in _ADDONS:
             return _ADDONS[name]
         case ["ip", *_]:
-            return "write 127.0.0.1 in its place: this machine reaches NodePorts there, and not at a node's address"
+            return "this machine reaches NodePorts at 127.0.0.1, so write that in place of a node's address"
     meant = _translate_minikube(words, line) or _translate_k3d(words, line)
     return f"did you mean `{shlex.join(meant)}`?" if meant else ""
 

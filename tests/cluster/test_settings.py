@@ -143,7 +143,15 @@ def test_the_help_shows_the_flags_in_groups(capsys):
         "components": "--flag",
         "changing an existing cluster": "--reset",
     }
-    assert groups["options"] == ["-h", "--dry-run", "--schema", "--delete-after", "--autostart", "--name"]
+    assert groups["options"] == [
+        "-h",
+        "--dry-run",
+        "--watch",
+        "--schema",
+        "--delete-after",
+        "--autostart",
+        "--name",
+    ]
     assert groups["external etcd"] == [f"--{each.name}" for each in settings.OF_ETCD]
 
 

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import tarfile
 from contextlib import asynccontextmanager
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import MagicMock
 
 import pytest
 
@@ -16,12 +18,14 @@ from cluster.builder import buildah, cache, container, own
 from cluster.cluster_file import reader
 from cluster.commands import project_file
 from cluster.errors import ClusterError
+from cluster.home import Home
 from cluster.lifecycle import builds, tools
 from cluster.state import pod_rights
 from node.images import archive
 from node.images.store import Store
 from node.images.unpacker import Unpacker
 from tests.cluster.builder import images
+from tests.node.agent.doubles import FakeRuntime
 from tests.node.images.build import Image, layer
 
 BASE, MADE = "docker.io/library/base:latest", "docker.io/library/made:latest"
@@ -119,6 +123,27 @@ def test_a_failure_shows_its_step_as_text_without_secrets(fake, monkeypatch, cap
     assert "has failed:\n  STEP 2/2: RUN make\n" in message
     assert [each for each in ("earlier", "planted", "\x1b") if each in message] == []
     assert ("KEY" in fake.environment, fake.store.name_of(MADE)) == (False, None)
+
+
+def test_offline_the_steps_lose_the_network(fake, monkeypatch):
+    monkeypatch.setattr(own, "is_offline", lambda: True)
+    monkeypatch.setattr(own, "Rtnetlink", MagicMock())
+    monkeypatch.setattr(own.linux, "unshare", fake.verbs.append)
+    assert (build(), fake.verbs[0]) == (0, own.linux.CLONE_NEWNET)
+
+
+async def test_the_container_sees_no_state_has_no_privileges_and_ends_with_its_process(tmp_path, monkeypatch):
+    class Runtime(FakeRuntime):
+        def __init__(self, _root, network, hidden, _images):
+            super().__init__()
+            self.given, self.sandbox_root = (network.lifeline_pid, hidden), Path
+
+    monkeypatch.setattr(container, "ProcessRuntime", Runtime)
+    monkeypatch.setattr(container, "kill_all", (killed := []).append)
+    async with container.running(tmp_path, Home(tmp_path / "state"), Store(tmp_path), "a", [], {}) as running:
+        assert running.runtime.given == (os.getpid(), [tmp_path / "state"])
+        assert not running.runtime.containers[running.id].config.security.privileged
+    assert killed == [tmp_path]
 
 
 def test_a_base_that_is_missed_twice_ends_the_build(fake):
