@@ -2,7 +2,7 @@
 
 builder/lock
 builder/<kind>/                  for these privileges, as the store's layers are
-    record.json                  format 1: see `Record`. Without it the bases are imported again
+    record.json                  format 1: see `Record`. Without it the whole cache is dropped
     runtime/                     the container of the build that is under way
     buildah/                     Buildah's storage, the cache mounts, and the scratch files of that build
 """
