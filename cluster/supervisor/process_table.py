@@ -5,11 +5,13 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
+import time
 from pathlib import Path
 
 from component_base.program.overload import Deadline
 
 KILL_TIMEOUT_S = 20.0
+_REAP_PAUSE_S = 0.002
 _FILE_BYTES = 4096  # /proc/PID/stat and smaps_rollup are shorter
 
 
@@ -67,9 +69,11 @@ def kill_descendants(root: int) -> None:
 
 
 def _reap(pids: list[int]) -> None:
+    """Reap those that have ended. It must not block: a node's PID 1 ends only after its pods were reaped."""
+    time.sleep(_REAP_PAUSE_S)
     for pid in pids:
         with contextlib.suppress(ChildProcessError):
-            os.waitpid(pid, 0)
+            os.waitpid(pid, os.WNOHANG)
 
 
 def _parent_pid(pid: int) -> int:
