@@ -19,6 +19,10 @@ from control_plane.api.meta import Object
 class CloudError(Exception): ...
 
 
+class ImplementedElsewhere(CloudError):
+    """Another controller serves this load balancer. The name is upstream's."""
+
+
 class NotYet(CloudError):
     """The operation should be retried later. This is upstream's `api.RetryError`."""
 

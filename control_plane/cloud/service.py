@@ -1,7 +1,8 @@
 """service: keeps a load balancer for each Service of type LoadBalancer, and none for other Services.
 
 After k8s.io/cloud-provider/controllers/service. A finalizer keeps the Service until its load balancer is gone.
-Services with a `loadBalancerClass` are left to whoever serves that class.
+Services with a `loadBalancerClass` are left to whoever serves that class, and so are those to which another
+controller, such as MetalLB, has given an address.
 """
 
 from __future__ import annotations
@@ -13,13 +14,14 @@ from control_plane.api import load_balancers, meta
 from control_plane.api.meta import Object
 from control_plane.client.gvr import SERVICES
 from control_plane.client.workers import RequeueAfter
-from control_plane.cloud.provider import Balancer, CloudError, LoadBalancers, NotYet
+from control_plane.cloud.provider import Balancer, CloudError, ImplementedElsewhere, LoadBalancers, NotYet
 from control_plane.controllers.context import NORMAL, WARNING, Context
 from control_plane.controllers.controller import Controller, named
 from control_plane.controllers.finalizers import write_finalizer
 
 FINALIZER = "service.kubernetes.io/load-balancer-cleanup"
 RETRY_S = 10.0
+_MAX_RESTORES = 3  # within RETRY_S; a cache that lags uses up one
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,6 +30,7 @@ class _Ensured:
 
     desired: tuple[Any, ...]
     balancer: Balancer
+    restored_s: tuple[float, ...] = ()  # when its address was lately missing, and was written again
 
 
 class ServiceController(Controller):
@@ -55,6 +58,11 @@ class ServiceController(Controller):
                 await self._remove(key, service)
                 return None
             return await self._ensure_balancer(key, service)
+        except ImplementedElsewhere as error:
+            if self._ensured.pop(key, None):
+                self.record(service, NORMAL, "LoadBalancerYielded", f"Left alone, because {error}")
+            self._under_way[key] = _desired_state(service)
+            return None
         except NotYet as error:
             return error.look_again_s
         except CloudError as error:
@@ -68,6 +76,10 @@ class ServiceController(Controller):
         has = load_balancers.ingress(service)
         if before and not is_new and before.balancer.look_again_s is None and has == before.balancer.ingress:
             return None
+        now_s, is_removed = self.client.clock.monotonic(), not is_new and not has
+        lately_s = tuple(it for it in before.restored_s if now_s < it + RETRY_S) if before else ()
+        if is_removed and len(lately_s) >= _MAX_RESTORES:
+            return RETRY_S  # MetalLB without a pool removes every address at once
         is_told = self._under_way.get(key) == desired
         if is_new and not is_told:
             self.record(service, NORMAL, "EnsuringLoadBalancer", "Ensuring load balancer")
@@ -89,7 +101,7 @@ class ServiceController(Controller):
             for remark in balancer.remarks:
                 self.record(service, WARNING, "LoadBalancerPort", remark)
             self.record(service, NORMAL, "EnsuredLoadBalancer", "Ensured load balancer")
-        self._ensured[key] = _Ensured(desired, balancer)
+        self._ensured[key] = _Ensured(desired, balancer, (*lately_s, now_s) if is_removed else lately_s)
         return balancer.look_again_s
 
     async def _remove(self, key: str, service: Object) -> None:

@@ -21,7 +21,7 @@ from control_plane.api import load_balancers, meta, protocols
 from control_plane.api.meta import Object
 from control_plane.api.protocols import UNPRIVILEGED_STEP
 from control_plane.cloud.local.state import LOAD_BALANCER, Faults
-from control_plane.cloud.provider import Balancer, CloudError
+from control_plane.cloud.provider import Balancer, CloudError, ImplementedElsewhere
 
 STEP = UNPRIVILEGED_STEP
 RECHECK_S = 15.0
@@ -71,6 +71,9 @@ class LocalLoadBalancers:
 
     async def ensure(self, service: Object) -> Balancer:
         """Choose the address and ports of a service's load balancer. Injected faults apply only to new ones."""
+        if load_balancers.ingress(service) and not _local_ingress_ips(service):
+            await self.delete(service)
+            raise ImplementedElsewhere("another controller has given this service an address")
         if self._faults is not None and not load_balancers.ingress(service):
             self._faults.meet(LOAD_BALANCER, meta.uid_of(service))
         address = self._assign_address(service)

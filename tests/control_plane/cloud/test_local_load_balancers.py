@@ -13,7 +13,7 @@ import pytest
 from control_plane.api.protocols import FORWARDED
 from control_plane.cloud.local import load_balancers as local
 from control_plane.cloud.local.load_balancers import LocalLoadBalancers
-from control_plane.cloud.provider import CloudError
+from control_plane.cloud.provider import CloudError, ImplementedElsewhere
 
 RANGE = IPv4Network("127.7.0.0/29")  # .1 to .6
 Port = tuple[int, str]
@@ -134,3 +134,11 @@ def test_a_refusal_is_the_kernels(protocol: str) -> None:
         assert local.refusal("127.7.0.0", port, protocol) == errno.EADDRINUSE
         assert local.refusal("127.7.0.1", port, protocol) == 0
     assert local.refusal("127.7.0.0", port, protocol) == 0
+
+
+async def test_an_address_of_another_controller_stays_and_frees_ours() -> None:
+    balancers = cloud()
+    assert await address(balancers, service("a")) == "127.7.0.1"
+    with pytest.raises(ImplementedElsewhere):
+        await balancers.ensure(service("a", ip="192.0.2.240"))
+    assert await address(balancers, service("b")) == "127.7.0.1"

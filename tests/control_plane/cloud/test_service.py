@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from control_plane.client.gvr import EVENTS, SERVICES
-from control_plane.cloud.provider import Balancer, CloudError
-from control_plane.cloud.service import FINALIZER, ServiceController
+from control_plane.cloud.provider import Balancer, CloudError, ImplementedElsewhere
+from control_plane.cloud.service import FINALIZER, RETRY_S, ServiceController
 from control_plane.controllers.context import Options
 from control_plane.controllers.manager import Manager
 from tests.control_plane.fakeapi import FakeApi
@@ -130,6 +130,21 @@ async def test_what_somebody_else_wrote_is_put_right(world: World) -> None:
     world.change(lambda service: service["status"].update(loadBalancer={}))
     await passed(world)
     assert world.ingress() == INGRESS
+
+
+async def test_it_does_not_fight_another_controller(world: World) -> None:
+    world.create()
+    for _ in range(4):
+        await passed(world)
+        world.change(lambda service: service["status"].update(loadBalancer={}))
+    await passed(world)
+    assert not world.ingress()
+    await passed(world, RETRY_S)
+    assert world.ingress() == INGRESS
+    world.cloud.answer, theirs = ImplementedElsewhere("it is taken"), [{"ip": "192.0.2.240"}]
+    world.change(lambda service: service["status"].update(loadBalancer={"ingress": theirs}))
+    await passed(world, 2 * RETRY_S)
+    assert (world.ingress(), world.reasons().count("LoadBalancerYielded")) == (theirs, 1)
 
 
 async def test_a_failure_is_told_and_tried_again(world: World) -> None:
