@@ -108,6 +108,8 @@ def request_head_end(data: bytes | bytearray) -> int:
     end = data.find(_EMPTY_LINE)
     if (len(data) if end < 0 else end) > MAX_REQUEST_HEAD_BYTES:
         raise BadMessage(431, "the head of the request is too long")
+    if end < 0 and (b"\n\n" in data or b"\n\r\n" in data):  # the client believes that it has sent all
+        raise BadMessage(400, "the lines of a request must end with CRLF")
     return end
 
 

@@ -1,6 +1,6 @@
-"""Applies the annotations of ingress-nginx to the routes of an Ingress of the class `nginx`. Pure.
+"""Applies the annotations of ingress-nginx to the routes of an Ingress of the class `nginx`.
 
-Its defaults hold too, so that what works here works behind the real one: bodies of 1 MiB, answers within 60 s, and
+Its defaults hold too, so that what works here works behind the real one: bodies of 1 MiB, no silence of 60 s, and
 a redirect to HTTPS for hosts with TLS. As there, most invalid values count as missing, but not those that protect.
 """
 
@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import base64
 import re
+import secrets
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -173,6 +174,7 @@ def applied(route: Route, wanted: Annotations, *, has_tls: bool, pattern: str | 
         https_only=wanted.force_ssl_redirect or (wanted.ssl_redirect and has_tls),
         max_body_bytes=wanted.body_bytes,
         head_timeout_s=wanted.read_timeout_s,
+        like_nginx=True,
         auth=None if route.path.startswith(_ACME) else wanted.auth,
         changes=Changes(lines=partial(_request_lines, wanted.auth is not None)),
     )
@@ -200,6 +202,8 @@ def _request_lines(has_auth: bool, lines: list[bytes], scheme: str) -> list[byte
     gone = _TAKEN_OUT | {b"authorization"} if has_auth else _TAKEN_OUT
     names = (line.partition(b":")[0].lower() for line in lines)
     kept = [line for line, name in zip(lines, names, strict=True) if name not in gone and b"_" not in name]
+    if not any(line[:13].lower() == b"x-request-id:" for line in kept):
+        kept.append(f"X-Request-ID: {secrets.token_hex(16)}".encode())
     return [*kept, f"X-Forwarded-Scheme: {scheme}".encode(), f"X-Scheme: {scheme}".encode()]
 
 

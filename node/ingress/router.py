@@ -161,6 +161,7 @@ class Router:
             route.timeout_s if route.timeout_s < math.inf else 0.0,
             destination.tls,
             route.max_body_bytes,
+            route.like_nginx,
         )
 
     def _copies(self, mirrors: Sequence[Destination], head: bytes) -> tuple[Forward, ...]:

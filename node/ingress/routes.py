@@ -144,6 +144,7 @@ class Route:
     auth: BasicAuth | None = None
     max_body_bytes: int = 0  # 0 means no limit
     head_timeout_s: float = 0.0  # if set, replaces the usual timeout for the response head
+    like_nginx: bool = False  # see Forward
     is_plain: bool = field(
         init=False, repr=False, compare=False
     )  # it passes all on unchanged, to one Service
@@ -199,7 +200,7 @@ class Table:
         return any(each is not everybody for each in self._fitting(name))
 
     def _fitting(self, name: str) -> Iterator[_Host]:
-        hosts = self._hosts
+        hosts, name = self._hosts, name.removesuffix(".")
         if name and name in hosts:
             yield hosts[name]
         _, dot, rest = name.partition(".")

@@ -42,6 +42,9 @@ class OverHttp1:
         if exchange is not None and not exchange.is_answered and now_s - self._since_s > exchange.timeout_s:
             exchange.cancel()
             self.refuse(504, f"no answer within {exchange.timeout_s:.0f} s")
+        elif exchange is not None and exchange.has_stalled(now_s):
+            exchange.cancel()
+            self.abort()
 
     # ---- from the client's stream
 

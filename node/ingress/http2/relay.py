@@ -119,10 +119,15 @@ class _Call:
         self._is_head = self._is_refused = False
         self._missing_bytes: int | None = None  # of the content-length
         self.answered = False
+        self.silent_since_s = 0.0
 
     def check(self, now_s: float) -> None:
         if self._over_http1 is not None:
             self._over_http1.check(now_s)
+        elif self._plan is not None and self._plan.like_nginx and not self._is_refused:
+            self.silent_since_s = self.silent_since_s or now_s
+            if now_s - self.silent_since_s > self._plan.timeout_s:
+                self._expire(self._plan.timeout_s, ErrorCode.INTERNAL_ERROR)
 
     def is_forbidden(self) -> bool:
         if self._plan is None or self._backend is None:
@@ -151,7 +156,9 @@ class _Call:
             work = self._lead(plan, end)
             self._connecting = asyncio.get_running_loop().create_task(work)
             if plan.deadline_s:
-                self._timer = asyncio.get_running_loop().call_later(plan.deadline_s, self._expire, plan)
+                self._timer = asyncio.get_running_loop().call_later(
+                    plan.deadline_s, self._expire, plan.deadline_s
+                )
         else:
             self._over_http1 = OverHttp1(
                 self._client.address, self.stream, request, plan, self._client.proxy.pool
@@ -159,6 +166,7 @@ class _Call:
             self._over_http1.start()
 
     def data(self, data: bytes, end: bool) -> None:
+        self.silent_since_s = 0.0
         if self._is_refused:
             self.stream.took(len(data))  # many clients read no answer before they have sent all
         elif self._breaks_length(len(data), end):
@@ -188,12 +196,12 @@ class _Call:
         if self._timer is not None:
             self._timer.cancel()
 
-    def _expire(self, plan: Forward) -> None:
+    def _expire(self, after_s: float, code: ErrorCode = ErrorCode.CANCEL) -> None:
         self.reset(ErrorCode.CANCEL)
         if self.answered:
-            self.stream.reset(ErrorCode.CANCEL)
+            self.stream.reset(code)
         else:
-            self.say(504, f"no answer within {plan.deadline_s:g} s")
+            self.say(504, f"no answer within {after_s:g} s")
 
     def reset(self, code: int) -> None:
         self.stop_timer()
@@ -259,6 +267,7 @@ class _Answer:
         self._call.stream.send_headers(headers, end)
 
     def data(self, data: bytes, end: bool) -> None:
+        self._call.silent_since_s = 0.0
         if end:
             self._call.stop_timer()
         self._call.stream.send_data(data, end)

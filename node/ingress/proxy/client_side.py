@@ -2,7 +2,7 @@
 
 Bounds: the size of a head, the time for it, the time of silence between requests and until an answer begins, the
 number of connections. An answer that comes before the end of its request's body lets the client finish, up to
-MAX_SURPLUS_BYTES.
+MAX_SURPLUS_BYTES; after that the connection lingers, so that the client can still read the answer.
 
 While the proxy is parting, every answer closes its connection. While it is draining, idle connections are closed at
 once, and the others after their answer. Tunnels (WebSockets) end with the process.
@@ -37,7 +37,8 @@ if TYPE_CHECKING:
 HEAD_TIMEOUT_S = 30.0
 IDLE_TIMEOUT_S = 75.0
 CHECK_INTERVAL_S = 5.0
-LINGER_S = 1.0
+LINGER_S = 1.0  # of silence
+_MAX_LINGER_S = 30.0  # nginx's lingering_time
 _HANDSHAKE_S = 0.2  # a connection that was just accepted is known only after its TLS handshake
 MAX_CONNECTIONS = 8192
 MAX_EARLY_BYTES = 64 * 1024  # the most buffered of pipelined requests
@@ -173,6 +174,7 @@ class ClientConnection(asyncio.BaseProtocol):
 
     def data_received(self, data: bytes) -> None:
         if self._closing:
+            self._surplus_bytes += len(data)
             return
         if self._shortcut is not None:
             self._shortcut.expand()
@@ -232,6 +234,7 @@ class ClientConnection(asyncio.BaseProtocol):
     def _next(self) -> None:
         try:
             while self._early and self.exchange is None and self._surplus is None and not self._closing:
+                self._early = _with_crlf(self._early)
                 if (end := request_head_end(self._early)) < 0:
                     return
                 head, rest = self._early[:end], self._early[end + 4 :]
@@ -292,7 +295,7 @@ class ClientConnection(asyncio.BaseProtocol):
         if self._surplus.done:
             self._surplus = None
         elif self._surplus_bytes > MAX_SURPLUS_BYTES:
-            self.abort()
+            self._end_politely()
         return data[taken:]
 
     def eof_received(self) -> bool:
@@ -397,7 +400,15 @@ class ClientConnection(asyncio.BaseProtocol):
             self.hold_back(False)
             if self._transport.can_write_eof():
                 self._transport.write_eof()
-            asyncio.get_running_loop().call_later(LINGER_S, self._close)
+            self._linger(-1, _MAX_LINGER_S)
+
+    def _linger(self, seen_bytes: int, left_s: float) -> None:
+        if seen_bytes == self._surplus_bytes or left_s <= 0:
+            self._close()
+        else:
+            asyncio.get_running_loop().call_later(
+                LINGER_S, self._linger, self._surplus_bytes, left_s - LINGER_S
+            )
 
     def end_when_idle(self) -> None:
         if self._expanded() is not None:
@@ -419,11 +430,20 @@ class ClientConnection(asyncio.BaseProtocol):
         elif not exchange.is_answered and silent_s > exchange.timeout_s:
             exchange.cancel()
             self.refuse(504, f"no answer within {exchange.timeout_s:.0f} s")
+        elif exchange.has_stalled(now_s):
+            self.abort()
 
 
 class _TlsClientConnection(ClientConnection, DataProtocol):
     """Receives into the shared buffer. uvloop has one of its own for plain sockets, but allocates one for each read
     of TLS."""
+
+
+def _with_crlf(data: bytes) -> bytes:
+    """Mend a head whose lines all end with LF, as typed into netcat. A mixture could smuggle a header."""
+    first_cr = data.find(b"\r")
+    end = data.find(b"\n\n", 0, first_cr if first_cr >= 0 else None) + 2
+    return data[:end].replace(b"\n", b"\r\n") + data[end:] if end > 2 else data
 
 
 def _message(answer: Answer, is_head: bool, keep_alive: bool, minor: int) -> bytes:

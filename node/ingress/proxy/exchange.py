@@ -31,6 +31,7 @@ from node.proxy.rules import Backend
 
 MAX_ATTEMPTS = 4  # how many servers are tried for one request
 MAX_WAITING_BYTES = 64 * 1024  # how much of a body is buffered until there is a server
+_MAX_BUFFERED_BYTES = 1024 * 1024  # a longer chunked request goes on in chunks
 REPEATABLE = frozenset((b"GET", b"HEAD", b"OPTIONS", b"TRACE"))
 _NO_BACKENDS: frozenset[Backend] = frozenset()
 _FORWARDED = Response(
@@ -56,6 +57,7 @@ class Forward:
     deadline_s: float = 0.0
     tls: bool = False
     max_body_bytes: int = 0  # the limit for a chunked request, with its framing; 0: no limit
+    like_nginx: bool = False  # `timeout_s` limits each later silence too, and a chunked request gets a length
 
 
 class AnswerLines(Protocol):
@@ -84,8 +86,25 @@ class Client(Protocol):
 
 class Exchange:
     __slots__ = (
-        "_answer", "_answer_body", "_attempts", "_body", "_client", "_connecting", "_early", "_failed", "_plan",
-        "_pool", "_request", "_server", "_taken", "_timer", "_waiting", "_why", "is_tunnel",
+        "_answer",
+        "_answer_body",
+        "_attempts",
+        "_body",
+        "_client",
+        "_connecting",
+        "_early",
+        "_failed",
+        "_is_buffering",
+        "_plan",
+        "_pool",
+        "_request",
+        "_server",
+        "_silent_since_s",
+        "_taken",
+        "_timer",
+        "_waiting",
+        "_why",
+        "is_tunnel",
     )  # fmt: skip
 
     def __init__(self, client: Client, request: Request, plan: Forward, pool: Pool) -> None:
@@ -106,6 +125,8 @@ class Exchange:
         self._answer_body: Body | None = None
         self._timer: asyncio.TimerHandle | None = None
         self.is_tunnel = False
+        self._is_buffering = plan.like_nginx and request.length == CHUNKED and not request.waits
+        self._silent_since_s = 0.0  # each read resets it, which is cheaper than a look at the clock
 
     @property
     def is_answered(self) -> bool:
@@ -120,6 +141,11 @@ class Exchange:
     @property
     def timeout_s(self) -> float:
         return self._plan.timeout_s
+
+    def has_stalled(self, now_s: float) -> bool:
+        """Tell whether an answer or a tunnel has been silent for too long. This must be asked regularly."""
+        self._silent_since_s = self._silent_since_s or now_s
+        return self._plan.like_nginx and self.is_answered and now_s - self._silent_since_s > self.timeout_s
 
     def is_forbidden(self) -> bool:
         """Return whether a NetworkPolicy that came after this request began now forbids the client to reach
@@ -137,8 +163,18 @@ class Exchange:
             self._waiting.append(data[:taken])
         if self._plan.deadline_s:
             self._timer = asyncio.get_running_loop().call_later(self._plan.deadline_s, self._expire)
-        self._find_server()
+        self._end_buffering() if self._is_buffering else self._find_server()
         return data[taken:]
+
+    def _end_buffering(self) -> None:
+        """Send a chunked request on once it is whole, with its length: many WSGI servers read no chunks."""
+        if self._body.done:
+            whole, _ = read_body(Chunks(with_payload=True), b"".join(self._waiting))
+            self._waiting, self._request.length = [whole], len(whole)
+        elif self._taken <= _MAX_BUFFERED_BYTES:
+            return
+        self._is_buffering = False
+        self._find_server()
 
     def take_over(self, body: bytes, backend: Backend | None, server: ServerConnection | None) -> None:
         """Start where a Shortcut stopped. It has the whole `body`, has picked `backend`, and has sent the request
@@ -153,6 +189,7 @@ class Exchange:
 
     def from_client(self, data: bytes) -> bytes:
         """Forward more of the request body, and return the bytes that belong to the next request."""
+        self._silent_since_s = 0.0
         if self.is_tunnel:
             assert self._server is not None
             self._server.transport.write(data)
@@ -164,7 +201,9 @@ class Exchange:
                 self._server.transport.write(part)
             else:
                 self._waiting.append(part)
-                if sum(map(len, self._waiting)) > MAX_WAITING_BYTES:
+                if self._is_buffering:
+                    self._end_buffering()
+                elif sum(map(len, self._waiting)) > MAX_WAITING_BYTES:
                     self._client.hold_back(True)
         return data[taken:]
 
@@ -269,6 +308,7 @@ class Exchange:
     # ---- the response
 
     def from_server(self, data: bytes) -> None:
+        self._silent_since_s = 0.0
         if self.is_tunnel:
             self._client.write(data)
             return

@@ -280,7 +280,7 @@ async def test_each_side_waits_for_a_slow_other_side(wires: Wires) -> None:
             [404, 404],
             "open",
         ),
-        ("Content-Length: 2000000", [bytes(KIB * KIB), b"x"], [404], "aborted"),
+        ("Content-Length: 2000000", [bytes(KIB * KIB), b"x"], [404], "half closed"),
         ("Transfer-Encoding: chunked", [b"nonsense\r\n"], [404], "aborted"),
     ],
     ids=["1 MiB", "more", "damaged"],
@@ -320,7 +320,7 @@ async def test_a_head_that_is_too_long_is_answered_before_the_connection_ends(
     sent = request("GET /own", "A: " + "x" * padding)
     client = await begin(wires, sent[:-4], sent[-4:])
     assert (statuses(client), client.state) == ([status], "half closed" if more else "open")
-    await asyncio.sleep(1)
+    await asyncio.sleep(2.5)  # it lingers until a whole second was silent
     assert client.state == ("closed" if more else "open")
 
 

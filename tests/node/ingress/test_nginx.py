@@ -211,7 +211,9 @@ def test_the_password_does_not_reach_the_backend(more):
 
 def test_the_headers_that_a_backend_gets():
     head = decide([annotated({})], "/", "Proxy: evil", "X_User: a", "X-Scheme: https", "X-User: b").head
-    assert head.split(b"\r\n")[3:-1] == [b"X-User: b", b"X-Forwarded-Scheme: http", b"X-Scheme: http"]
+    lines = head.split(b"\r\n")[3:-1]
+    assert len(lines.pop(1).removeprefix(b"X-Request-ID: ")) == 32
+    assert lines == [b"X-User: b", b"X-Forwarded-Scheme: http", b"X-Scheme: http"]
 
 
 def test_only_a_rule_for_acme_challenges_needs_no_password():

@@ -392,3 +392,24 @@ async def test_a_route_s_timeout_covers_the_whole_answer(rig: Rig, begun: bytes)
     client = await rig.connect()
     client.send(head_of("GET / HTTP/1.1", "Connection: close"))
     assert (await client.rest()).endswith((b"no answer within 0.3 s\n", b"\r\n\r\npart")[: 1 + bool(begun)])
+
+
+@pytest.mark.parametrize(
+    ("head", "status"),
+    [(b"GET / HTTP/1.1\nHost: a\n\n", 200), (b"GET / HTTP/1.1\r\nHost: a\nX: 1\n\n", 400)],
+    ids=["all lines", "some lines"],
+)
+async def test_a_head_with_bare_line_feeds_is_answered(rig: Rig, head: bytes, status: int) -> None:
+    await rig.start(echo)
+    client = await rig.connect()
+    client.send(head)
+    assert (await client.answer())[0] == status
+
+
+async def test_the_class_nginx_gives_a_chunked_request_its_length(rig: Rig) -> None:
+    await rig.start(echo, route=Route("ingress default/web", like_nginx=True))
+    client = await rig.connect()
+    client.send(head_of("POST / HTTP/1.1", "Transfer-Encoding: chunked") + b"2\r\nab\r\n1\r\nc\r\n0\r\n\r\n")
+    got = (await client.answer())[2]
+    assert got.endswith(b"Content-Length: 3\r\n\r\nabc")
+    assert b"chunked" not in got
