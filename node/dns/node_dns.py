@@ -12,8 +12,10 @@ from __future__ import annotations
 
 import asyncio
 import ipaddress
+import math
 import socket
-from collections.abc import Callable, Container, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
@@ -30,8 +32,10 @@ from node.dns.names import CLUSTER_DOMAIN, PORT, SERVICE, usual_address
 from node.dns.resolver import Resolver
 from node.dns.server import DatagramServer, StreamServer
 from node.dns.upstream import Server, Upstream
-from node.dns.zone import Zone
+from node.dns.wire import Name
+from node.dns.zone import TTL_S, Zone
 from node.network.egress.policy import Egress, Policy
+from node.network.errors import NetworkError
 from node.network.held_sockets import HeldSockets
 from node.network.interface import Network
 from node.proxy.rules import Listener
@@ -55,6 +59,7 @@ class DnsOptions:
     host_address: Callable[[], str] = str
     egress: Policy = field(default_factory=lambda: Policy(Egress.OFF, ()))
     warn: Warn = lambda *_: None
+    nodes: Callable[[], Mapping[str, str]] = dict  # lists their addresses by name
 
 
 class NodeDns:
@@ -70,6 +75,8 @@ class NodeDns:
         replaced.
         """
         self._held = held
+        self._clock, self._list_nodes = clock, options.nodes
+        self._nodes: tuple[float, Mapping[str, str]] = -math.inf, {}  # with the time of their listing
         self._network = network
         self._services = informers.informer(SERVICES)
         self._usual_address = usual_address(options.service_cidr)
@@ -82,8 +89,8 @@ class NodeDns:
         )
         directory = InformedDirectory(informers)
         zone = Zone(options.domain, directory, lambda: self.address, lambda: int(clock.wall()))
-        self._of_cluster = Resolver(zone, self._forwarder, options.host_address)
-        self._of_host = Resolver(None, self._forwarder, options.host_address)
+        self._of_cluster = Resolver(zone, self._forwarder, options.host_address, self._node_address)
+        self._of_host = Resolver(None, self._forwarder, options.host_address, self._node_address)
         directory.on_change(self._of_cluster.forget)
         self._running: dict[Listener, DatagramServer | StreamServer] = {}
         self._failed: dict[Listener, str] = {}
@@ -97,6 +104,12 @@ class NodeDns:
         service = self._services.get(*SERVICE)
         address = str((service or {"spec": {}})["spec"].get("clusterIP") or "")
         return "" if address == "None" or ":" in address else address
+
+    def _node_address(self, name: Name) -> str:
+        if (now_s := self._clock.monotonic()) - self._nodes[0] > TTL_S:
+            with suppress(NetworkError):  # the cluster is ending
+                self._nodes = now_s, self._list_nodes()
+        return self._nodes[1].get(".".join(name), "")
 
     def _apply_corefile(self, corefile: Corefile | None) -> None:
         self._forwarders.forget()

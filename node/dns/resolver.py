@@ -35,11 +35,16 @@ class Resolver:
     """
 
     def __init__(
-        self, zone: Zone | None, forwarder: Forwarder, host_address: Callable[[], str] = lambda: ""
+        self,
+        zone: Zone | None,
+        forwarder: Forwarder,
+        host_address: Callable[[], str] = lambda: "",
+        node_address: Callable[[Name], str] = lambda _: "",
     ) -> None:
         self._zone = zone
         self._forwarder = forwarder
         self._host_address = host_address
+        self._node_address = node_address
         self._route: Callable[[Name, int], Route] = Route
         self._forwarder_of: Callable[[Forward], Forwarder] = lambda _: forwarder
         self._ready: dict[bytes, Reply] = {}
@@ -112,6 +117,8 @@ class Resolver:
         if found is None or (found.rcode == wire.NXDOMAIN and route.falls_through):
             if route.forward is None:
                 return Answer(wire.SERVFAIL, authoritative=False)
+            if address := self._node_address(route.name):  # kind's nodes are known to the upstream server
+                return _address_answer(route.name, route.type, address)
             forwarder = self._forwarder if route.forward == TO_HOST else self._forwarder_of(route.forward)
             return forwarder if forwarder.has_servers else Answer(wire.NXDOMAIN, authoritative=False)
         if route.cluster_ttl_s not in (None, TTL_S):
@@ -125,8 +132,7 @@ class Resolver:
         address = self._host_address()
         if name != HOST or not address:
             return Answer(wire.NXDOMAIN)
-        data = bytes(int(part) for part in address.split("."))
-        return Answer(records=[Record(HOST, wire.A, TTL_S, (data,))] if kind == wire.A else ())
+        return _address_answer(HOST, kind, address)
 
     # ---- forwarding
 
@@ -168,6 +174,11 @@ class Resolver:
     def metrics(self) -> Iterator[tuple[str, int]]:
         for code, count in sorted(self.answers.items()):
             yield RCODES[code] if code < len(RCODES) else str(code), count
+
+
+def _address_answer(name: Name, kind: int, address: str) -> Answer:
+    data = bytes(int(part) for part in address.split("."))
+    return Answer(records=[Record(name, wire.A, TTL_S, (data,))] if kind == wire.A else ())
 
 
 def _refuse_unsupported(query: Query) -> Answer | None:

@@ -40,7 +40,9 @@ class Node:
         )
         self.warnings = []
         options = DnsOptions(
-            "10.96.0.0/16", warn=lambda about, *more: self.warnings.append((about["metadata"]["name"], *more))
+            "10.96.0.0/16",
+            nodes=lambda: {"node-2": "10.0.0.2"},
+            warn=lambda about, *more: self.warnings.append((about["metadata"]["name"], *more)),
         )
         self.dns = NodeDns(self.informers, self, client.clock, options, self if is_held else None)
 
@@ -84,6 +86,11 @@ async def node(virtual_time: Clock, request: pytest.FixtureRequest) -> AsyncIter
     await made.dns.close()
     await made.informers.stop()
     assert made.addresses() == []
+
+
+async def test_the_names_of_nodes_resolve(node: Node) -> None:
+    assert await node.ask("node-2") == await node.ask("node-2", at=OF_HOST) == ["10.0.0.2"]
+    assert await node.ask("node-2", "AAAA") == await node.ask("node-3") == []
 
 
 async def test_edits_of_the_corefile_apply_and_a_broken_one_changes_nothing(node: Node) -> None:
