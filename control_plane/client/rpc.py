@@ -137,7 +137,7 @@ def channel_options() -> list[tuple[str, Any]]:
         ("grpc.max_send_message_length", MAX_MESSAGE_BYTES),
         ("grpc.max_reconnect_backoff_ms", MAX_RECONNECT_MS),
         ("grpc.initial_reconnect_backoff_ms", 100),
-        ("grpc.min_reconnect_backoff_ms", 100),
+        # No min_reconnect_backoff_ms: despite its name it is the timeout of a connection, 20 s by default.
         ("grpc.default_authority", "localhost"),
         ("grpc.enable_http_proxy", 0),
     ]

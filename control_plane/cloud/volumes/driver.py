@@ -65,8 +65,6 @@ class DriverClient:
                 self._connection = Connection(self._driver.endpoint, CSI)
             for node in self._nodes():
                 await self._driver.serve_node(node)
-        except ImportError as error:
-            raise CallFailed("", "it needs gRPC: pip install 'balsa-cluster[cri]'") from error
-        except OSError as error:
+        except (ImportError, OSError) as error:
             raise CallFailed("", f"the driver {self.name} cannot start: {error}") from error
         return self._connection

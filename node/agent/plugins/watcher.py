@@ -79,7 +79,7 @@ class Watcher:
         try:
             connection = Connection(path, REGISTRATION)
         except (ImportError, OSError) as error:
-            self._schedule_retry(path, seen, f"it needs gRPC: pip install 'balsa-cluster[cri]' ({error})")
+            self._schedule_retry(path, seen, f"cannot connect: {error}")
             return
         try:
             info = await connection.call(f"{SERVICE}/GetInfo", ("InfoRequest", {}), "PluginInfo", TIMEOUT_S)

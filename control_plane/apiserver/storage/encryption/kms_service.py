@@ -15,13 +15,11 @@ SERVICE = "/v2.KeyManagementService/"
 
 
 class GrpcService:
-    """A KMS plugin reached over gRPC. Raises KmsFailed if gRPC is not installed."""
+    """A KMS plugin reached over gRPC."""
 
     def __init__(self, endpoint: str, timeout_s: float) -> None:
-        try:
-            import grpc
-        except ImportError as error:
-            raise KmsFailed(f"a kms provider needs gRPC: pip install 'balsa[kms]' ({error})") from error
+        import grpc
+
         self._timeout_s = timeout_s
         self._error: type[Exception] = grpc.RpcError
         self._channel = grpc.insecure_channel(endpoint)
