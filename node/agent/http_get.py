@@ -75,7 +75,7 @@ async def _get_once(
             reader, writer = await asyncio.open_connection(
                 sock=sock,
                 ssl=_unverified_context() if secure else None,
-                server_hostname=(host or address) if secure else None,
+                server_hostname=address if secure else None,
             )
         except BaseException:
             sock.close()

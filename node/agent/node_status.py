@@ -165,13 +165,22 @@ class NodeStatus:
             return
         self._written_at_s = self._client.clock.monotonic()
         self._record_readiness_event(old, wanted)
+        self._record_pressure_events(old, wanted)
+
+    def _record_pressure_events(self, old: Object, wanted: Object) -> None:
+        before = {each["type"]: each["status"] for each in old.get("conditions") or ()}
+        for each in wanted["conditions"]:
+            if each["type"].endswith("Pressure") and each["status"] != before.get(each["type"]):
+                self._record_status(each["reason"].replace("Kubelet", "Node"))
 
     def _record_readiness_event(self, old: Object, wanted: Object) -> None:
         ready = _is_ready({"status": wanted})
         if ready != _is_ready({"status": old}):
-            reason = "NodeReady" if ready else "NodeNotReady"
-            message = f"Node {self._settings.name} status is now: {reason}"
-            self._events.event(self._reference(), "Normal", reason, message)
+            self._record_status("NodeReady" if ready else "NodeNotReady")
+
+    def _record_status(self, reason: str) -> None:
+        message = f"Node {self._settings.name} status is now: {reason}"
+        self._events.event(self._reference(), "Normal", reason, message)
 
     def _make_node(self, old_status: Object) -> Object:
         now_s = self._client.clock.wall()

@@ -138,3 +138,10 @@ async def test_two_addresses_of_one_type_are_two(reported: Reported) -> None:
     addresses = reported.node["status"]["addresses"]
     internal = [each["address"] for each in addresses if each["type"] == "InternalIP"]
     assert (reported.writes(), internal) == (1, ["172.30.0.11", "fd00:172:30::11"])
+
+
+async def test_each_change_of_pressure_is_an_event(reported: Reported) -> None:
+    for pressure in (["MemoryPressure"], []):
+        reported.health = Health(pressure=frozenset(pressure))
+        await reported.clock.advance(PERIOD_S)
+    assert reported.events.reasons()[-2:] == ["NodeHasInsufficientMemory", "NodeHasSufficientMemory"]
