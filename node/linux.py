@@ -108,6 +108,15 @@ def setns(fd: int, kind: int = 0) -> None:
     _raise_on_errno(_libc.setns(fd, ctypes.c_int(kind)), "setns")
 
 
+def enter(path: str, kind: int) -> None:
+    """Move the calling thread into the namespace that a file of /proc stands for."""
+    namespace = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        setns(namespace, kind)
+    finally:
+        os.close(namespace)
+
+
 def fork_into(flags: int) -> int:
     """Fork like `os.fork()`, with a child that starts in the new namespaces of `flags` and is our own child.
 

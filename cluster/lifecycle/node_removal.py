@@ -26,6 +26,7 @@ from control_plane.api.meta import Object
 from node.agent.errors import VolumeError
 from node.agent.volumes import cleanup, local_path
 from node.runtime.leftovers import end_pods
+from node.runtime.process.shim.node_root import SYSTEM
 
 DRAIN_TIMEOUT_S = 120.0
 VOLUME_TIMEOUT_S = 20.0
@@ -178,7 +179,8 @@ def _has_files(directory: Path) -> bool:
     """
     closed: list[OSError] = []
     for folder, _, names in os.walk(directory, onerror=closed.append) if directory.is_dir() else ():
-        if any(Path(folder, each).lstat().st_size for each in names):
+        files = {Path(folder, each) for each in names} - {directory / each[1:] for each in SYSTEM}
+        if any(each.lstat().st_size for each in files):
             return True
     return bool(closed)
 

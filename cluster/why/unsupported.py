@@ -75,5 +75,6 @@ def _in_pod(world: World, pod: Object) -> list[Finding]:
         about = meta.nested(node, "status", "nodeInfo", default={})
         if about.get("kubeletVersion", "").endswith(_OF_BALSA):
             runtime, _, version = about.get("containerRuntimeVersion", "").partition("://")
-            return pods.in_pod(pod, runtime, version)
+            is_isolated = not meta.condition_is_true(node or {}, "PodsNotIsolated")
+            return pods.in_pod(pod, runtime, version, has_root=runtime == pods.OWN_RUNTIME and is_isolated)
     return []

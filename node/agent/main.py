@@ -33,7 +33,10 @@ from node.agent.eviction.thresholds import Threshold, parse_thresholds
 from node.agent.flags import parser
 from node.agent.node_object import RESERVABLE, Settings
 from node.agent.plugins import mounts
-from node.agent.volumes import local_path
+from node.agent.plugins.places import Places
+from node.agent.volumes import local_path, pod_files
+from node.agent.volumes.host_mounts import HostMount
+from node.agent.volumes.node_paths import NodePaths
 from node.dns.names import usual_address
 from node.dns.upstream import HostServers, Server
 from node.network import ipv6
@@ -46,6 +49,7 @@ from node.offline import is_offline
 from node.proxy import host_ports
 from node.runtime import leftovers
 from node.runtime.interface import Runtime, RuntimeError_
+from node.runtime.process.node_client import NodeLayout
 from node.runtime.process.runtime import ProcessRuntime
 
 log = logs.get("node")
@@ -59,6 +63,7 @@ async def _run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     root = Path(args.root_dir).resolve()
     root.mkdir(parents=True, exist_ok=True)
     try:
+        pod_files.lay_out(Places(root))
         config = KubeConfig.load(args.kubeconfig)
         context = tls.server_context(
             args.tls_cert_file, args.tls_private_key_file, args.client_ca_file, require_client_cert=False
@@ -182,7 +187,7 @@ def _options(args: argparse.Namespace, root: Path, network: Network, runtime: Ru
         collection=image_flags.collection(args),
         manifests=Path(args.pod_manifest_path) if args.pod_manifest_path else None,
         proxy_mode=args.proxy_mode,
-        host_mounts=[each for each in args.host_mounts if each.node in ("", alias)],
+        host_mounts=_host_mounts(args),
         published_ports=[
             each for each in args.published_ports if each.node == alias and not each.is_node_port
         ],
@@ -191,6 +196,10 @@ def _options(args: argparse.Namespace, root: Path, network: Network, runtime: Ru
         shared_volumes=shared,
         size=node_size.of_node(alias, args.node_cpu, args.node_memory),
     )
+
+
+def _host_mounts(args: argparse.Namespace) -> list[HostMount]:
+    return [each for each in args.host_mounts if each.node in ("", args.node_alias or args.node_name)]
 
 
 def _eviction_thresholds(args: argparse.Namespace) -> tuple[Threshold, ...]:
@@ -310,9 +319,10 @@ async def _runtime(args: argparse.Namespace, root: Path, network: Network) -> Ru
     if args.container_runtime_endpoint or args.container_runtime == "containerd":
         return await _cri_runtime(args, root, network, hidden)
     leftovers.end_containerd(root)
-
+    paths = NodePaths(Places(root), mounted=_host_mounts(args))
+    layout = NodeLayout(args.node_name, paths.places.host, paths.mounts_of_root())
     return ProcessRuntime(
-        root / leftovers.BUILT_IN, network, hidden, image_flags.images(args, root), args.quick_stop
+        root / leftovers.BUILT_IN, network, hidden, image_flags.images(args, root), args.quick_stop, layout
     )
 
 

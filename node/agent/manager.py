@@ -28,7 +28,7 @@ from node.agent.pod_spec import (
 )
 from node.agent.pod_worker import PodWorker
 from node.agent.resizer import urgency
-from node.agent.volumes import cleanup
+from node.agent.volumes import pod_files
 from node.runtime.interface import ContainerStatus, SandboxState, SandboxStatus
 
 FAILED_WORKER_DELAY_S = 1.0
@@ -133,7 +133,7 @@ class PodManager:
         self.retry_resizes()
         for directory in self._pods_directory.iterdir() if self._pods_directory.is_dir() else ():
             if directory.name not in self._workers:
-                cleanup.remove(directory)
+                pod_files.remove(directory)
 
     def _track_mirror_pod(self, mirror: Object) -> None:
         key = namespace(mirror), name(mirror)

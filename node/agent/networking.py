@@ -116,6 +116,7 @@ class Networking:
             host_address=lambda: self._network.host_address,
             egress=getattr(self._network, "egress_policy", Policy(Egress.OFF, ())),
             warn=lambda about, reason, text: self._events.event(about, "Warning", reason, text),
+            nodes=getattr(self._network, "node_addresses", dict),
         )  # fmt: skip
         return NodeDns(self._informers, self._network, self._client.clock, wanted, self._held)
 

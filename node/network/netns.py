@@ -81,7 +81,7 @@ class NetnsNetwork:
         self._fabric_path = fabric.path
         self.lifeline_pid = self._holder.pid
         gateway = ipaddress.IPv4Interface(fabric.label["address"])
-        node = self._holder.open(f"node/{self._node_name}")
+        node = self._holder.open(f"node/{self._node_name}", self.node_ip)
         self.host_netns_path = node.path
         port = port_name("n", self._node_name)
         await self._visitor.run_in(
@@ -133,6 +133,15 @@ class NetnsNetwork:
         self._spare.close()
         while self._egresses:
             await self._egresses.pop().close()
+
+    def node_addresses(self) -> dict[str, str]:
+        """Return the address of each node of this machine, by its name. Raises HolderGone."""
+        others = {
+            name.removeprefix("node/"): it.label
+            for name, it in self._holder.list("node/").items()
+            if it.label
+        }
+        return {**others, self._node_name: self.node_ip}
 
     async def setup_pod(self, sandbox_id: str) -> PodNetwork:
         if sandbox_id in self._pods:

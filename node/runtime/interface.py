@@ -151,6 +151,8 @@ class Mount:
     read_only: bool = False
     of_node: bool = False  # the agent chose the path, not the pod, so it may lie in the state directory
     image: str = ""  # the files of this image; `host_path` is then a path among them
+    propagation: str = ""  # HostToContainer or Bidirectional
+    node_path: str = ""  # the path in the node's own root; a runtime without one takes `host_path`
 
 
 @dataclass(frozen=True, slots=True)

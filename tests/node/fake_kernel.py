@@ -288,8 +288,9 @@ class Kernel:
 
     def _mount(self, source: str, target: str, kind: str | None, flags: int, options: str | None) -> None:
         named = names(flags, MOUNT)
-        if named & {"private", "slave", "shared"}:
-            assert target == "/"
+        if named & {"private", "slave", "shared"} and target != "/":
+            self.files.at(target, recursive=False)[0].flags |= named ^ {"rec"}
+        elif named & {"private", "slave", "shared"}:
             (self.propagation,) = named ^ {"rec"}
         elif "remount" in named:
             self.files.at(target, recursive=False)[0].flags = named ^ {"remount", "bind"}

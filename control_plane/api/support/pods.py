@@ -25,18 +25,24 @@ OWN_RUNTIME = "process"
 _BY_CRI = Only("with a runtime by CRI")
 _CONTAINERD_1 = Only("with containerd 1")
 _ROOTLESS = Only("on a rootless node")
+_WITHOUT_ROOT = Only("with a runtime by CRI, or without namespaces")
+_NOT_IN_A_NODE = re.compile(r"(/etc/cni|(/var)?/run/(containerd|crio))(/|$)")
 _KUBELET_DIRECTORY = re.compile(r"/var/lib/kubelet(/|$)")
 
 
-def in_pod(pod: Object, runtime: str, version: str, is_rootless: bool = False) -> list[Finding]:
+def in_pod(
+    pod: Object, runtime: str, version: str, is_rootless: bool = False, has_root: bool = False
+) -> list[Finding]:
     """List the fields that a pod uses and that Balsa does not support on its node.
 
-    `runtime`, its `version` and `is_rootless` describe the pod's node.
+    `runtime`, its `version`, `is_rootless` and `has_root` describe the pod's node.
     """
     given = [_BY_CRI] if runtime != OWN_RUNTIME else [_ROOTLESS] if is_rootless else []
     if runtime == "containerd" and re.match(r"v?1\.", version):
         given.append(_CONTAINERD_1)
-    return find(POD, pod, given)
+    if has_root:
+        return [each for each in find(POD, pod, given) if "mountPropagation" not in each.path]
+    return find(POD, pod, [*given, _WITHOUT_ROOT])
 
 
 def _is_not_of_driver(mount: Object, pod: Object) -> bool:
@@ -100,10 +106,12 @@ _HOOK = fields(exec=_EXEC, httpGet=_HTTP_GET, sleep=fields("seconds"), tcpSocket
 _KEY = fields("key name optional")
 _PROPAGATION = values(
     "None",
-    HostToContainer=Unsupported("a container has only the mounts that its volume had when it started"),
+    HostToContainer=Unsupported(
+        "a container has only the mounts that its volume had when it started", only=_WITHOUT_ROOT
+    ),
     Bidirectional=Unsupported(
         "what a container mounts reaches nobody else",
-        only=Only("except for a storage driver's /var/lib/kubelet", _is_not_of_driver),
+        only=Only(f"{_WITHOUT_ROOT.text}, except for a storage driver's /var/lib/kubelet", _is_not_of_driver),
     ),
 )
 _CONTAINER = fields(
@@ -175,7 +183,15 @@ _VOLUME = fields(
     ),
     ephemeral=fields(volumeClaimTemplate=fields("metadata", spec=storage.CLAIM_TEMPLATE)),
     gitRepo=Nothing("the kubelet has no such plugin any more, so the pod does not start"),
-    hostPath=storage.HOST_PATH,
+    hostPath=fields(
+        path=Unsupported(
+            "a node runs no CNI plugins, and has no socket of a container runtime",
+            only=Only(
+                "of CNI, containerd or CRI-O", lambda source, _: bool(_NOT_IN_A_NODE.match(source["path"]))
+            ),
+        ),
+        type=storage.HOST_PATH_TYPES,
+    ),
     image=fields("reference", pullPolicy=values("Always IfNotPresent Never")),
     persistentVolumeClaim=fields("claimName readOnly"),
     projected=fields(

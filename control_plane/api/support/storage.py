@@ -45,9 +45,8 @@ IN_TREE_VOLUMES = each_of(
 _REQUIREMENT = fields("key values", operator=values("In NotIn Exists DoesNotExist Gt Lt"))
 NODE_SELECTOR_TERM = fields(matchExpressions=_REQUIREMENT, matchFields=_REQUIREMENT)
 NODE_SELECTOR = fields(nodeSelectorTerms=NODE_SELECTOR_TERM)
-HOST_PATH = fields(
-    "path", type=values("Directory DirectoryOrCreate File FileOrCreate Socket CharDevice BlockDevice")
-)
+HOST_PATH_TYPES = values("Directory DirectoryOrCreate File FileOrCreate Socket CharDevice BlockDevice")
+HOST_PATH = fields("path", type=HOST_PATH_TYPES)
 _ACCESS_MODES = values("ReadWriteOnce ReadWriteOncePod ReadOnlyMany ReadWriteMany")
 _SECRET = fields("name namespace")
 _OF_SIDECARS = Nothing("the driver's own controller reads it")

@@ -1,9 +1,8 @@
 """Copies the mounts that a CSI driver makes for a pod from the driver's mount namespace into the agent's.
 
-A kubelet's drivers share their mounts with the machine (`mountPropagation: Bidirectional`). Here nothing may appear
-among the machine's mounts; so the agent has a mount namespace of its own, from which those of pods are made, and
-fetches each volume from the process that answers at the driver's socket. A driver that restarts finds there what
-it mounted before.
+A kubelet's drivers share their mounts with the machine (`mountPropagation: Bidirectional`). Here they reach only
+the node's root. The agent has a mount namespace of its own, from which those of pods are made, and fetches each
+volume from the process that answers at the driver's socket, whichever runtime runs that.
 """
 
 from __future__ import annotations

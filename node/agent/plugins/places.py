@@ -35,7 +35,7 @@ class Places:
 
     @property
     def pods(self) -> Path:
-        """Return the kubelet-style `pods` directory, which holds only the volumes that CSI drivers mount."""
+        """Return the directory that has the volumes and files of each pod."""
         return self.kubelet / "pods"
 
     @property

@@ -1,6 +1,6 @@
 """The volumes of pods: one file for each type, listed in `registry`; `manager` sets them up.
 
-framework      interface, registry, manager, refresher
+framework      interface, registry, manager, refresher, pod_files (where the directories of pods lie)
 API objects    config_map, secret, downward_api, projected (with trust_bundle); they share api_object, sources,
                payload, atomic_writer and renewal (the faults that renew credentials)
 on the node    empty_dir, image, host_path (with node_paths and host_mounts)

@@ -9,6 +9,8 @@ from __future__ import annotations
 import asyncio
 import posixpath
 from collections.abc import Collection, Mapping
+from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 from component_base.program import logs
@@ -19,7 +21,7 @@ from node.agent import env_file, metrics
 from node.agent.errors import MountError, NotAttached, VolumeError, VolumeErrors
 from node.agent.path_names import segment
 from node.agent.pod_spec import containers_by_role, ephemeral_containers, uid
-from node.agent.volumes import cleanup, csi, local_path, nested, subpath
+from node.agent.volumes import cleanup, csi, host_path, local_path, nested, pod_files, subpath
 from node.agent.volumes.interface import Request, Services, Volume
 from node.agent.volumes.registry import BY_DIRECTORY, PLUGINS
 from node.agent.volumes.usage import VolumeUsage
@@ -99,7 +101,7 @@ class VolumeManager:
         """
         ready = self._volumes.get(uid(pod), {})
         wanted = container.get("volumeMounts") or []
-        made = [_mounts(ready, each, env, seen or {}) for each in wanted]
+        made = [self._mounts_of(ready, each, env, seen or {}) for each in wanted]
         mounts = [each[0] for each in made]
         of_api = {
             each["name"] for each in pod["spec"].get("volumes") or [] if _plugin_field(each) in _CHANGING
@@ -109,6 +111,18 @@ class VolumeManager:
                 nested.make_places(mount, mounts)
         taken = {posixpath.normpath(each.container_path) for each in mounts}
         return [*mounts, *(inner for each in made for inner in each[1:] if inner.container_path not in taken)]
+
+    def _mounts_of(
+        self, ready: Mapping[str, Volume], mount: Object, env: Mapping[str, str], seen: Mapping[Path, Path]
+    ) -> list[Mount]:
+        """Convert a volumeMount. A subPath of a system path is a hostPath of its own, so `/` still leads to the
+        machine's folders in that way."""
+        volume, name = ready.get(mount["name"]), mount["name"]
+        if volume and volume.node_path and not volume.of_node and (below := subpath.wanted(mount, env)):
+            inner = host_path.of_source({"path": posixpath.join(volume.node_path, below)}, self._services)
+            ready = {name: replace(inner, read_only=inner.read_only or volume.read_only)}
+            mount = {**mount, "subPath": "", "subPathExpr": ""}
+        return _mounts(ready, mount, env, seen)
 
     def devices(self, pod: Object, container: Object) -> list[Device]:
         """Return a container's block volumes as devices."""
@@ -128,10 +142,10 @@ class VolumeManager:
     async def tear_down(self, pod_uid: str) -> None:
         """Tear down all of the pod's volumes. Raises VolumeError if something cannot be removed yet."""
         async with self._lock(pod_uid):
-            if places := self._services.places:
-                await self._tear_down_below(places.pods / segment(pod_uid) / "volumes")
-                csi.remove_pod(places.pods / pod_uid)
             base = self.pod_directory(pod_uid) / "volumes"
+            if (places := self._services.places) and not base.parents[1].is_symlink():
+                await self._tear_down_below(places.pods / pod_uid / "volumes")
+                csi.remove_pod(places.pods / pod_uid)
             await self._tear_down_below(base)
             cleanup.remove(base)
             self._volumes.pop(pod_uid, None)
@@ -149,15 +163,17 @@ class VolumeManager:
         or the agent was down."""
         places = self._services.places
         for directory in sorted(places.pods.iterdir()) if places and places.pods.is_dir() else []:
-            if directory.name not in known:
+            if directory.name not in known and (directory / "volumes" / csi.DIRECTORY).exists():
                 try:
                     await self.tear_down(directory.name)
+                    with suppress(OSError):  # its worker still has files there, and removes it
+                        directory.rmdir()
                 except VolumeError as error:
                     log.warning("volume of a pod that is gone stays", pod=directory.name, reason=error)
 
     def forget(self, pod_uid: str) -> None:
         """Remove the directory and the state of a pod that is gone for good."""
-        cleanup.remove(self.pod_directory(pod_uid))
+        pod_files.remove(self.pod_directory(pod_uid))
         self._volumes.pop(pod_uid, None)
         self._locks.pop(pod_uid, None)
 
@@ -212,7 +228,11 @@ def _mounts(
         for place, inner in volume.inner.items()
         if Path(place).is_relative_to(below) and inner.path.exists()  # a log may be rotated away
     )
-    return [Mount(target, str(host), read_only, volume.of_node), *inside]
+    propagation = (mount.get("mountPropagation") or "").removeprefix("None")
+    node_path = volume.node_path
+    if node_path and below.parts:
+        node_path = str(node_path / host.relative_to(volume.path.resolve()))
+    return [Mount(target, str(host), read_only, volume.of_node, "", propagation, node_path), *inside]
 
 
 def _plugin_field(volume: Object) -> str:

@@ -6,6 +6,10 @@ what `--host-mounts` names                the machine's path that it leads to
 /var/log/pods, /var/log/containers        the node's
 /var/log                                  the node's, with those two and the machine's logs mounted in it
 /sys/class/net, /sys/devices/virtual/net  those of the node's network namespace, also inside /sys
+/, /run, /var, /var/lib, /dev, /proc      those of the node's own root
+/etc, /usr and what root owns in them     likewise: the machine's files, whose changes stay in the node
+what belongs to runtimes and networks     below `<node>/host`, whatever the machine has installed
+what is closed to the user in /run, /mnt… below `<node>/host`
 any other path that the machine has       the machine's
 any other path                            below `<node>/host`
 """
@@ -19,15 +23,24 @@ from pathlib import Path
 
 from node.agent.errors import VolumeError
 from node.agent.plugins import mounts
-from node.agent.plugins.places import Places
+from node.agent.plugins.places import CDI, KUBELET, Places
 from node.agent.volumes.host_mounts import HostMount, covering
 from node.agent.volumes.interface import Volume
+from node.runtime.interface import Mount
+from node.runtime.process.shim.node_root import NETNS, SYSTEM
 
 LOGS, SYS = Path("/var/log"), Path("/sys")
 INTERFACES = (SYS / "class/net", SYS / "devices/virtual/net")
 MAX_LINKS = 40  # the kernel's limit
 MAX_MACHINE_LOGS = 128  # the most entries of the machine's /var/log that a node shows; each is a mount
 MODE = 0o755
+_OF_ROOT = ("/", "/run", "/var", "/var/lib", "/dev")
+_SOURCE_CODE = ("/usr/src", "/usr/local/src")  # images keep the user's project there
+_OF_NODE_SOFTWARE = (
+    NETNS, "/run/xtables.lock", "/run/containerd", "/run/crio", "/var/lib/containerd", "/var/lib/cni", "/opt/cni",
+    "/etc/cni", "/etc/containerd", "/etc/kubernetes",
+)  # fmt: skip
+_FOR_SOFTWARE = ("/run", "/var/lib", "/mnt", "/opt", "/srv")
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,21 +56,32 @@ class NodePaths:
         for _ in range(MAX_LINKS):
             if special := self._substitute_volume(Path(os.path.normpath(path))):
                 return special
-            if os.path.exists(path):  # noqa: PTH110 - False too where we may not look
-                return Volume(Path(path))
             real = Path(os.path.realpath(path))
+            if os.path.exists(path) and not _is_replaced(real):  # noqa: PTH110 - False too where we may not look
+                return Volume(Path(path), node_path=str(real) if _is_of_root(real) else "")
             if special := self._substitute_volume(real):
                 return special
             if (linked := self._behind_link(real)) is None:
-                return Volume(self._path_in_node_root(real), of_node=True)
+                return Volume(self._path_in_node_root(real), of_node=True, node_path=_seen_in_root(real))
             path = linked
         raise VolumeError(f"{path}: too many levels of symbolic links")
+
+    def mounts_of_root(self) -> list[Mount]:
+        """List the directories that are mounted into the node's own root, and create those that are the node's."""
+        own = [(KUBELET, self.places.kubelet), (CDI[-1], self.places.cdi), *self._log_folders()]
+        self.places.make()
+        for _, directory in own:
+            make_directory(directory)
+        return [
+            *(Mount(str(named), str(directory), of_node=True) for named, directory in own),
+            *(Mount(str(it.target), os.path.realpath(it.source), it.read_only) for it in self.mounted),
+        ]
 
     def _substitute_volume(self, path: Path) -> Volume | None:
         if mount := covering(self.mounted, path):
             return Volume(mount.source / path.relative_to(mount.target), read_only=mount.read_only)
         if own := self.places.of_node(str(path)):
-            return Volume(own, of_node=True)
+            return Volume(own, of_node=True, node_path=str(path))
         for named, own in self._log_folders():
             if path.is_relative_to(named):
                 make_directory(own)
@@ -110,6 +134,35 @@ class NodePaths:
         if is_inside:
             return Volume(of_node(path).path.resolve(), of_node=True)
         return Volume(path, inner={str(each.relative_to(path)): of_node(each) for each in around})
+
+
+def _is_below(path: Path, directories: Sequence[str]) -> bool:
+    return any(map(path.is_relative_to, directories))
+
+
+def _is_replaced(path: Path) -> bool:
+    """Tell whether the node has its own in place of this path of the machine, which would be of no use to a pod."""
+    if _is_below(path, _OF_NODE_SOFTWARE):
+        return True
+    if not _is_below(path, _FOR_SOFTWARE) or os.access(path, os.W_OK) or not path.is_dir():
+        return False
+    return not os.access(path, os.R_OK) or not any(path.iterdir())
+
+
+def _is_of_root(path: Path) -> bool:
+    """Tell whether a path of the machine is a system path, which the node's own root has too."""
+    if str(path) in _OF_ROOT or path.is_relative_to("/proc"):
+        return True
+    if not _is_below(path, SYSTEM) or _is_below(path, _SOURCE_CODE):
+        return False
+    # A user's folder or another disk is no part of the system, wherever it lies.
+    found, top = path.stat(), Path(*path.parts[:2]).stat()
+    return (found.st_uid, found.st_dev) == (top.st_uid, top.st_dev)
+
+
+def _seen_in_root(path: Path) -> str:
+    """Return where the node's root has this path of the node's directory, or "" if it shows the machine's there."""
+    return "" if _is_below(path, SYSTEM) and os.path.lexists(path) else str(path)
 
 
 def make_directory(path: Path) -> None:

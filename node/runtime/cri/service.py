@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
+from control_plane.client import rpc
 from node.runtime.cri import messages
 from node.runtime.cri.messages import Fields
 from node.runtime.interface import NotFound, RuntimeError_
@@ -23,8 +24,8 @@ CONNECT_TIMEOUT_S = 20.0
 RETRY_INTERVAL_S = 0.1
 STARTING = "server is not initialized yet"  # containerd's words
 QUESTIONS = ("List", "Version")
-MAX_MESSAGE_BYTES = 16 * 1024 * 1024
-MAX_RECONNECT_MS = 1000
+MAX_MESSAGE_BYTES = rpc.MAX_MESSAGE_BYTES
+MAX_RECONNECT_MS = rpc.MAX_RECONNECT_MS
 
 
 class Refused(RuntimeError_):
@@ -43,29 +44,16 @@ class Service:
         self._error: type[Exception] = Exception
 
     async def connect(self) -> Fields:
-        """Connect and return the runtime's version info. Raises Refused if it does not answer or gRPC is not
-        installed, and OSError if the socket's directory cannot be opened.
+        """Connect and return the runtime's version info. Raises Refused if it does not answer,
+        and OSError if the socket's directory cannot be opened.
         """
-        try:
-            import grpc
-        except ImportError as error:
-            raise Refused(
-                "", f"a CRI runtime needs gRPC: pip install 'balsa-cluster[cri]' ({error})"
-            ) from error
+        import grpc
+
         self._error = grpc.RpcError
         self._directory = os.open(self._path.parent, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
-        options = [
-            ("grpc.max_receive_message_length", MAX_MESSAGE_BYTES),
-            ("grpc.max_send_message_length", MAX_MESSAGE_BYTES),
-            ("grpc.max_reconnect_backoff_ms", MAX_RECONNECT_MS),
-            ("grpc.initial_reconnect_backoff_ms", 100),
-            ("grpc.min_reconnect_backoff_ms", 100),
-            ("grpc.default_authority", "localhost"),
-            ("grpc.enable_http_proxy", 0),
-        ]
         # Paths of sockets are limited to 108 bytes, state directories are not.
         target = f"unix:///proc/self/fd/{self._directory}/{self._path.name}"
-        self._channel = grpc.aio.insecure_channel(target, options=options)
+        self._channel = grpc.aio.insecure_channel(target, options=rpc.channel_options())
         return await self.call("Version", {}, timeout_s=CONNECT_TIMEOUT_S)
 
     async def close(self) -> None:

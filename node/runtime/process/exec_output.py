@@ -9,6 +9,7 @@ import os
 
 MAX_OUTPUT_BYTES = 16 * 1024 * 1024  # of each stream, as CRI runtimes limit ExecSync; the rest is dropped
 READ_BYTES = 64 * 1024
+_MAX_LINGERING = 64  # commands whose children outlast their timeout; beyond that, the oldest loses its output
 
 
 class ExecOutput:
@@ -17,6 +18,8 @@ class ExecOutput:
     def __init__(self) -> None:
         self.stdin = os.open(os.devnull, os.O_RDONLY | os.O_CLOEXEC)
         self._readers: dict[int, bytearray] = {}
+        self._room_bytes = MAX_OUTPUT_BYTES
+        self._closed = asyncio.Event()
         self.stdout = self._open_pipe()
         self.stderr = self._open_pipe()
         self.out, self.err = self._readers.values()
@@ -31,6 +34,19 @@ class ExecOutput:
             if fd >= 0:
                 os.close(fd)
                 setattr(self, name, -1)
+
+    async def wait_closed(self) -> None:
+        """Wait until the command and all that it has started have closed their output, as containerd does."""
+        await self._closed.wait()
+
+    def linger(self, others: list[ExecOutput]) -> None:
+        """Go on reading, among `others`, and drop what comes: a closed pipe would kill the command's children."""
+        self._room_bytes = 0
+        self.out.clear()
+        self.err.clear()
+        others[:] = [each for each in (*others, self) if each._readers]
+        if len(others) > _MAX_LINGERING:
+            others.pop(0).close()
 
     def close(self) -> None:
         """Read an exec command's remaining output without waiting, and close its pipes. Processes that it started
@@ -56,7 +72,7 @@ class ExecOutput:
         if not data:
             self._close_reader(reader)
             return False
-        room = MAX_OUTPUT_BYTES - len(self._readers[reader])
+        room = max(self._room_bytes - len(self._readers[reader]), 0)
         self._readers[reader] += data[:room]
         return True
 
@@ -65,3 +81,5 @@ class ExecOutput:
             with contextlib.suppress(RuntimeError):
                 asyncio.get_running_loop().remove_reader(reader)
             os.close(reader)
+        if not self._readers:
+            self._closed.set()

@@ -2,6 +2,8 @@
 declares.
 
     {"source": path of the host, ...}                      a volume of the pod
+    {"source": …, "namespace": …, "propagation": …}        the same as that mount namespace has it, at `node_path`
+                                                           if there is one
     {"layers": [...], "source": path among their files}    the files of an image (KEP-4639)
     {"source": …, "device": true}                          a device of the host
     {"own": true}                                          a directory that lives as long as the container, for a
@@ -17,14 +19,36 @@ import os.path
 import stat
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from node.images.interface import UnpackedImage
 from node.runtime.interface import ContainerConfig, CreateError, Device, Mount
 from node.runtime.process import image_files
+from node.runtime.process.shim.node_root import NETNS
 from node.runtime.process.shim.rootfs import depth
 
 HOST_FILES = "/usr"  # an image without files of its own uses this machine's programs
+
+
+class NodeViews(NamedTuple):
+    """A node's PID 1, and its descriptor of the machine's view once the node has its root."""
+
+    pid: int = 0
+    machine: int = -1
+
+
+NO_NODE = NodeViews()
+
+
+def is_host_path(mount: Mount, pod_uid: str) -> bool:
+    """Tell whether a mount is a path of the node or of the machine, and no volume that the agent keeps."""
+    is_kept = mount.image or mount.of_node or f"/pods/{pod_uid}/" in mount.host_path + "/"
+    return bool(mount.node_path) or not is_kept
+
+
+def needs_root(mount: Mount) -> bool:
+    """Tell whether a hostPath would be something else without the node's root."""
+    return bool(mount.propagation or mount.node_path == NETNS or (mount.node_path and not mount.of_node))
 
 
 def mounts_of(
@@ -33,6 +57,7 @@ def mounts_of(
     others: Mapping[str, UnpackedImage | None],
     pod_uid: str,
     hidden: Sequence[str],
+    node: NodeViews = NO_NODE,
 ) -> list[dict[str, Any]]:
     """Return a container's mounts for the shim. `others` has the images of the pod's image volumes, with None for
     one that is absent. Raises CreateError for an invalid mount.
@@ -46,10 +71,28 @@ def mounts_of(
     for mount in config.mounts:
         if not mount.container_path.startswith("/"):
             raise CreateError(f"mount path {mount.container_path!r} is not absolute")
-        found = _image_mount(mount, others) if mount.image else {"source": source_of(mount, pod_uid, hidden)}
+        found = _image_mount(mount, others) if mount.image else _volume_mount(mount, pod_uid, hidden, node)
         made.append({**found, "target": mount.container_path, "read_only": mount.read_only})
     made += map(_device_mount, config.devices)
     return sorted(made, key=depth)
+
+
+def _volume_mount(mount: Mount, pod_uid: str, hidden: Sequence[str], node: NodeViews) -> dict[str, Any]:
+    found: dict[str, Any] = {"source": source_of(mount, pod_uid, hidden)}
+    if not is_host_path(mount, pod_uid):
+        propagates = node.pid and mount.propagation
+        return found | {"namespace": "", "propagation": mount.propagation} if propagates else found
+    found["is_host_path"] = True
+    if node.machine < 0:
+        return found
+    found |= {"namespace": f"/proc/{node.pid}/fd/{node.machine}", "propagation": mount.propagation}
+    if mount.node_path:
+        found |= {
+            "namespace": f"/proc/{node.pid}/ns/mnt",
+            "node_path": mount.node_path,
+            "of_node": mount.of_node,
+        }
+    return found
 
 
 def _device_mount(device: Device) -> dict[str, Any]:

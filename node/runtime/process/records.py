@@ -6,6 +6,7 @@
 <root>/sandboxes/<id>/containers/<id>/spec.json      what the shim carries out           (agent → shim)
 <root>/sandboxes/<id>/containers/<id>/status.json    state, times, exit code             (shim)
 <root>/sandboxes/<id>/containers/<id>/layer/, own-volumes/   what it writes, until it ends  (shim)
+<root>/init/                                         the same three files for the node's PID 1
 <root>/removed/                                      what is being deleted
 """
 
@@ -43,6 +44,7 @@ class SandboxRecord:
     netns_path: str = ""
     stopped: bool = False
     first_user: int = 0  # the host UID of root in a pod with its own users; 0 if it has none
+    node_pid: int = 0  # the node's PID 1; 0 for a pod that runs beside the machine's processes
 
 
 @dataclass(slots=True)

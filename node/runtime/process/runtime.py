@@ -44,7 +44,7 @@ from node.runtime.interface import (
     Streams,
     UpdateError,
 )
-from node.runtime.process import limits, spec, streaming, volume_owners, volumes
+from node.runtime.process import limits, mounts, node_client, spec, streaming, volume_owners, volumes
 from node.runtime.process.events import Events
 from node.runtime.process.exec_output import ExecOutput
 from node.runtime.process.images import ImageStore
@@ -74,9 +74,11 @@ class ProcessRuntime:
         hidden: Sequence[Path] = (),
         images: ImageStore | None = None,
         quick_stop: bool = False,
+        layout: node_client.NodeLayout | None = None,
     ) -> None:
         """Set up the built-in runtime in its own directory `root`. Pods must not see that directory or the
-        `hidden` paths. With `quick_stop`, a container ends at once if the kernel would drop its stop signal."""
+        `hidden` paths. With `quick_stop`, a container ends at once if the kernel would drop its stop signal.
+        With a `layout`, pods run in a node that has its own PID 1 and root."""
         self._quick_stop = quick_stop
         self._root = root
         self._network = network
@@ -84,6 +86,9 @@ class ProcessRuntime:
         self._records = Records(root)
         self._images = images or ImageStore(root / "images")
         self._spawner = Spawner()
+        self._node = node_client.NodeClient(root, layout, self._spawner) if layout else None
+        self._networks: dict[str, str] = {}  # the path of each live sandbox's own network namespace
+        self._lingering: list[ExecOutput] = []
         self._events = Events()
         self._sandboxes: dict[str, Sandbox] = {}
         self._containers: dict[str, Container] = {}
@@ -96,6 +101,11 @@ class ProcessRuntime:
     @property
     def isolated(self) -> bool:
         return self._host.isolation.isolated
+
+    @property
+    def has_node_root(self) -> bool:
+        """Tell whether new pods get a node with its own PID 1 and root, in which mounts propagate."""
+        return self._node is not None
 
     @property
     def has_layers_on_disk(self) -> bool:
@@ -112,6 +122,8 @@ class ProcessRuntime:
         (self._root / "probe").mkdir(parents=True, exist_ok=True)
         isolation = Isolation(**await self._spawner.probe(self._root / "probe"))
         await self._spawner.close()  # a node without pods needs no spawner
+        if not isolation.isolated or isolation.own_user_namespace or not self._network.lifeline_pid:
+            self._node = None
         self._images.obstacle = isolation.obstacle_to_images
         self._host = spec.Host(isolation, limits.detect(self._root), hidden_paths(self._hidden))
         await asyncio.gather(
@@ -126,6 +138,8 @@ class ProcessRuntime:
     async def close(self) -> None:
         for sandbox in self._sandboxes.values():
             sandbox.shim.close()
+        for output in self._lingering:
+            output.close()
         await self._images.close()
         await self._spawner.close()
         self._events.close()
@@ -140,11 +154,13 @@ class ProcessRuntime:
             network = await self._set_up_network(record)
             record.ips, record.netns_path = network.ips, network.netns_path or ""
             record.first_user = self._first_user(config)
+            record.node_pid = await self._node.start(self._network) if self._node else 0
             self._records.save_sandbox(record)
             sandbox = self._new_sandbox(record)
             sandbox.write_shim_config(self._host.isolation, self._network.lifeline_pid)
             await self._spawner.spawn_shim(sandbox.directory)
             await sandbox.connect()
+            await self._show_network(record)
         except BaseException as error:
             await self._discard_sandbox(record)
             if isinstance(error, (OSError, NetworkError)):  # a full disk, no address left, no network
@@ -167,10 +183,33 @@ class ProcessRuntime:
             return PodNetwork((), self._network.host_netns_path)
         return await self._network.setup_pod(record.id)
 
+    async def _show_network(self, record: SandboxRecord) -> None:
+        if self._node and not record.config.host_network:
+            self._networks[record.id] = record.netns_path
+            await self._node.show_network(record.id, record.netns_path)
+
+    async def _tear_down_network(self, record: SandboxRecord) -> None:
+        if record.config.host_network:
+            return
+        self._networks.pop(record.id, None)
+        if self._node:
+            await self._node.show_network(record.id, "")
+        await self._network.teardown_pod(record.id)
+
+    async def _node_views(self, pod: SandboxRecord, config: ContainerConfig) -> mounts.NodeViews:
+        """Find the namespaces from which a container gets its hostPaths. The first that needs the node's root has
+        it built; from then on all see what pods mount there."""
+        host_paths = [each for each in config.mounts if mounts.is_host_path(each, pod.config.uid)]
+        if not self._node or not pod.node_pid or not (host_paths or pod.config.host_pid):
+            return mounts.NodeViews(pod.node_pid)
+        view = await self._node.machine_view()
+        if view < 0 and (pod.config.host_pid or any(map(mounts.needs_root, host_paths))):
+            view = await self._node.build_root(self._host, self._networks)
+        return mounts.NodeViews(pod.node_pid, view)
+
     async def _discard_sandbox(self, record: SandboxRecord) -> None:
         self._sandboxes.pop(record.id, None)
-        if not record.config.host_network:
-            await self._network.teardown_pod(record.id)
+        await self._tear_down_network(record)
         self._records.remove_sandbox(record.id)
 
     async def stop_pod_sandbox(self, sandbox_id: str) -> None:
@@ -183,8 +222,7 @@ class ProcessRuntime:
         except (ShimGone, TimeoutError):
             sandbox.kill_shim()
         sandbox.lost()
-        if not sandbox.record.config.host_network:
-            await self._network.teardown_pod(sandbox_id)
+        await self._tear_down_network(sandbox.record)
         if not sandbox.record.stopped:
             sandbox.record.stopped = True
             self._records.save_sandbox(sandbox.record)
@@ -215,12 +253,13 @@ class ProcessRuntime:
         sandbox = self._require_sandbox(sandbox_id)
         if not sandbox.ready:
             raise CreateError(f"sandbox {sandbox_id} is not ready")
+        node = await self._node_views(sandbox.record, config)
         image = self._images.resolve(config.image, bool(config.command))
         container_id = secrets.token_hex(32)
         pod = sandbox.record
         others = {each.image: self._images.volume(each.image) for each in config.mounts if each.image}
         launch = spec.build(
-            pod.config, pod.ips, container_id, config, image, self._host, others, pod.first_user
+            pod.config, pod.ips, container_id, config, image, self._host, others, pod.first_user, node
         )
         image_ref = image.digest or image.id or image.reference
         user = ContainerUser(launch["uid"], launch["gid"], tuple(launch["groups"]))
@@ -312,13 +351,17 @@ class ProcessRuntime:
             )
             await asyncio.sleep(0)  # the request has sent the descriptors: ours would keep the pipes open
             output.handed_over()
-            async with asyncio.timeout(timeout_s or None):  # wait_for can lose a cancellation before 3.12
+            async with asyncio.timeout(timeout_s or None) as limit:  # wait_for can lose a cancellation
                 answer = await task
+            with contextlib.suppress(TimeoutError):  # the command itself has ended in time
+                async with asyncio.timeout_at(limit.when()):
+                    await output.wait_closed()
+            return ExecResult(bytes(output.out), bytes(output.err), answer["exit_code"])
         except TimeoutError:
             raise ExecTimeout(f"command {list(command)!r} timed out after {timeout_s:g}s") from None
         finally:
-            output.close()
-        return ExecResult(bytes(output.out), bytes(output.err), answer["exit_code"])
+            output.handed_over()
+            output.linger(self._lingering)
 
     async def exec(self, container_id: str, command: Sequence[str], streams: Streams) -> int:
         return await streaming.exec_(self._running(container_id), container_id, command, streams)
@@ -379,6 +422,7 @@ class ProcessRuntime:
             self._images.was_used(container.image_ref)
         try:
             await sandbox.connect()
+            await self._show_network(record)
         except (ShimGone, TimeoutError):
             sandbox.lost()
 
@@ -438,4 +482,6 @@ def kill_all(root: Path, but: Collection[Path] = ()) -> None:
     for handle in ending:
         linux.has_ended(handle, max(deadline - time.monotonic(), 0.0))
         os.close(handle)
+    if not but:
+        node_client.kill(root, stretched(STOP_TIMEOUT_S))
     limits.sweep(root)

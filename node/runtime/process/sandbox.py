@@ -127,6 +127,7 @@ class Sandbox:
             "host_ipc": config.host_ipc,
             "sysctls": dict(config.sysctls),
             "lifeline_pid": lifeline_pid,
+            "node_pid": self.record.node_pid,
             "first_user": self.record.first_user,
             "memory_volumes": [(v.host_path, v.size_bytes, v.group) for v in config.memory_volumes],
         }

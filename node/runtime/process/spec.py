@@ -47,6 +47,7 @@ def build(
     host: Host,
     volumes: Mapping[str, UnpackedImage | None] = MappingProxyType({}),
     first_user: int = 0,
+    node: mounts.NodeViews = mounts.NO_NODE,
 ) -> dict[str, Any]:
     """Build the spec from which the shim launches a container. `volumes` has the images of the pod's image volumes,
     and `first_user` is the host UID of root in a pod with its own users. Raises CreateError if it cannot run here.
@@ -75,6 +76,8 @@ def build(
         "isolated": host.isolation.isolated,
         "ids": ids,
         "first_user": first_user,
+        "node_pid": node.pid,
+        "covers_limits": bool(node.pid) and config.security.privileged and host.isolation.user_namespace,
         "host_pid": sandbox.host_pid,
         "host_ipc": sandbox.host_ipc,
         "share_pid": sandbox.share_process_namespace or bool(config.target_container_id),
@@ -84,7 +87,7 @@ def build(
         # Root of a user namespace can change nothing in an unmasked /proc; the machine's root could.
         "unmasked_proc": config.security.unmasked_proc and (host.isolation.user_namespace or first_user > 0),
         "writable": _writable_layer_spec(host.isolation),
-        "mounts": mounts.mounts_of(config, image, volumes, sandbox.uid, host.hidden),
+        "mounts": mounts.mounts_of(config, image, volumes, sandbox.uid, host.hidden, node),
         "hidden": list(host.hidden),
         "etc_files": etc_files(sandbox, ips, config),
         "rlimits": host.limiter.rlimits(config.resources),

@@ -83,7 +83,7 @@ async def exec_(shim: ShimClient, container_id: str, command: Sequence[str], str
         works: list[Work] = []  # these must finish
         feeds: list[Work] = []  # these end with the command
         if not streams.tty:
-            _connect_pipes(ends, streams, ended, works, feeds)
+            _connect_pipes(ends, streams, works, feeds)
         fields = {"cid": container_id, "argv": list(command), "tty": streams.tty}
         conversation = _open_conversation(shim, "exec", ends, works + feeds, fields)
         try:
@@ -97,16 +97,15 @@ async def exec_(shim: ShimClient, container_id: str, command: Sequence[str], str
             conversation.close()
 
 
-def _connect_pipes(
-    ends: _Ends, streams: Streams, ended: asyncio.Event, works: list[Work], feeds: list[Work]
-) -> None:
+def _connect_pipes(ends: _Ends, streams: Streams, works: list[Work], feeds: list[Work]) -> None:
     if streams.stdin is not None:
         feeds.append(_feed_stdin(ends, streams, ends.pipe_in()))
     else:
         ends.null(os.O_RDONLY)
     for sink in (streams.stdout, streams.stderr):
         if sink is not None:
-            works.append(pumps.out_of(ends.pipe_out(), sink, ended, is_terminal=False))
+            # As with containerd, an exec lasts until the children that it leaves have closed its output too.
+            works.append(pumps.out_of(ends.pipe_out(), sink, asyncio.Event(), is_terminal=False))
         else:
             ends.null(os.O_WRONLY)
 

@@ -150,7 +150,9 @@ def test_var_log_shows_the_machines_logs_and_follows_no_link(
 def test_the_kubelets_directory_is_the_nodes_also_behind_a_link(places: Places, tmp_path: Path) -> None:
     (tmp_path / "link").symlink_to(missing := "/var/lib/kubelet/of-no-machine")
     for path in (missing, str(tmp_path / "link")):
-        assert NodePaths(places).find(path) == Volume(places.kubelet / "of-no-machine", of_node=True)
+        assert NodePaths(places).find(path) == Volume(
+            places.kubelet / "of-no-machine", of_node=True, node_path="/var/lib/kubelet/of-no-machine"
+        )
 
 
 def test_a_containers_log_has_a_link_while_its_pod_is_there(places: Places) -> None:
@@ -229,7 +231,7 @@ def test_otherwise_sys_is_the_machines(
 ) -> None:
     tried = []
     monkeypatch.setattr("node.agent.plugins.mounts.mount_sysfs", lambda it, _: tried.append(it))
-    assert (NodePaths(places, netns).find(path), tried) == (Volume(Path(path)), mounted)
+    assert (NodePaths(places, netns).find(path).path, tried) == (Path(path), mounted)
 
 
 @pytest.mark.parametrize(
@@ -243,3 +245,66 @@ def test_a_mount_shows_a_path_of_the_machine_under_another_name(
     found = paths.find(path)
     assert (found.path, found.read_only) == (Path("/project", expected[0]), expected[1])
     assert paths.find("/files/../absent").path == places.host / "absent"
+
+
+@pytest.mark.parametrize("path", ["/", "/run", "/dev", "/proc/sys", "/etc", "/usr/bin", "/var/lib"])
+async def test_a_system_path_is_of_the_nodes_root(cluster: Cluster, path: str) -> None:
+    found = await mounts(cluster, {"hostPath": {"path": path}}, mountPropagation="HostToContainer")
+    assert [(it.host_path, it.node_path, it.of_node, it.propagation) for it in found.values()] == [
+        (path, path, False, "HostToContainer")
+    ]
+
+
+async def test_a_sub_path_of_the_root_still_leads_to_the_machine(cluster: Cluster, tmp_path: Path) -> None:
+    (found,) = (await mounts(cluster, {"hostPath": {"path": "/"}}, subPath=str(tmp_path)[1:])).values()
+    assert (found.host_path, found.node_path) == (str(tmp_path), "")
+
+
+async def test_a_sub_path_of_the_node_has_its_place_in_the_root(cluster: Cluster) -> None:
+    (found,) = (
+        await mounts(cluster, {"hostPath": {"path": "/no/such"}}, subPath="a", mountPropagation="None")
+    ).values()
+    assert (found.node_path, found.propagation) == ("/no/such/a", "")
+
+
+@pytest.mark.parametrize(
+    ("table", "allowed", "has_files", "is_of_node"),
+    [
+        ("_OF_NODE_SOFTWARE", os.R_OK | os.W_OK, True, True),
+        ("_FOR_SOFTWARE", 0, True, True),
+        ("_FOR_SOFTWARE", os.R_OK, False, True),
+        ("_FOR_SOFTWARE", os.R_OK, True, False),
+        ("_FOR_SOFTWARE", os.R_OK | os.W_OK, False, False),
+        ("_SOURCE_CODE", 0, False, False),
+    ],
+)
+def test_what_the_machine_has_installed_is_not_in_the_way(
+    places: Places, tmp_path: Path, monkeypatch, table: str, allowed: int, has_files: bool, is_of_node: bool
+) -> None:
+    (path := tmp_path / "installed").mkdir()
+    if has_files:
+        (path / "file").touch()
+    with monkeypatch.context() as patch:
+        patch.setattr(node_paths, table, [str(path)])
+        patch.setattr(os, "access", lambda _, mode: bool(mode & allowed))
+        assert NodePaths(places).find(str(path)).of_node is is_of_node
+        if has_files:
+            assert NodePaths(places).find(str(path / "file")).of_node is (table == "_OF_NODE_SOFTWARE")
+
+
+def test_a_project_below_usr_stays_the_machines(places: Places, monkeypatch) -> None:
+    monkeypatch.setattr(node_paths, "_SOURCE_CODE", ["/usr/bin"])
+    assert NodePaths(places).find("/usr/bin") == Volume(Path("/usr/bin"))
+
+
+def test_the_root_has_the_kubelets_directories_and_the_users_mounts(places: Places, tmp_path: Path) -> None:
+    found = NodePaths(places, mounted=host_mounts.parse(".:/src:ro", tmp_path)).mounts_of_root()
+    assert found == [
+        Mount("/var/lib/kubelet", str(places.kubelet), of_node=True),
+        Mount("/run/cdi", str(places.cdi), of_node=True),
+        Mount("/var/log/pods", str(places.pod_logs), of_node=True),
+        Mount("/var/log/containers", str(places.container_logs), of_node=True),
+        Mount("/src", str(tmp_path), read_only=True),
+    ]
+    assert all(Path(each.host_path).is_dir() for each in found)
+    assert places.registry.is_dir()

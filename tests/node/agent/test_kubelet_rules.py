@@ -613,7 +613,9 @@ async def test_a_probe_that_is_cancelled_as_its_command_ends_does_not_go_on():
 
     sandbox = SimpleNamespace(shim=SimpleNamespace(request=request))
     container = SimpleNamespace(record=SimpleNamespace(sandbox_id=""))
-    runtime = SimpleNamespace(_require_container=lambda _: container, _require_sandbox=lambda _: sandbox)
+    runtime = SimpleNamespace(
+        _require_container=lambda _: container, _require_sandbox=lambda _: sandbox, _lingering=[]
+    )
     probe = asyncio.create_task(ProcessRuntime.exec_sync(runtime, "main", ["check"], 10))
     for _ in range(3):
         await asyncio.sleep(0)

@@ -340,7 +340,8 @@ async def test_volumes_can_be_mounted_inside_a_config_map(cluster: Cluster) -> N
     cluster.objects["ConfigMap", "settings"] = {**CONFIG, "data": {"password": "covered", "new": "1"}}
     await cluster.manager.refresh(pod)
     assert (outer / "tls/keys").is_dir()
-    assert files(outer) == {"password": "", "new": "1", "c": "\x03"}
+    assert (outer / "password").is_dir(), "as under a kubelet, so a file cannot be mounted there"
+    assert files(outer) == {"new": "1", "c": "\x03"}
     assert not (outer.parent / "beside").exists()
 
 

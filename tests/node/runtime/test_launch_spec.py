@@ -119,7 +119,7 @@ def test_devices_declared_volumes_and_images_are_mounted_from_the_top(tmp_path: 
     own = image(tmp_path, Volumes={"/taken": {}, "own/": {}})
     assert mounts.mounts_of(config, own, {"data": image(tmp_path)}, "u", ()) == [
         {"own": True, "target": "/own", "read_only": False},
-        {"source": str(tmp_path), "target": "/taken/", "read_only": False},
+        {"source": str(tmp_path), "target": "/taken/", "read_only": False, "is_host_path": True},
         {"source": os.devnull, "target": "/dev/mine", "read_only": False, "device": True},
         {"layers": [str(tmp_path)], "source": "/a/b", "target": "/x/y/z", "read_only": True},
     ]

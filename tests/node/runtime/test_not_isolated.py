@@ -266,8 +266,15 @@ async def test_a_command_has_the_callers_streams(pods: Pods, runtime: ProcessRun
     assert (out.data, err.data) == (data + b"end", b"e\n")
     assert await runtime.exec(container, ["sh", "-c", "cat && echo o && echo e >&2"], Streams()) == 0
     assert await runtime.exec(container, ["true"], Streams(Given(data, data, ends=False))) == 0
-    assert await runtime.exec(container, ["sh", "-c", "sleep 600 & echo !"], Streams(stdout=err)) == 0
-    assert err.data == b"e\n!\n", "a child that keeps the pipe open is not waited for"
+
+
+async def test_a_command_lasts_until_its_children_close_its_output(
+    pods: Pods, runtime: ProcessRuntime
+) -> None:
+    container, out = await pods.start(WAITS), Taken()
+    late = ["sh", "-c", "(while kill -0 $$; do :; done; sleep 0.1; echo late) 2>&- &"]
+    assert await runtime.exec(container, late, Streams(stdout=out)) == 0
+    assert out.data == (await runtime.exec_sync(container, late, 0)).stdout == b"late\n"
 
 
 async def test_a_cancelled_command_is_killed(pods: Pods, runtime: ProcessRuntime) -> None:

@@ -17,7 +17,7 @@ import socket
 import time
 from typing import Any
 
-from node.runtime.process.shim import one_user
+from node.runtime.process.shim import machine_limits, one_user
 from node.runtime.process.shim.attachment import Attachment, Backlog
 from node.runtime.process.shim.launch import EXIT_START_ERROR, lacks_default_profile
 from node.runtime.process.shim.logs import ROTATION_DELAY_S, LineSplitter, LogFile
@@ -150,6 +150,9 @@ class Container:
                     select.select([fd], [], [], TERMINAL_DRAIN_S)
                 if not self.read(fd):
                     break
+        if self.spec.get("covers_limits"):
+            for line in machine_limits.unmet(self.directory, self.spec["argv"]):
+                self.log.write("stderr", LineSplitter().feed(f"balsa: {line}\n".encode()), time.time_ns())
         code = os.waitstatus_to_exitcode(wait_status)
         if code == -signal.SIGKILL and self.killed_for and not self.is_over_limit:
             code = -self.killed_for

@@ -81,7 +81,7 @@ def _mount_groups(spec: dict[str, Any], target: str) -> None:
     if not groups or not os.path.isdir(target):
         return
     if len(groups) == 1:  # cgroup v2
-        linux.mount(groups[0], target, None, linux.MS_BIND)
+        linux.mount(groups[0], target, None, linux.MS_BIND | (linux.MS_REC if groups == [CGROUPS] else 0))
     else:
         linux.mount("tmpfs", target, "tmpfs", SAFE | linux.MS_NOEXEC, "mode=755,size=64k")
         for group in groups:

@@ -313,6 +313,8 @@ def _execute(argv: list[str], env: dict[str, str]) -> None:
     """Execute the container's program. As with runc, one that exists counts as started even if the kernel refuses
     it: a missing interpreter or a wrong format is reported in the log, with exit code 1.
     """
+    if name := next((name for name, value in env.items() if "\0" in name + value), None):
+        raise LaunchError("StartError", f"invalid environment variable {name!r}: contains nul byte (\\x00)")
     program = _find(argv[0], env.get("PATH", ""))
     try:
         os.execve(program, argv, env)

@@ -9,7 +9,7 @@ import select
 import signal
 import socket
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from node import forks, linux
@@ -50,9 +50,9 @@ def start_container(container: Container, shm: str, pid_owner: int, users: int) 
         if not spec["isolated"]:
             pid = forks.start(child)
         elif pid_owner or spec["host_pid"]:
-            pid = _fork_inside(pid_owner, linux.CLONE_NEWNS, child, ("pid",))
+            pid = _fork_inside(pid_owner or spec.get("node_pid", 0), linux.CLONE_NEWNS, child, ("pid",))
         else:
-            pid = forks.start(child, linux.CLONE_NEWNS | linux.CLONE_NEWPID)
+            pid = _fork_init(spec.get("node_pid", 0), linux.CLONE_NEWNS, child)
     finally:
         for fd in (status, *stdio):
             if fd >= 0:
@@ -125,7 +125,7 @@ class Console:
         return fds[0]
 
 
-def start_pause() -> int:
+def start_pause(node_pid: int = 0) -> int:
     """Start the init process of a PID namespace that the pod's containers share. It reaps their orphans."""
 
     def pause() -> None:
@@ -137,7 +137,37 @@ def start_pause() -> int:
         while True:
             signal.pause()
 
-    return forks.start(pause, linux.CLONE_NEWPID)
+    return _fork_init(node_pid, 0, pause)
+
+
+def _fork_init(node_pid: int, flags: int, child: Callable[[], None]) -> int:
+    """Fork a child of this process as the init of a new PID namespace, and return its PID. That namespace lies in
+    the one of `node_pid`, unless that is 0. Raises LaunchError."""
+    if not node_pid:
+        return forks.start(child, flags | linux.CLONE_NEWPID)
+    reader, writer = os.pipe()
+
+    def init() -> None:
+        os.write(writer, os.readlink("/proc/self").encode())  # who forked it knows only its PID in the node
+        child()
+
+    def in_node() -> None:
+        try:
+            forks.start(init, flags | linux.CLONE_NEWPID | CLONE_PARENT)
+        except OSError as error:
+            os.write(writer, str(error).encode())
+
+    try:
+        try:
+            _fork_inside(node_pid, 0, in_node, ("pid",))
+        finally:
+            os.close(writer)
+        answer = os.read(reader, 1024).decode()
+    finally:
+        os.close(reader)
+    if not answer.isdigit():
+        raise LaunchError("CreateError", f"cannot start a process in the node: {answer or 'it has ended'}")
+    return int(answer)
 
 
 def _fork_inside(

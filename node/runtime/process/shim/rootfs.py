@@ -10,6 +10,9 @@ show them.
 No symbolic link of an image may lead out of it while the old root is still there. So paths are resolved after
 pivot_root, as text (the kernel would follow a link of /proc into another mount), and the old root is covered:
 volumes are mounted from descriptors.
+
+A volume with a `namespace` is a copy of a mount there (node_root.py). The copy is a peer of that mount, and stays
+one as far as its `propagation` says.
 """
 
 from __future__ import annotations
@@ -20,12 +23,14 @@ import stat
 from typing import Any
 
 from node import linux
-from node.runtime.process.shim import copying, kernel_files, layers, own_users
+from node.runtime.process.shim import copying, kernel_files, layers, machine_limits, own_users
 from node.runtime.process.shim.host_view import HostView, touch
 from node.runtime.process.shim.layers import SAFE, WritableLayer
 
 OLD_ROOT = ".host"
 WRITABLE, VOLUMES = "layer", "own-volumes"  # in the container's directory
+_PROPAGATION = {"": linux.MS_PRIVATE, "HostToContainer": linux.MS_SLAVE, "Bidirectional": linux.MS_SHARED}
+_OWN_NAMESPACE = "/proc/self/ns/mnt"
 
 
 class Tree:
@@ -43,9 +48,12 @@ class Tree:
     def enter(self) -> None:
         """Assemble the container's root file system with its mounts, and make it the root of this process."""
         os.umask(0o022)  # what is made here is for every user of the container
-        linux.mount(None, "/", None, linux.MS_REC | linux.MS_PRIVATE)
         self.mounts = sorted([*self._etc_files(), *self.spec["mounts"]], key=depth)
-        sources = [self._open(number, mount) for number, mount in enumerate(self.mounts)]
+        peers = {
+            number: self._copy(mount) for number, mount in enumerate(self.mounts) if "namespace" in mount
+        }
+        linux.mount(None, "/", None, linux.MS_REC | linux.MS_PRIVATE)
+        sources = [peers.get(number) or self._open(number, mount) for number, mount in enumerate(self.mounts)]
         layer = WritableLayer(f"{self.work}/{WRITABLE}", self.spec["writable"], self.users)
         if self.spec["layers"]:
             layer.overlay(self.spec["layers"], self.new)
@@ -55,6 +63,8 @@ class Tree:
             targets = [os.path.normpath(mount["target"]) for mount in self.mounts]
             HostView(layer, self.new, self.spec["hidden"], targets).make()
         kernel_files.mount(self.spec, self.new, self.shm)
+        if self.spec.get("covers_limits"):
+            machine_limits.cover(self.new, self.work, self.spec["argv"])
         kernel_files.make_place(f"{self.new}/{OLD_ROOT}")
         linux.pivot_root(self.new, f"{self.new}/{OLD_ROOT}")
         os.chdir("/")
@@ -75,7 +85,7 @@ class Tree:
         """
         linux.mount("tmpfs", "/" + OLD_ROOT, "tmpfs", SAFE | linux.MS_RDONLY, "mode=0,size=4k")
         if not self.spec["layers"]:
-            self._hide("", "/")
+            hide(self.spec["hidden"], "", "/")
             self._unlink_etc_links()
         own = _mounts_of_root() if self.spec["read_only_root"] else []
         for mount, source in zip(self.mounts, sources, strict=True):
@@ -89,6 +99,20 @@ class Tree:
                 os.makedirs(os.path.realpath(self.spec["cwd"]), exist_ok=True)
         for point in own:
             linux.restrict(point, linux.MS_RDONLY)
+
+    def _copy(self, mount: dict[str, Any]) -> int:
+        """Return a descriptor of a copy of a volume's mounts in its namespace, where "" stands for the pod's."""
+        own = os.open(_OWN_NAMESPACE, os.O_RDONLY)
+        try:
+            linux.enter(mount["namespace"] or _OWN_NAMESPACE, linux.CLONE_NEWNS)
+            path = mount.get("node_path") or mount["source"]
+            if mount.get("of_node") and not os.path.exists(path):  # it lies under a read-only /etc or /usr
+                linux.setns(own, linux.CLONE_NEWNS)
+                path = mount["source"]
+            return linux.clone_mounts(path) if self.users < 0 else own_users.mapped(path, self.users)
+        finally:
+            linux.setns(own, linux.CLONE_NEWNS)
+            os.close(own)
 
     def _open(self, number: int, mount: dict[str, Any]) -> int:
         """Open the source of a container's mount, which is on the host or in an image, and return its
@@ -140,34 +164,52 @@ class Tree:
                 touch(target)
         elif "own" in mount:
             copying.copy_directory(target, f"/proc/self/fd/{source}")
-        if self.users < 0 or mount.keys() & {"own", "layers", "device", "of_pod"}:
+        if os.path.isdir(target) != is_directory:
+            raise OSError(f'error mounting a volume at "{mount["target"]}": not a directory')
+        if "namespace" in mount:
+            linux.move_mount(source, target)
+            linux.mount(None, target, None, linux.MS_REC | _PROPAGATION[mount["propagation"]])
+        elif self.users < 0 or mount.keys() & {"own", "layers", "device", "of_pod"}:
             linux.mount(f"/proc/self/fd/{source}", target, None, linux.MS_BIND | linux.MS_REC)
         else:
             linux.move_mount(source, target)
         os.close(source)
-        if mount.get("source") == "/" and "layers" not in mount:
+        if mount.get("source") == "/" and not mount.keys() & {"layers", "namespace"}:
             linux.umount(target, linux.MNT_DETACH)  # binding / also brought the cover of the old root
-        if is_directory and not mount.keys() & {"own", "layers"}:
-            self._hide(mount["source"], target)
+        # The node's namespaces have their covers, and further ones would propagate there.
+        is_covered = mount.get("propagation") == "Bidirectional" or "node_path" in mount
+        if is_directory and not is_covered and not mount.keys() & {"own", "layers"}:
+            hide(self.spec["hidden"], mount["source"], target)
         if mount["read_only"] or "layers" in mount:  # nothing may change an image, which others use too
             linux.make_read_only(target)
         if not (self.spec["privileged"] or "device" in mount or kernel_files.is_usual_device(target)):
             linux.restrict(target, SAFE)
+            if is_directory and mount.get("is_host_path"):
+                _restrict_below(target)
         return target
 
-    def _hide(self, source: str, target: str) -> None:
-        """Mount something empty over each path that pods must not see below the host directory `source`,
-        which the container has at `target`."""
-        for path in self.spec["hidden"]:
-            if not path.startswith(source.rstrip("/") + "/") or path == source:
-                continue
-            seen = target.rstrip("/") + "/" + path[len(source.rstrip("/")) + 1 :]
-            if os.path.islink(seen) or not os.path.exists(seen):
-                continue
-            if os.path.isdir(seen):
-                linux.mount("tmpfs", seen, "tmpfs", SAFE | linux.MS_RDONLY, "mode=700,size=4k")
-            else:
-                linux.mount("/dev/null", seen, None, linux.MS_BIND)
+
+def hide(hidden: list[str], source: str, target: str) -> None:
+    """Mount something empty over each hidden path below the host directory `source`, which is now at `target`."""
+    for path in hidden:
+        if not path.startswith(source.rstrip("/") + "/") or path == source:
+            continue
+        seen = target.rstrip("/") + "/" + path[len(source.rstrip("/")) + 1 :]
+        if os.path.islink(seen) or not os.path.exists(seen):
+            continue
+        if os.path.isdir(seen):
+            linux.mount("tmpfs", seen, "tmpfs", SAFE | linux.MS_RDONLY, "mode=700,size=4k")
+        else:
+            linux.mount("/dev/null", seen, None, linux.MS_BIND)
+
+
+def _restrict_below(target: str) -> None:
+    """Take devices and setuid programs from the mounts inside a volume, except for the usual devices."""
+    for point, kind in linux.mounts():
+        if point.startswith(target + "/") and kind != "devpts":
+            with contextlib.suppress(OSError):  # another mount covers it, or nobody here may enter it
+                if not kernel_files.is_usual_device(point):
+                    linux.restrict(point, SAFE)
 
 
 def _mounts_of_root() -> list[str]:

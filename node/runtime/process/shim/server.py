@@ -16,7 +16,7 @@ Requests and answers are one JSON object per message of a SOCK_SEQPACKET connect
     shutdown {}                          -> {}                        kill everything and exit
 
 or {kind, error}. The shim ends with `shutdown`, with its lifeline (the process that holds the cluster's
-namespaces: without it the pod has no network), or with SIGTERM; its containers never outlive it.
+namespaces: without it the pod has no network), with its node, or with SIGTERM; its containers never outlive it.
 """
 
 from __future__ import annotations
@@ -30,6 +30,7 @@ import time
 import traceback
 from typing import Any
 
+from node import linux
 from node.runtime.process.shim import cgroups, one_user, processes, quick_stop
 from node.runtime.process.shim.attachment import Attachment
 from node.runtime.process.shim.clients import Clients, Refused
@@ -45,11 +46,18 @@ KILL_WAIT_S = 5.0  # at shutdown, the wait for processes that were sent SIGKILL
 
 class Shim:
     def __init__(
-        self, directory: str, listener: socket.socket, pause_pid: int, lifeline: int, users: int = -1
+        self,
+        directory: str,
+        listener: socket.socket,
+        pause_pid: int,
+        lifeline: int,
+        users: int = -1,
+        node: int = -1,
     ) -> None:
         self.directory = directory
         self.pause_pid = pause_pid
         self.lifeline = lifeline
+        self._node = node  # a pidfd of the node's PID 1
         self.users = users  # a descriptor of the pod's own user namespace
         self.containers: dict[str, Container] = {}
         self.execs: dict[int, tuple[socket.socket, str]] = {}  # pid -> who waits, container
@@ -76,6 +84,8 @@ class Shim:
         register(self.clients.listener, selectors.EVENT_READ, self.clients.accept)
         if self.lifeline >= 0:
             register(self.lifeline, selectors.EVENT_READ, self._lose_lifeline)
+        if self._node >= 0:
+            register(self._node, selectors.EVENT_READ, lambda: setattr(self, "stopping", True))
         self._reap_children()
         while not self.stopping:
             for key, _ in self.selector.select(self._next_deadline_s()):
@@ -307,6 +317,9 @@ class Shim:
         # Anything else is an orphan of a container, or a helper that has done its work.
 
     def _container_ended(self, container: Container, status: int) -> None:
+        # The node's PID 1 has the same lifeline, and its end may kill the container before we have looked.
+        if self._node >= 0 and linux.has_ended(self.lifeline):
+            self._lose_lifeline()
         if not container.has_own_pids:
             processes.kill_survivors(container)
         self.output.stop(container)

@@ -2,7 +2,8 @@
 
 Its standard input is a SOCK_SEQPACKET connection to the agent. A message is JSON with descriptors:
 
-    {"shim": directory} + a pipe and the sandbox's bound socket; the shim writes `ready` or what went wrong
+    {"shim": directory} + a pipe and the sandbox's bound socket; the shim writes `ready` or what went wrong.
+                         If the directory's shim.json says so, it is the node's PID 1 (node_init.py)
     {"probe": directory} + a pipe, on which a child writes what the kernel allows (see probe.py)
 
 It ends when the agent does; the shims it forked go on.
@@ -22,7 +23,7 @@ from typing import Any
 
 from node import forks, linux
 from node.runtime import inherited
-from node.runtime.process.shim import own_users, processes, server
+from node.runtime.process.shim import node_init, own_users, processes, server
 from node.runtime.process.shim.probe import probe
 
 MAX_MESSAGE_BYTES = 64 * 1024
@@ -69,7 +70,13 @@ def _shim(directory: str, listener: int, ready: int) -> int:
         with open(directory + "/shim.log", "ab") as log:
             os.dup2(log.fileno(), 2)
         listening = socket.socket(fileno=listener)
-        shim = _set_up_shim(directory, listening)
+        with open(directory + "/shim.json") as file:
+            config: dict[str, Any] = json.load(file)
+        if config.get("is_node"):
+            lifeline = linux.pidfd_open(config["lifeline_pid"])  # its PID means nothing inside
+            forks.start(lambda: _node(directory, config, listening, lifeline, ready), node_init.NAMESPACES)
+            return 0
+        shim = _set_up_shim(directory, config, listening)
         listening.listen(LISTEN_BACKLOG)  # here, so that SO_PEERCRED names the shim
         os.write(ready, b"ready")
     except BaseException as error:
@@ -85,29 +92,40 @@ def _shim(directory: str, listener: int, ready: int) -> int:
         return 1
 
 
-def _set_up_shim(directory: str, listener: socket.socket) -> server.Shim:
-    with open(directory + "/shim.json") as file:
-        config: dict[str, Any] = json.load(file)
+def _node(directory: str, config: dict[str, Any], listener: socket.socket, lifeline: int, ready: int) -> None:
+    init = node_init.NodeInit(directory, listener, lifeline)
+    init.set_up(config)
+    listener.listen(node_init.BACKLOG)
+    os.write(ready, b"ready")
+    os.close(ready)
+    init.run()
+
+
+def _set_up_shim(directory: str, config: dict[str, Any], listener: socket.socket) -> server.Shim:
     linux.prctl(linux.PR_SET_CHILD_SUBREAPER, 1)
     lifeline = linux.pidfd_open(config["lifeline_pid"]) if config["lifeline_pid"] else -1
     if config["isolated"]:
         _enter_namespaces(directory, config)
-    pause = processes.start_pause() if config["share_pid"] and config["isolated"] else 0
+    node_pid = config.get("node_pid", 0)
+    node = linux.pidfd_open(node_pid) if node_pid else -1
+    pause = processes.start_pause(node_pid) if config["share_pid"] and config["isolated"] else 0
     users = own_users.make(config["first_user"]) if config["first_user"] else -1
-    return server.Shim(directory, listener, pause, lifeline, users)
+    return server.Shim(directory, listener, pause, lifeline, users, node)
 
 
 def _enter_namespaces(directory: str, config: dict[str, Any]) -> None:
     if config["own_user_namespace"]:
         linux.enter_user_namespace()
     if config["netns_path"]:
-        namespace = os.open(config["netns_path"], os.O_RDONLY | os.O_CLOEXEC)
-        linux.setns(namespace, linux.CLONE_NEWNET)
-        os.close(namespace)
+        linux.enter(config["netns_path"], linux.CLONE_NEWNET)
+    if config.get("host_ipc") and config.get("node_pid"):
+        linux.enter(f"/proc/{config['node_pid']}/ns/ipc", linux.CLONE_NEWIPC)
     ipc = 0 if config.get("host_ipc") else linux.CLONE_NEWIPC
     linux.unshare(linux.CLONE_NEWUTS | ipc | linux.CLONE_NEWNS)
     socket.sethostname(config["hostname"])
     linux.mount(None, "/", None, linux.MS_REC | linux.MS_SLAVE)
+    if config.get("node_pid"):  # mounts propagate between the pod's containers
+        linux.mount(None, "/", None, linux.MS_REC | linux.MS_SHARED)
     shm = directory + "/shm"
     os.makedirs(shm, exist_ok=True)
     options = linux.MS_NOSUID | linux.MS_NODEV | linux.MS_NOEXEC
