@@ -64,6 +64,12 @@ def run_in(script: str) -> dict[str, Any]:
     return {"exec": {"command": ["/bin/sh", "-c", f"exec >>{REPORT}; {script}"]}}
 
 
+def leaving(script: str) -> dict[str, Any]:
+    """Make an action that leaves a child behind, which says `{done}` if it lives to its end."""
+    return {"exec": {"command": ["/bin/sh", "-c", script.format(done="touch /tmp/done")]}}
+
+
+AWAITS_CHILD = "for each in $(seq 25); do test -e /tmp/done || sleep 1; done; ls /tmp; sleep 1"
 CASES = [
     secured("run-as-user", WHO, runAsUser=1500),
     secured("run-as-unknown-user", WHO, runAsUser=1234),
@@ -108,6 +114,14 @@ CASES = [
     Case("sees-other-limits", "grep -v -e 'open files' -e 'core file' /proc/self/limits"),
     Case("sees-processors", "nproc"),
     Case("sees-interfaces", "ls /sys/class/net; ip -o -4 address | awk '{print $2, $4}'"),
+    Case("sees-its-status", "grep -E '^(Umask|Tgid|Ngid|PPid|TracerPid|[UG]id|NS[a-z]+|THP_enabled|Threads|SigPnd|ShdPnd|Seccomp_filters|Specul[a-zA-Z_]+|Cpus_allowed_list|Mems_allowed_list):' /proc/$$/status"),
+    Case("sees-its-attributes", "cd /proc/$$; grep . personality timerslack_ns coredump_filter loginuid sessionid setgroups uid_map gid_map; true"),
+    Case("sees-its-priorities", "cut -d' ' -f18,19,40,41 /proc/$$/stat; ionice -p $$; taskset -p $$"),
+    Case("sees-its-system", "uname -snrm; cat /proc/sys/kernel/domainname; readlink /proc/$$/exe; readlink /proc/$$/root"),
+    Case("sees-its-network-settings", "cd /proc/sys/net; grep . core/somaxconn ipv4/ip_local_port_range ipv4/ip_unprivileged_port_start ipv4/ip_forward /sys/class/net/*/mtu; ip route"),
+    Case("sees-its-cgroup", "grep -c ':/$' /proc/self/cgroup", differs="with cgroup v1, containerd makes no cgroup namespace"),
+    Case("sees-its-mount-types", "awk '$2 !~ /^.sys.fs.cgroup/ && $3 !~ /tmpfs/ {print $2, $3}' /proc/mounts | sort"),
+    Case("does-what-root-may", "exec 2>/dev/null; for each in 'chown 7 /tmp' 'chroot / true' 'hostname x' 'mount -t tmpfs x /tmp' 'renice -1 $$' 'ip link set lo down' 'ping -c1 127.0.0.1' 'mkfifo /f' 'unshare -U true'; do eval $each >/dev/null; echo $each $?; done"),
     Case("sees-own-device-file", "mknod /tmp/null c 1 3 && echo >/tmp/null", differs=NO_DEVICES),
     secured("opens-its-output-by-name", "exec 1>&9; echo a >/dev/stdout", runAsUser=1500),
     streams("default"),
@@ -123,7 +137,7 @@ CASES = [
     Case("pids-of-host", "test $$ != 1 && echo not the first", pod={"hostPID": True}),
     Case("pids-daemon-ends-with-its-container", "httpd -p 8080 && echo free", pod={"shareProcessNamespace": True, "initContainers": [helper("first", "httpd -p 8080")]}, shows="free"),
     Case("ipc-of-pod", "cat /dev/shm/a", pod={"initContainers": [helper("first", "echo shared >/dev/shm/a")]}, shows="shared"),
-    Case("ipc-of-host", "readlink /proc/self/ns/ipc; stat -c %d /dev/shm", pod={"hostIPC": True}),
+    Case("ipc-of-host", "readlink /proc/self/ns/ipc; stat -c %d /dev/shm", pod={"hostIPC": True}, differs="under containerd a node has the machine's IPC namespace"),
     Case("resolv-conf-of-pod", "tail -n1 /etc/resolv.conf", pod={"initContainers": [helper("first", "echo options edns0 >>/etc/resolv.conf")]}, shows="edns0"),
     Case("variables-of-container", VARIABLES, container={"env": [{"name": "A", "value": "x\ny"}, {"name": "HOME", "value": "/h"}, {"name": "A", "value": "$(A)z"}, {"name": "PATH", "value": "/bin"}]}),
     Case("variables-of-objects", VARIABLES, container={"envFrom": [{"configMapRef": {"name": "settings"}, "prefix": "P_"}, {"secretRef": {"name": "keys"}}]}),
@@ -154,6 +168,12 @@ CASES = [
     deleted("hook", SAVES, container={"lifecycle": {"preStop": run_in("echo hook")}}, shows='"hook", "saved"'),
     deleted("failing-hook", SAVES, container={"lifecycle": {"preStop": FAILS}}, shows="FailedPreStopHook"),
     Case("hook-sees-what-the-container-sees", "until test -e /tmp/done; do sleep 0.2; done; sleep 2", {"User": "app", "WorkingDir": "/home/app", "Env": ["A=1"]}, container={"lifecycle": {"postStart": run_in(f"{WHO}; pwd; umask; {VARIABLES}; {CAPABILITIES}; touch /tmp/done")}}),
+    Case("child-of-a-hook-prints-later", AWAITS_CHILD, container={"lifecycle": {"postStart": leaving("(sleep 3; echo a; echo b >&2; {done}) &")}}, shows="done"),
+    Case("child-of-a-hook-is-a-daemon", AWAITS_CHILD, container={"lifecycle": {"postStart": leaving("setsid sh -c 'sleep 2; {done}' >/dev/null 2>&1 &")}}, shows="done"),
+    Case("child-of-a-hook-holds-the-next-container", "sleep 6", container={"lifecycle": {"postStart": leaving("(sleep 3; touch /dev/shm/a) &")}}, pod={"containers": [helper("next", "ls /dev/shm")]}, shows='"a"'),
+    Case("child-of-a-probe-prints-later", AWAITS_CHILD, container={"startupProbe": {**leaving("(sleep 8; echo a; {done}) &"), "timeoutSeconds": 5, "periodSeconds": 3}}, shows="done"),
+    Case("child-of-a-probe-that-hangs", AWAITS_CHILD, container={"readinessProbe": {**leaving("(sleep 4; {done}) & wait"), "timeoutSeconds": 2}}, differs="a command that times out is killed with its children, which containerd leaves"),
+    deleted("child-of-a-hook", SAVES, container={"lifecycle": {"preStop": leaving(f"(sleep 2; echo a; echo child >>{REPORT}) &")}}, shows='"child", "saved"'),
     Case("hook-fails-at-start", WAIT, container={"lifecycle": {"postStart": FAILS}}, pod=SHORT_GRACE),
     Case("hook-is-missing", WAIT, container={"lifecycle": {"postStart": {"exec": {"command": ["none"]}}}}, pod=SHORT_GRACE),
     Case("probe-fails", WAIT, container={"livenessProbe": {**FAILS, "failureThreshold": 1, "timeoutSeconds": 30}}, pod=SHORT_GRACE, shows="Unhealthy"),

@@ -37,8 +37,8 @@ def at(name: str, path: str, script: str, **more: Any) -> Case:
     return volume(f"at-{name}", DISK, script, {"mountPath": path}, "echo x >/v/mark", **more)
 
 
-def two(name: str, outer: Obj, paths: tuple[str, str], script: str) -> Case:
-    mounts = [{"name": "inner", "mountPath": paths[1]}, {"name": "outer", "mountPath": paths[0]}]
+def two(name: str, outer: Obj, paths: tuple[str, str], script: str, **inner: str) -> Case:
+    mounts = [{"name": "inner", "mountPath": paths[1], **inner}, {"name": "outer", "mountPath": paths[0]}]
     volumes = [{"name": "outer", **outer}, {"name": "inner", "secret": {"secretName": "keys"}}]
     return Case(f"volume-{name}", script, container={"volumeMounts": mounts}, pod={"volumes": volumes})
 
@@ -77,6 +77,7 @@ CASES = [
     at("a-link-above-the-root", "/l", "ls /tmp", layers=[[("l", link("../../tmp"))]]),
     at("the-workdir", "/w", f"pwd; ls ..; {modes('.')}", container={"workingDir": "/w/new"}),
     two("inside-another", DISK, ("/v", "/v/a/b"), f"ls /v/a/b; {modes('/v/a')}"),
+    two("file-inside-a-config-map", SETTINGS, ("/v", "/v/key"), "cat /v/key", subPath="key"),
     two("inside-a-config-map", SETTINGS, ("/v", "/v/tls"), "ls /v /v/tls"),
     host("directory", f"{MACHINE}/folder", "cat /v/file", "Directory", shows="of the machine"),
     host("file", f"{MACHINE}/folder/file", "cat /v", "File"),
