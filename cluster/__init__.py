@@ -22,6 +22,7 @@ bottom, each layer imports only those below it:
     components/         one declaration for each program that a cluster is made of
     object_names.py     KIND/NAME, as kubectl reads it
     wording.py          numbers with their nouns, and short forms of long texts
+    evidence/           what was observed of pods, for why/, chaos/ and a failed `balsa up`
     health/             why a cluster cannot answer, what its host has run out of, and the status of its machines
     client/             HTTPS to the components and to other control-plane machines
     store_access.py     the endpoints and credentials of the store

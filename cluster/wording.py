@@ -32,6 +32,17 @@ def brief(text: str) -> str:
     )
 
 
+def failure(error: BaseException) -> str:
+    """Say why a request has failed, without Python's notation."""
+    return getattr(error, "strerror", None) or str(error) or type(error).__name__
+
+
+def failed_checks(body: str) -> str:
+    """Return the reasons in the answer of a health endpoint, whose lines are like `[-]node failed: why`."""
+    failed = (each[3:].partition(" failed: ") for each in body.splitlines() if each.startswith("[-]"))
+    return "; ".join(f'its health check "{name}" fails: {why}' for name, _, why in failed) or body
+
+
 def mib(size_bytes: int) -> str:
     """Write a size in MiB, with one decimal."""
     return f"{size_bytes / 2**20:.1f} MiB"

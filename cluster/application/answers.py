@@ -13,9 +13,11 @@ from typing import NamedTuple
 from certs.kubeconfig import KubeConfig
 from cluster import settings
 from cluster.client import ClusterClient
+from cluster.evidence import explained
 from cluster.home import Home
 from cluster.lifecycle.objects import Key, Objects
 from cluster.log_view import attempts
+from cluster.state import spec_file
 from cluster.state.urls import DEFAULT_PORTS, Endpoint, Urls
 from cluster.why import fetch, gateway_routes, probe, render, target, urls
 from cluster.why.probe import Outcome
@@ -203,9 +205,12 @@ def explanations(home: Home, keys: Sequence[Key]) -> Iterable[str]:
         world = asyncio.run(fetch.fetch(home, KubeConfig.load(home.admin), each.namespace))
         world.last_lines = partial(attempts.last_lines, home)
         world.recent_lines = partial(attempts.recent_lines, home)
+        world.failing_urls = partial(urls.failing, spec_file.load(home), "ingresses")
         try:
             cause = target.explain(world, target.resource_of(each.kind.lower()), each.name)
         except target.UnknownTarget as error:
             yield error.problem
         else:
+            if spec := spec_file.load(home):
+                cause = explained.with_evidence(ClusterClient(home, spec), world, cause)
             yield from render.text(cause).split("\n")

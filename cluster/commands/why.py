@@ -15,6 +15,7 @@ from functools import partial
 from cluster import health, object_names
 from cluster.client import ApiClient, ClusterClient
 from cluster.commands.hints import as_typed
+from cluster.evidence import explained
 from cluster.health import machine_status
 from cluster.home import Home
 from cluster.log_view import attempts
@@ -56,17 +57,24 @@ def run(args: Namespace) -> int:
     cause, world = state.ask(
         partial(explain, state, kind, name, namespace) if name else partial(_explain_whole_cluster, state)
     )
+    if world.is_present:
+        cause = state.ask(
+            partial(explained.with_evidence, ClusterClient(*spec_file.existing()), world, cause)
+        )
     return _print_cause(args, cause, world.complaints)
 
 
 def _print_cause(args: Namespace, cause: Cause, complaints: Sequence[str]) -> int:
+    left_open = explained.not_judged(cause)
     if args.output in output.FOR_PROGRAMS:
-        output.print_document(render.document(cause, complaints), args.output)
+        more = {"not_judged": left_open} if left_open else {}
+        output.print_document(render.document(cause, complaints) | more, args.output)
     else:
         # The facts about a whole cluster are remarks, which must not read as its problems.
         notes = cause.facts if cause.about == "the cluster" else ()
         shown = replace(cause, facts=()) if notes else cause
         lines = as_typed(render.text(shown, complaints, notes)).split("\n")
+        lines += [f"not judged: {left_open}"] if left_open else []
         print(*map(history_text.printable, lines), sep="\n")
     return 0 if cause.healthy else 1
 
@@ -97,8 +105,10 @@ def _explain_known_kind(state: Source, kind: str, name: str, namespace: str) -> 
         more = lookup.elsewhere(ApiClient(state.config), which, name, namespace)
         raise target.UnknownTarget(error.problem + more, error.hint) from None
     if resource in urls.RESOURCES and world.is_present and (obj := world.get(resource, name)):
-        tried = urls.facts(world, spec_file.load(state.home), resource, obj)
-        cause = replace(cause, facts=(*tried, *cause.facts))
+        tried = urls.facts(world, spec := spec_file.load(state.home), resource, obj)
+        cause = replace(cause, facts=tuple(dict.fromkeys((*tried, *cause.facts))))
+        if cause.healthy and resource == "services" and urls.failing(spec, resource, world, obj):
+            cause = replace(cause, says=f"{cause.says}, but its requests fail", healthy=False)
     return cause, world
 
 
@@ -123,6 +133,7 @@ def _fetch_world(state: Source, namespace: str) -> World:
     world.last_lines = partial(attempts.last_lines, state.home)
     world.recent_lines = partial(attempts.recent_lines, state.home)
     if world.is_present and world.knows("pods"):
+        world.failing_urls = partial(urls.failing, spec_file.load(state.home), "ingresses")
         addresses = {pod["status"].get("podIP") for pod in world.all("pods") if not has_ended(pod)} - {None}
         world.listening = listening.of_pods(state.home.network, addresses) if addresses else {}
     return world

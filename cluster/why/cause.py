@@ -20,6 +20,7 @@ class Cause:
     do: tuple[str, ...] = ()
     healthy: bool = False
     log: tuple[str, ...] = ()  # the last lines of a container that has failed
+    evidence: tuple[str, ...] = ()  # what was observed of its pods, which need not be a cause
 
     def next_steps(self) -> list[str]:
         """List what to do about the root causes, each step once."""
@@ -37,6 +38,7 @@ class Cause:
             "healthy": self.healthy,
             "facts": list(self.facts),
             **({"log": list(self.log)} if self.log else {}),
+            **({"evidence": list(self.evidence)} if self.evidence else {}),
             "because": [each.as_json() for each in self.because],
         }
 

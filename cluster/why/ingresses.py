@@ -11,6 +11,7 @@ from cluster.why.world import World
 from control_plane.api import ingress_classes, ingress_status, meta
 from control_plane.api.meta import Object
 from control_plane.api.support import networking, table
+from node.ingress.backends import speaks_http2
 
 COMPONENT = "ingress-controller"
 
@@ -34,7 +35,23 @@ def explain(world: World, ingress: Object) -> Cause:
         return Cause(about, "has rules that get no requests", (*shadows, *facts), because, do=(step,))
     if because:
         return Cause(about, f"is served at {where}, but not all of its services answer", facts, because)
+    if not _speaks_grpc(world, ingress) and (failing := world.failing_urls(world, ingress)):
+        return Cause(about, "has ready pods, but its requests fail", (*failing, *facts))
     return Cause(about, f"is served at {where}", facts, healthy=True)
+
+
+def backends(world: World, ingress: Object) -> list[Object]:
+    """List the Services that an Ingress names, and that exist."""
+    return list(
+        filter(None, (world.get("services", name) for name, _ in _backend_services_and_ports(ingress)))
+    )
+
+
+def _speaks_grpc(world: World, ingress: Object) -> bool:
+    """Tell whether a backend may refuse a plain GET and still work."""
+    protocol = meta.annotations(ingress).get(f"{ingress_classes.NGINX_PREFIX}backend-protocol", "")
+    ports = (port for each in backends(world, ingress) for port in each["spec"].get("ports") or ())
+    return protocol.upper() == "GRPC" or any(map(speaks_http2, ports))
 
 
 def routing_of(world: World) -> Routing:

@@ -27,7 +27,7 @@ def explain(world: World, namespace: Object) -> Cause:
         return _explain_deletion(world, namespace, about)
     problems = _problems(world)
     if not problems:
-        return Cause(about, "is active, and all objects in it work", healthy=True)
+        return Cause(about, "is active, and none of its objects shows a problem", healthy=True)
     return Cause(
         about, "is active, and some objects in it have problems", because=grouped(problems, _MAX_PROBLEMS)
     )
@@ -44,7 +44,7 @@ def explain_all(worlds: Sequence[World], of_machines: Sequence[Cause] = ()) -> C
     all_pods = (pod for world in worlds for pod in world.all("pods"))
     facts = tuple(filter(None, (images.remark(all_pods, each.runs_host_files) for each in worlds[:1])))
     if not wrong:
-        says = "has no problem: its nodes and all objects in its namespaces work"
+        says = "has no problem: none of its nodes and objects shows one"
         return Cause("the cluster", says, facts, healthy=True)
     return Cause("the cluster", "has problems", facts, tuple(wrong))
 

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from cluster.why import claims, held_pods, images, nodes, scheduling
-from cluster.why.cause import Cause
+from cluster.why.cause import Cause, grouped
 from cluster.why.containers import failing, probes, rules
 from cluster.why.containers.failing import Failing
 from cluster.why.world import World, age, has_ended, phase, plural, still_there
@@ -33,12 +33,16 @@ _HOST_PROGRAMS = "runs the programs of this machine"
 NEVER_RAN = "StartError"
 FORCE = "--force --grace-period=0"
 GRACE_SLACK_S = 10.0
+_STOPPED = (0, 137, 143, 255)  # the exit codes that a node's shutdown leaves too
+_OUTLIVED_S, _BACKOFF_RESET_S = 5, 600
 
 
 def explain(world: World, pod: Object) -> Cause:
     found = _explain_by_phase(world, pod)
     failed = next((container for container, _ in _container_states(pod) if _has_failed(container)), None)
-    if found.healthy or found.because:
+    if found.healthy:
+        return between_crashes(world, pod) or found
+    if found.because:
         return found
     if failed is not None:
         found = replace(found, log=tuple(world.last_lines(pod, failed)))
@@ -49,6 +53,38 @@ def explain(world: World, pod: Object) -> Cause:
         facts = tuple(each for each in found.facts if _HOST_PROGRAMS not in each)
         return replace(found, facts=facts, because=because, do=())
     return replace(found, because=because)
+
+
+def between_crashes(world: World, pod: Object) -> Cause | None:
+    """Explain a ready pod whose container has crashed repeatedly, and has not yet clearly outlived its last run."""
+    for status, state in _container_states(pod) if is_well(pod) else ():
+        started = meta.nested(state, "running", "startedAt")
+        if status.get("restartCount", 0) < 2 or not started:
+            continue
+        last = Failing(world, pod, status)
+        has_crashed = last.ended.get("exitCode") not in _STOPPED or last.events(
+            "BackOff", last.ended.get("startedAt")
+        )
+        outlived_s = min(2 * (last.run_s or 0) + _OUTLIVED_S, _BACKOFF_RESET_S)
+        if (
+            has_crashed
+            and last.run_s is not None
+            and world.now_s - (meta.parse_time(started) or 0) < outlived_s
+        ):
+            fact = f"it is ready now, {age(world, started)} after its restart; its last run took {last.run_s:.0f}s"
+            found = _explain_crash_loop(world, pod, status)
+            return replace(found, facts=(fact, *found.facts), log=tuple(world.last_lines(pod, status)))
+    return None
+
+
+def unless_crashing(world: World, healthy: Cause, pods: Iterable[Object]) -> Cause:
+    """Withdraw the healthy verdict on a workload or Service whose pods are only between two crashes."""
+    found = (
+        grouped([each for pod in pods if (each := between_crashes(world, pod))]) if healthy.healthy else ()
+    )
+    return (
+        Cause(healthy.about, f"{healthy.says}, but only between crashes", because=found) if found else healthy
+    )
 
 
 def _has_failed(container: Object) -> bool:
@@ -151,6 +187,10 @@ def _log_step(pod: Object, container: str, ended: Object, flags: str = "") -> st
     return f"kubectl -n {meta.namespace_of(pod)} logs {meta.name_of(pod)} -c {container}{flags}"
 
 
+def _describe_step(pod: Object) -> str:
+    return f"kubectl -n {meta.namespace_of(pod)} describe {_pod_reference(pod)}"
+
+
 def _is_of_machine(message: str) -> bool:
     return bool(OF_THE_MACHINE.search(message)) and not OF_THE_POD.search(message)
 
@@ -238,7 +278,7 @@ def _of_this_machine(world: World, container: Object) -> tuple[str, ...]:
 
 def _explain_start_failure(world: World, pod: Object, container: Object, reason: str, message: str) -> Cause:
     says = f"cannot start its container {container['name']} ({reason})"
-    step = "correct the container's command or configuration"
+    step = _describe_step(pod)
     if reason in ("CreateContainerError", "RunContainerError") and _is_of_machine(message):
         step = _machine_refusal_advice(pod)
     for kind in ("configmap", "secret"):
@@ -256,7 +296,8 @@ def _explain_crash_loop(world: World, pod: Object, container: Object) -> Cause:
     examined = Failing(world, pod, container)
     if kind := examined.killing_probe:
         probe = examined.probe_message(f"{kind} probe failed") or f"its {kind} probe"
-        facts.append(f"it was killed because a probe failed: {probe}")
+        after = f", {examined.run_s:.0f}s after its start" if examined.run_s else ""
+        facts.append(f"it was killed because a probe failed{after}: {probe}")
     steps = [_log_step(pod, name, last, " --previous")]
     if _ONE_USER in last.get("message", ""):
         steps.insert(0, "let this machine run such images: balsa doctor --fix && balsa up")
@@ -368,7 +409,9 @@ def _explain_starting(world: World, pod: Object) -> Cause:
     if because:
         return Cause(about, "waits for its volumes", because=because)
     if message := world.last_message(pod, *SETUP_EVENTS):
-        step = "create the object that the message names, or correct the pod's volumes"
+        step = _describe_step(pod)
+        if re.search(r'(configmap|secret) "[^"]+" not found', message):
+            step = "create the object that the message names, or correct the pod's volumes"
         if message == world.last_message(pod, *SANDBOX_EVENTS) and not OF_A_RUNTIME_CLASS.search(message):
             step = _machine_refusal_advice(pod)
         elif "NodeAffinity check failed" in message:

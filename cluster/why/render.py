@@ -36,3 +36,6 @@ def _cause_tree_lines(cause: Cause, depth: int) -> Iterator[str]:
         yield from (f"{indent}   | {line}" for line in cause.log)
     for each in cause.because:
         yield from _cause_tree_lines(each, depth + 1)
+    if cause.evidence:
+        yield f"{indent}   also seen:"
+        yield from (f"{indent}   - {line}" for line in cause.evidence)

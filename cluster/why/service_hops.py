@@ -4,6 +4,7 @@ Pure."""
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from ipaddress import ip_address
 
 from cluster.why.cause import Cause
@@ -73,15 +74,29 @@ def unheard(world: World, service: Object, pods: Sequence[Object]) -> Cause | No
             leads = f"routes to {port.protocol} port {port.port} of pod/{meta.name_of(pod)}"
             if not there:
                 others = ", ".join(map(str, sorted({each.port for each in sockets}))) or "none"
-                fact, step = (
-                    f"the pod's open ports: {others}",
-                    "correct targetPort, or the program's own port",
+                deaf = Cause(
+                    about, f"{leads}, where no program listens", (f"the pod's open ports: {others}",)
                 )
-                return Cause(about, f"{leads}, where no program listens", (fact,), do=(step,))
+                return _with_advice(world, deaf, pod, pods, port.port)
             if all(ip_address(each).is_loopback for each in there):
                 step = "let the program listen at 0.0.0.0"
                 return Cause(about, f"{leads}, whose program listens at {there[0]} only", do=(step,))
     return None
+
+
+def _with_advice(world: World, deaf: Cause, pod: Object, pods: Sequence[Object], port: int) -> Cause:
+    """Blame the port only if no pod has it, and the selector only if a pod of another controller does."""
+
+    def ports_of(each: Object) -> set[int]:
+        return {one.port for one in world.listening.get(each["status"].get("podIP"), ())}
+
+    look = f"kubectl -n {world.namespace} logs {meta.name_of(pod)}"
+    if (serving := next((each for each in pods if port in ports_of(each)), None)) is None:
+        return replace(deaf, do=("correct targetPort, or the program's own port" if ports_of(pod) else look,))
+    fact = f"its selector also matches pod/{meta.name_of(serving)}, which does listen there"
+    is_alike = meta.controller_of(pod) and meta.controller_of(pod) == meta.controller_of(serving)
+    step = f"if pod/{meta.name_of(pod)} is not meant to serve it, give the Service a narrower selector"
+    return replace(deaf, facts=(*deaf.facts, fact), do=(look if is_alike else step,))
 
 
 def _is_seen(world: World, pod: Object) -> bool:

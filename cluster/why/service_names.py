@@ -29,11 +29,25 @@ def problems(service: Object, ready: int) -> tuple[str, ...]:
 
 
 def of_pods(world: World, stateful_set: Object) -> tuple[str, ...]:
-    """Return a note if a StatefulSet's pods have no DNS names because the Service that it names is missing."""
+    """Return a note on the DNS names of a StatefulSet's pods, if they have none or are not ready."""
     name = stateful_set["spec"].get("serviceName")
-    if not name or not world.knows("services") or world.get("services", name) is not None:
+    if not name or not world.knows("services"):
         return ()
-    return (f"its pods do not have names in DNS, because there is no service/{name}",)
+    if (service := world.get("services", name)) is None:
+        return (f"its pods do not have names in DNS, because there is no service/{name}",)
+    labels = meta.nested(stateful_set, "spec", "template", "metadata", "labels", default={})
+    if not (service["spec"].get("selector") or {}).items() <= labels.items():
+        return (
+            f"its pods do not have names in DNS, because service/{name}, its serviceName, does not select them",
+        )
+    if meta.nested(stateful_set, "status", "readyReplicas", default=0) >= stateful_set["spec"].get(
+        "replicas", 1
+    ):
+        return ()
+    until = "" if service["spec"].get("publishNotReadyAddresses") else ", and only while they are ready"
+    return (
+        f"by its serviceName, DNS knows its pods as {meta.name_of(stateful_set)}-0.{name} and so on{until}",
+    )
 
 
 def alias(world: World, service: Object) -> Cause:

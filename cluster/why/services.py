@@ -36,7 +36,7 @@ def explain(world: World, service: Object) -> Cause:
     facts = (*found.facts, *service_names.problems(service, ready), *external_addresses.facts(service))
     if found.healthy:
         facts += service_hops.facts(world, service, well)
-    return replace(found, facts=facts)
+    return pods.unless_crashing(world, replace(found, facts=facts), well)
 
 
 def well_pods(world: World, service: Object) -> list[Object]:

@@ -87,13 +87,26 @@ def facts(world: World, spec: ClusterSpec | None, resource: str, obj: Object) ->
     """Probe up to MAX_TRIED URLs of an Ingress or a Service in parallel, and return lines that say which
     answer."""
     found = candidates(world, spec, resource, obj)
-    with ThreadPoolExecutor(MAX_TRIED) as pool:
-        lines = dict.fromkeys(f"it {each.says}" for each in pool.map(Candidate.tried, found[:MAX_TRIED]))
+    lines = dict.fromkeys(f"it {each.says}" for each in _tried(world, found))
     if resource == "services":
         more = _of_node_addresses(world, obj)
     else:
         more = [f"it {each}" for each in _known(world, spec).diversions(obj)] if spec and found else []
     return (*lines, *untried(len(found)), *more)
+
+
+def failing(spec: ClusterSpec | None, resource: str, world: World, obj: Object) -> list[str]:
+    """Return those lines of `facts` that say that a URL does not answer."""
+    return [f"it {each.says}" for each in _tried(world, candidates(world, spec, resource, obj)) if each.fails]
+
+
+def _tried(world: World, wanted: Sequence[Candidate]) -> list[Finding]:
+    """Probe URLs in parallel. One command tries each once, and MAX_TRIED in all."""
+    known: dict[Candidate, Finding] = world.once_for_cluster(_tried, dict)
+    new = [each for each in wanted if each not in known][: MAX_TRIED - len(known)]
+    with ThreadPoolExecutor(MAX_TRIED) as pool:
+        known.update(zip(new, pool.map(Candidate.tried, new), strict=True))
+    return [known[each] for each in wanted if each in known]
 
 
 def _of_node_addresses(world: World, service: Object) -> list[str]:

@@ -50,17 +50,18 @@ def explain(world: World, resource: str, obj: Object) -> Cause:
         return Cause(about, "has no image to run: every node answers DNS itself", do=(step,))
     if (unseen := _unseen(world, obj, about)) is not None:
         return unseen
-    return _EXPLAIN[resource](world, obj, about)
+    return pods.unless_crashing(world, _EXPLAIN[resource](world, obj, about), all_pods(world, obj))
 
 
 def _explain_deletion(world: World, obj: Object, about: str) -> Cause:
     found = still_there(world, obj, about)
-    because = grouped([pods.explain(world, pod) for pod in _all_pods(world, obj)])
+    because = grouped([pods.explain(world, pod) for pod in all_pods(world, obj)])
     return replace(found, because=because, do=()) if because else found
 
 
-def _all_pods(world: World, obj: Object) -> list[Object]:
-    sets = world.owned(obj, "replicasets")
+def all_pods(world: World, obj: Object) -> list[Object]:
+    """List the pods of a workload, with those of its ReplicaSets."""
+    sets = world.owned(obj, "replicasets") if world.knows("replicasets") else []
     return [pod for owner in (obj, *sets) for pod in world.owned(owner, "pods")]
 
 
@@ -97,7 +98,9 @@ def _refusal(world: World, obj: Object, about: str, missing: int) -> Cause | Non
     if not message:
         return None
     quota = quotas.named_in(world, message)
-    step = () if quota else (_advice_for_refusal(message),)
+    step = (
+        () if quota else (_advice_for_refusal(message) or f"kubectl -n {world.namespace} describe {about}",)
+    )
     because = (quota,) if quota else ()
     return Cause(about, f"cannot create {plural(missing, 'missing pod')}", (message,), because, step)
 
@@ -107,7 +110,7 @@ def _advice_for_refusal(message: str) -> str:
         return "create the service account that it names"
     if "PodSecurity" in message:
         return "change the pod template so that it meets the namespace's pod-security.kubernetes.io level"
-    return "correct the field that the message names"
+    return ""
 
 
 def _pods_of(world: World, owner: Object, about: str, wanted: int, ready: int) -> Cause:
@@ -204,10 +207,14 @@ def _explain_stateful_set(world: World, obj: Object, about: str) -> Cause:
         (pod for pod in world.owned(obj, "pods") if not pods.is_well(pod)),
         key=lambda pod: _pod_ordinal(meta.name_of(pod)),
     )
+    if unwell and (blocked := _explain_outdated_pod(world, obj, unwell[0], about)):
+        return blocked
     if ordered and unwell:
-        facts.append(
-            f"pods are created in order: those after {meta.name_of(unwell[0])} wait until it is ready"
-        )
+        if len(world.owned(obj, "pods")) < wanted:
+            first = meta.name_of(unwell[0])
+            facts.append(
+                f"pods are created in order (OrderedReady): those after {first} wait until it is ready"
+            )
         return Cause(about, cause.says, tuple(facts), (pods.explain(world, unwell[0]),), cause.do)
     unbound = tuple(
         claims.explain(world, claim)
@@ -217,6 +224,20 @@ def _explain_stateful_set(world: World, obj: Object, about: str) -> Cause:
         and phase(claim) != "Bound"
     )
     return Cause(about, cause.says, tuple(facts), cause.because or unbound, cause.do)
+
+
+def _explain_outdated_pod(world: World, obj: Object, pod: Object, about: str) -> Cause | None:
+    """Explain that a pod of an earlier template is not replaced until it is ready (kubernetes#67250)."""
+    latest, name = meta.nested(obj, "status", "updateRevision"), meta.name_of(pod)
+    is_due = _pod_ordinal(name) >= meta.nested(
+        obj, "spec", "updateStrategy", "rollingUpdate", "partition", default=0
+    )
+    has = meta.labels(pod).get("controller-revision-hash", latest)
+    if not latest or has == latest or not is_due or meta.is_deleting(pod):
+        return None
+    says = f"was changed, but pod/{name} still has the old template: it is not replaced while it is not ready"
+    step = f"to give it the new template: kubectl -n {world.namespace} delete pod {name}"
+    return Cause(about, says, because=(pods.explain(world, pod),), do=(step,))
 
 
 def _pod_ordinal(name: str) -> int:

@@ -97,6 +97,8 @@ class World:
         self.last_lines: Callable[[Object, Object], Sequence[str]] = lambda _pod, _container_status: ()
         # More of the log than is shown, and also of a container that runs.
         self.recent_lines: Callable[[Object, Object], Sequence[str]] = lambda _pod, _container_status: ()
+        # What was found at the URLs of an Ingress that do not answer. Only `balsa why` sends requests for it.
+        self.failing_urls: Callable[[World, Object], Sequence[str]] = lambda _world, _ingress: ()
         self.unseen: Mapping[str, str] = {}  # by resource, why it could not be read
         self.is_present = True  # this is false for a past state, whose processes are not known
         self._objects = objects

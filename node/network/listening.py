@@ -18,6 +18,16 @@ from node.network import fabric
 from node.network.namespaces import HolderClient, run_in
 
 WAITING = {name: each.listening_state for name, each in PROTOCOLS.items() if each.listening_state}
+ESTABLISHED, SYN_SENT, CLOSE_WAIT, LISTEN = "01", "02", "08", "0A"
+
+
+class TcpSocket(NamedTuple):
+    address: str
+    port: int
+    peer: str
+    peer_port: int
+    state: str
+    unread: int  # bytes, or the connections that a listener has not accepted
 
 
 class Listening(NamedTuple):
@@ -54,12 +64,31 @@ def _listeners_by_pod(directory: Path, addresses: Container[str]) -> Iterator[tu
                 yield address, run_in(pod.path, lambda: list(_here()))
 
 
+def tcp_of(pid: int) -> list[TcpSocket]:
+    """Return the TCP sockets in the network namespace of a process, or none if it has ended."""
+    with contextlib.suppress(OSError):
+        return [
+            TcpSocket(*_parsed(local), *_parsed(peer), state, int(queues.partition(":")[2], 16))
+            for _, local, peer, state, queues, *_ in _rows(str(pid), "TCP")
+        ]
+    return []
+
+
 def _here() -> Iterator[Listening]:
     for protocol, waiting in WAITING.items():
-        tables = (Path("/proc/thread-self/net", protocol.lower() + version) for version in ("", "6"))
-        for line in (line for each in tables if each.exists() for line in each.read_text().splitlines()[1:]):
-            _, local, _, state, *_ = line.split()
+        for _, local, _, state, *_ in _rows("thread-self", protocol):
             if state == waiting:
-                address, port = local.split(":")
-                words = (struct.pack("=I", int(address[at : at + 8], 16)) for at in range(0, len(address), 8))
-                yield Listening(protocol, str(ip_address(b"".join(words))), int(port, 16))
+                yield Listening(protocol, *_parsed(local))
+
+
+def _rows(process: str, protocol: str) -> Iterator[list[str]]:
+    tables = (Path("/proc", process, "net", protocol.lower() + version) for version in ("", "6"))
+    return (line.split() for each in tables if each.exists() for line in each.read_text().splitlines()[1:])
+
+
+def _parsed(place: str) -> tuple[str, int]:
+    digits, port = place.split(":")
+    address = ip_address(
+        b"".join(struct.pack("=I", int(digits[at : at + 8], 16)) for at in range(0, len(digits), 8))
+    )
+    return str(getattr(address, "ipv4_mapped", None) or address), int(port, 16)

@@ -183,7 +183,7 @@ CAUSES = {
     "pod/localhost": "which is its own pod",
     "pod/target-port": "service/store has no port 8080",
     "pod/shut-out": "networkpolicy/closed does not admit it",
-    "pod/daemon": "starts nginx in the background",
+    "pod/daemon": "ends with status 0",
     "pod/twice": "port 8080, which container c",
     "pod/misspelt": "there is no service/stor; there is service/store",
     "job/held": "container proxy does not end",

@@ -1,7 +1,7 @@
 """Why the program of a container fails. Pure.
 
 A cause needs a symptom, in the container's log, status or events, and a fact of the cluster that explains this
-symptom. A suspicious fact alone is never reported, and a cause that the evidence leaves open is marked as possible.
+symptom. A suspicious fact alone is never reported, and what the evidence leaves open says so and has no advice.
 
 failing   a container that does not work, with its log and events
 symptoms  finds an error in a log, and says whether the program has ended over it

@@ -17,7 +17,7 @@ from control_plane.api import meta
 from control_plane.api.meta import Object
 from node.network.listening import Listening
 
-_POSSIBLE = " (a possible cause)"
+_UNPROVEN = " (not shown to be the cause)"
 _SHELLS = ("sh", "bash", "ash", "dash", "zsh")
 _JUST_STARTED_S = 7
 _KILLED = (137, 143)  # the exit codes after SIGKILL and SIGTERM
@@ -46,9 +46,10 @@ class Failing:
         self.is_init = is_listed_first and self.spec.get("restartPolicy") != "Always"
 
     def cause(self, finding: Finding) -> Cause:
-        """Turn a finding about this container into a cause."""
-        says = finding.says if finding.is_certain else finding.says + _POSSIBLE
-        return Cause(f"container {self.name}", says, do=(finding.step,))
+        """Turn a finding about this container into a cause. One that is not certain gives no advice."""
+        if not finding.is_certain:
+            return Cause(f"container {self.name}", finding.says + _UNPROVEN)
+        return Cause(f"container {self.name}", finding.says, do=(finding.step,))
 
     # ---- symptoms
 

@@ -65,10 +65,8 @@ def _diagnose_refused_probe(container: Failing, kind: str, probe: Object, port: 
     if host in ("localhost", "127.0.0.1") and not container.pod["spec"].get("hostNetwork"):
         says = f"has a {kind} probe with the host {host}, which is the node and not the pod"
         yield Finding(says, "remove the host from the probe")
-    elif host or "exec" in probe:
+    elif host or "exec" in probe or container.running is None:
         return
-    elif container.running is None:
-        yield from _killed(container, kind, port)
     elif container.sockets is not None:
         yield from _diagnose_missing_listener(container, kind, port)
 
@@ -88,25 +86,3 @@ def _diagnose_missing_listener(container: Failing, kind: str, port: int) -> Iter
         is_certain = port not in declared and bool(declared) and declared <= others
         says = f"is probed at port {port}, and listens on {', '.join(map(str, sorted(others)))}"
         yield Finding(says, f"correct the port of the {kind} probe, or that of the program", is_certain)
-
-
-def _killed(container: Failing, kind: str, port: int) -> Iterator[Finding]:
-    """Yield what may be why nothing listened in a run that a probe has ended. Its sockets are gone."""
-    declared, log = failing.declared_ports(container.spec), "\n".join(container.lines)
-    announced = re.findall(
-        r"(?i)(?:listening|running|serving|started) .*?(?:([\w.]*):|port )(\d{2,5})\b", log
-    )
-    if any(host in ("127.0.0.1", "localhost") and int(number) == port for host, number in announced):
-        says = f"says that it listens on loopback, and its {kind} probe comes to the pod's address"
-        yield Finding(says, "let the program listen at 0.0.0.0", False)
-    elif (others := {int(number) for _, number in announced} or declared) and port not in others:
-        says = f"is probed at port {port}, and names only {', '.join(map(str, sorted(others)))}"
-        yield Finding(says, f"correct the port of the {kind} probe", False)
-    elif not announced:
-        says = f"needs longer to open port {port} than its {kind} probe waits"
-        step = (
-            "add a startupProbe"
-            if kind == "liveness"
-            else "increase the failureThreshold of the startup probe"
-        )
-        yield Finding(says, f"if it starts slowly, {step}", False)

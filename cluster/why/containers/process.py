@@ -10,27 +10,6 @@ from cluster.why.containers.failing import Failing, Finding
 from control_plane.api import meta
 from control_plane.api.quantity import parse_or_zero
 
-_AT_ONCE_S = 30  # A server that goes to the background does so within this time.
-_START = r"(?:^|[\s;&/])"
-_REST = r"(?:(?![;&|\n]).)*"  # the other words of one command
-# A program, the commands that put it in the background, and what keeps it in the foreground.
-_DAEMONS = (
-    (
-        "nginx",
-        rf"(?:^|[;&\n]|-c|exec|\.sh) *(?:\S*/)?nginx(?=$|[\s;])(?!{_REST} -[tTvVs]\b)",
-        "add -g 'daemon off;'",
-    ),
-    ("redis-server", r"daemonize\s+yes", "set daemonize to no"),
-    ("gunicorn", rf"gunicorn {_REST}(--daemon|-D)\b", "remove --daemon"),
-    ("Apache", r"(apache2?ctl|httpd) (-k )?start", "run it with -DFOREGROUND"),
-    ("sshd", rf"{_START}sshd(?=$|[\s;])(?!{_REST} -\w*[Ddt])", "add -D"),
-    ("cron", rf"{_START}crond?(?=$|[\s;])(?!{_REST} -\w*[fn])", "add -f"),
-    ("httpd", rf"{_START}httpd(?=$|[\s;])(?!{_REST} -(f|D ?FOREGROUND|[tXV]))", "keep it in the foreground"),
-    ("PostgreSQL", rf"pg_ctl {_REST}start", "run postgres itself"),
-    ("a service", r"\bservice \S+ (re)?start|/etc/init\.d/\S+ start", "run the server's own program"),
-    ("its program", r"--(daemon(ize)?|fork|detach|background)(?=$|\s)", "remove the flag that detaches it"),
-    ("its last command", r"(?<![&>])&\s*\Z", "remove the & at the end, or add `wait`"),
-)
 _HEAP = re.compile(r"(-Xm[xs])(\d+)([kmg]?)\b|(--max[-_]old[-_]space[-_]size=)(\d+)", re.IGNORECASE)
 _UNITS = {"": 1, "k": 2**10, "m": 2**20, "g": 2**30}
 _NOT_FOUND = re.compile(r"exec: .*(not found|no such file)")
@@ -48,25 +27,13 @@ def ends_by_itself(container: Failing) -> Iterator[Finding]:
         return
     if not container.status.get("restartCount"):  # One end may have been asked for.
         return
-    if (container.run_s or 0) <= _AT_ONCE_S and (found := _diagnose_daemonizing(container)):
-        yield found
-    elif len(container.words) == 1 and container.has_shell and not container.spec.get("stdin"):
+    if len(container.words) == 1 and container.has_shell and not container.spec.get("stdin"):
         yield Finding(
             "runs a shell without input, which ends at once", "give it a command, or set stdin: true"
         )
     else:
         says = "ends with status 0, and restartPolicy Always starts it again"
         yield Finding(says, "keep a server in the foreground, or use a Job for work that ends")
-
-
-def _diagnose_daemonizing(container: Failing) -> Finding | None:
-    files = (file.text for each in container.mounts for file in each.files.values())
-    stays = any(re.search(r"daemon\s+off", each) for each in (container.script, *files))
-    script = re.sub(r"(?m)^\s*#.*", "", container.script)
-    for program, pattern, step in _DAEMONS:
-        if re.search(pattern, script) and not (program == "nginx" and stays):
-            return Finding(f"starts {program} in the background, and so ends at once with status 0", step)
-    return None
 
 
 def heap_above_limit(container: Failing) -> Iterator[Finding]:
@@ -79,7 +46,7 @@ def heap_above_limit(container: Failing) -> Iterator[Finding]:
     # Where several flags disagree, which of them counts is not known.
     if sizes and min(sizes.values()) >= parse_or_zero(limit).value():
         says = f"may grow its heap to {next(iter(sizes))}, which its memory limit of {limit} has no room for"
-        yield Finding(says, "let the heap have at most three quarters of resources.limits.memory")
+        yield Finding(says, "", is_certain=False)
 
 
 def _heap_bytes(flag: re.Match[str]) -> int:

@@ -15,7 +15,7 @@ from tests.cluster.why.build import NOW_S, ago, containers, event, node, obj, po
 
 ADDRESS, SERVER = "10.244.0.5", "10.244.0.6"
 RUNNING = {"state": {"running": {"startedAt": ago(50)}}, "started": True}
-POSSIBLE = " (a possible cause)"
+POSSIBLE = " (not shown to be the cause)"
 
 
 def crashed(code: int = 1, **more: str) -> Object:
@@ -129,5 +129,6 @@ def check(case: tuple[str, Object, str]) -> None:
     log, setup, expected = case
     found = causes(log, **setup)
     assert bool(found) == bool(expected), found
+    assert not any(each.do for each in explained(log, **setup).because if each.says.endswith(POSSIBLE))
     assert expected.removesuffix(POSSIBLE) in found
     assert found.endswith(POSSIBLE) == expected.endswith(POSSIBLE), found

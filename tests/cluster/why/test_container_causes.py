@@ -224,13 +224,7 @@ LOW = "nginx: [emerg] bind() to 0.0.0.0:80 failed (13: Permission denied)"
 
 @cases(
     {
-        "nginx": ("", exits("nginx"), "starts nginx in the background"),
-        "nginx in a script": ("", exits("sh", "-c", "cp a b && /usr/sbin/nginx -c b"), "starts nginx"),
-        "redis": ("", exits("redis-server", "--daemonize", "yes"), "starts redis-server"),
-        "an ampersand": ("", exits("sh", "-c", "./server &\n"), "starts its last command"),
-        "nginx -t": ("", exits("nginx", "-t"), "ends with status 0, and restartPolicy Always"),
-        "the word nginx": ("", exits("echo", "nginx"), "ends with status 0, and restartPolicy Always"),
-        "nginx in the foreground": ("", exits("nginx", "-g", "daemon off;"), "ends with status 0, and"),
+        "a daemon": ("", exits("nginx"), "ends with status 0, and restartPolicy Always"),
         "a shell": ("", exits("/bin/bash"), "a shell without input"),
         "nginx fails": ("", exits("nginx") | {"state": crashed(1)}, ""),
         "stopped by its probe": (
@@ -241,9 +235,13 @@ LOW = "nginx: [emerg] bind() to 0.0.0.0:80 failed (13: Permission denied)"
         "heap": (
             "",
             killed("512Mi", JAVA_OPTS="-Xms1g -Xmx2g"),
-            "heap to -Xmx2g, which its memory limit of 512Mi",
+            "heap to -Xmx2g, which its memory limit of 512Mi" + POSSIBLE,
         ),
-        "heap of Node": ("", killed("1Gi", NODE_OPTIONS="--max-old-space-size=4096"), "may grow its heap"),
+        "heap of Node": (
+            "",
+            killed("1Gi", NODE_OPTIONS="--max-old-space-size=4096"),
+            "may grow its heap" + POSSIBLE,
+        ),
         "a heap that fits": ("", killed("1Gi", JAVA_OPTS="-Xmx512m"), ""),
         "heap, another error": ("", killed("512Mi", JAVA_OPTS="-Xmx2g") | {"state": crashed(1)}, ""),
         "one word": (
@@ -340,13 +338,7 @@ NO_CURL = 'errored and resulted in unknown state: exec: "curl": executable file 
             restarted("failed: HTTP probe failed with statuscode: 404"),
             "its liveness probe",
         ),
-        "slow start": ("loading", restarted(refused(80)), "than its liveness probe waits" + POSSIBLE),
-        "it had started": ("listening on port 80", restarted(refused(80)), ""),
-        "killed on loopback": (
-            "Running on http://127.0.0.1:80",
-            restarted(refused(80)),
-            "on loopback" + POSSIBLE,
-        ),
+        "slow start": ("loading", restarted(refused(80)), ""),
     }
 )
 def test_probes(case) -> None:

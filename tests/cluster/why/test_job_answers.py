@@ -52,8 +52,8 @@ REFUSED = {"events": [event(WEB, "FailedCreate", "no")]}
             {},
             REFUSED,
             (
-                "job/web is not complete; 0 succeeded [job/web cannot create 1 missing pod; no → correct "
-                "the field that the message names]"
+                "job/web is not complete; 0 succeeded [job/web cannot create 1 missing pod; no → "
+                "kubectl -n default describe job/web]"
             ),
         ),
     }

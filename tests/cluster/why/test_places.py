@@ -168,7 +168,7 @@ STUCK = obj(
     },
 )
 NAMESPACES = [
-    pytest.param({"namespaces": [obj("default")]}, "all objects in it work", "", id="well"),
+    pytest.param({"namespaces": [obj("default")]}, "none of its objects shows a problem", "", id="well"),
     pytest.param(
         {"namespaces": [STUCK]}, "finalizers remaining: x/y", "remove the finalizers", id="finalizers"
     ),

@@ -176,7 +176,7 @@ FINE = {"name": "a", "state": RUNS, "ready": True}
             {},
             (
                 'pod/p cannot start its container c (CreateContainerConfigError); secret "s" cgroup → '
-                "correct the container's command or configuration"
+                "kubectl -n default describe pod/p"
             ),
         ),
         "the machine refuses": (
@@ -190,10 +190,7 @@ FINE = {"name": "a", "state": RUNS, "ready": True}
         "no message": (
             {"status": waiting("RunContainerError")},
             {},
-            (
-                "pod/p cannot start its container c (RunContainerError) → correct the container's command "
-                "or configuration"
-            ),
+            ("pod/p cannot start its container c (RunContainerError) → kubectl -n default describe pod/p"),
         ),
         "out of memory": (
             crashing(ended(137, reason="OOMKilled")),
@@ -322,10 +319,7 @@ NEW = {"status": {"phase": "Pending"}}
             NEW | {"spec": CLAIMED},
             {"persistentvolumeclaims": [claim({"phase": "Bound"})]}
             | events(("FailedMount", "b"), ("NetworkNotReady", "a")),
-            (
-                "pod/p cannot be set up on node-1; b → create the object that the message names, or "
-                "correct the pod's volumes"
-            ),
+            ("pod/p cannot be set up on node-1; b → kubectl -n default describe pod/p"),
         ),
         "no sandbox": (
             NEW,
@@ -338,10 +332,7 @@ NEW = {"status": {"phase": "Pending"}}
         "no runtime": (
             NEW,
             events(("FailedCreatePodSandBox", "no runtime for x")),
-            (
-                "pod/p cannot be set up on node-1; no runtime for x → create the object that the message "
-                "names, or correct the pod's volumes"
-            ),
+            ("pod/p cannot be set up on node-1; no runtime for x → kubectl -n default describe pod/p"),
         ),
     }
 )

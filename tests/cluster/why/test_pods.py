@@ -170,7 +170,7 @@ PODS = [
     pytest.param(
         {"pods": [pod(status=waiting("PostStartHookError", "PostStartHook failed: no such file"))]},
         "cannot start its container c (PostStartHookError) PostStartHook failed: no such file",
-        "correct the container's command",
+        "describe pod/p",
         id="hook",
     ),
     pytest.param(
@@ -271,7 +271,7 @@ PODS = [
     pytest.param(
         {"pods": [pod(status=waiting("RunContainerError", NO_DIRECTORY))]},
         "working directory",
-        "correct the container's command or configuration",
+        "kubectl -n default describe pod/p",
         id="not started because of its working directory",
     ),
     pytest.param(

@@ -71,9 +71,14 @@ def test_a_pod_beyond_the_wanted_ones_heads_its_set() -> None:
             "web",
             1,
             [condition("ScalingActive", "False", "FailedGetResourceMetric")],
-            "all objects in it work",
+            "none of its objects shows a problem",
         ),
-        ("web", 600, [condition("ScalingActive", "False", "ScalingDisabled")], "all objects in it work"),
+        (
+            "web",
+            600,
+            [condition("ScalingActive", "False", "ScalingDisabled")],
+            "none of its objects shows a problem",
+        ),
     ],
 )
 def test_autoscalers(target, age_s, conditions, expected) -> None:

@@ -210,7 +210,7 @@ def test_a_deployment(case):
             {},
             (
                 "replicaset/web has 0 of 1 pod ready [replicaset/web cannot create 1 missing pod; "
-                "serviceaccount x is invalid → correct the field that the message names]"
+                "serviceaccount x is invalid → kubectl -n default describe replicaset/web]"
             ),
         ),
         "pod security": (
@@ -247,7 +247,8 @@ CLAIMS = [
             {},
             {"pods": [pod(name, WEB, status=STARTING) for name in ("web-10", "web-2")]},
             (
-                "statefulset/web has 0 of 12 pods ready; pods are created in order: those after web-2 wait "
+                "statefulset/web has 0 of 12 pods ready; pods are created in order (OrderedReady): "
+                "those after web-2 wait "
                 "until it is ready [pod/web-2 is running and not ready; container c is being started → try "
                 "again in a moment]"
             ),

@@ -1,0 +1,8 @@
+"""What Balsa has observed of some pods, for `balsa why`, `balsa chaos` and a failed `balsa up`. It names no cause.
+
+gather     reads a namespace's objects, logs, sockets and journal, and puts the most telling lines first
+log_lines  finds the lines of a log that are new, that report errors, or that have stopped coming (pure)
+statuses   words restarts, events and connections (pure)
+edits      chooses and words what people and programs have changed
+explained  adds evidence to an explanation of `balsa why`
+"""

@@ -1,0 +1,107 @@
+"""Reads from the journal what people and their programs have changed in a namespace. Controllers only follow."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from itertools import islice
+
+from cluster.errors import ClusterError
+from cluster.evidence.statuses import ago
+from cluster.home import Home
+from cluster.past import history_text, journals
+from cluster.why.containers import failing, given
+from component_base.program.redaction import secret_values
+from control_plane.api import meta
+from control_plane.api.meta import Object
+from control_plane.journal import BadJournal, Change, Difference, Kind, Moment, NoKey
+from control_plane.journal.catch_up import catch_up
+
+UNREADABLE = (BadJournal, NoKey, ClusterError, OSError)
+_MAX_READ = 50_000  # changes; if a period has more, its last tenth is read instead
+_MAX_FIELDS = 2
+_ROUTINE = ("events", "leases", "pods")
+_OF_THE_NAMESPACE = (
+    "networkpolicies",
+    "roles",
+    "rolebindings",
+    "serviceaccounts",
+    "limitranges",
+    "resourcequotas",
+)
+_BOOKKEEPING = ("status", "metadata.annotations", "metadata.finalizers")
+
+
+def read(home: Home, namespace: str, since_s: float, now_s: float) -> list[Change]:
+    """List the edits since then, the latest first. A journal that is off or damaged has none."""
+    with suppress(*UNREADABLE):
+        catch_up(home.journal)
+        while now_s - since_s > 1:
+            changes = journals.of_cluster(home).changes(Moment(time_ms=int(since_s * 1000)))
+            if len(found := list(islice(changes, _MAX_READ))) < _MAX_READ:
+                return [
+                    each for each in reversed(found) if each.object.namespace == namespace and _is_edit(each)
+                ]
+            since_s = now_s - (now_s - since_s) / 10
+    return []
+
+
+def signed(home: Home, namespace: str, pod: str, since_s: float) -> str:
+    """Name an object into which a pod's name has been written since then, or return ""."""
+    with suppress(*UNREADABLE):
+        for each in read(home, namespace, since_s, time.time()):
+            if any(str(it.after).count(pod) > str(it.before).count(pod) for it in each.differences()):
+                return f"{each.object.resource}/{each.object.name}"
+    return ""
+
+
+def _is_edit(change: Change) -> bool:
+    account = change.user.removeprefix(history_text.SERVICE_ACCOUNT)
+    return change.object.resource not in _ROUTINE and not account.startswith(("system:", "kube-system:"))
+
+
+def described(
+    changes: Sequence[Change], pods: Sequence[Object], words: set[str], now_s: float
+) -> Iterator[str]:
+    """Yield the latest edit of each object that matters to these pods: of what they use, of what has a name among
+    the `words` of their specs and logs, and of what holds for the whole namespace."""
+    users = {reference: pod for pod in pods for reference in given.references(pod)}
+    seen = set()
+    for each in changes:
+        resource, name = key = each.object.resource, each.object.name
+        matters = key in users or resource in _OF_THE_NAMESPACE or name in words
+        later = _after_start(users[key], each) if key in users else ""
+        if (
+            key in seen
+            or not matters
+            or (each.kind == Kind.ADDED and not later and resource != "networkpolicies")
+        ):
+            continue
+        fields = [it for it in each.differences() if not it.path.startswith(_BOOKKEEPING)]
+        if fields or each.kind != Kind.MODIFIED:
+            seen.add(key)
+            verb = {Kind.ADDED: "created", Kind.DELETED: "deleted"}.get(each.kind, "changed")
+            what = "; ".join(_field(it, resource) for it in fields[:_MAX_FIELDS])
+            when = ago(each.time_ms / 1000, now_s)
+            yield f"{history_text.who(each)} {verb} {resource}/{name} {when}{later}: {what}".removesuffix(
+                ": "
+            )
+
+
+def _after_start(pod: Object, change: Change) -> str:
+    starts = (
+        meta.parse_time(meta.nested(it, "state", "running", "startedAt")) for it in failing.statuses(pod)
+    )
+    is_later = any(each and each + 1 < change.time_ms / 1000 for each in starts)
+    return f", after the start of pod/{meta.name_of(pod)}, which uses it" if is_later else ""
+
+
+def _field(field: Difference, resource: str) -> str:
+    """Word a changed field, without its values if they may be secret. Those are cut, so no mask would find them."""
+    is_secret = resource == "secrets" or any(
+        secret_values({f"{field.before} {field.after} {field.path.removesuffix('].value')}": 1})
+    )
+    if is_secret or "@" in f"{field.before}{field.after}".replace("@sha256", ""):
+        return field.path
+    return history_text.difference(field)

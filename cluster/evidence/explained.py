@@ -1,0 +1,91 @@
+"""Adds evidence to an explanation of `balsa why`, and says what a healthy one has not judged."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from cluster.client import ClusterClient
+from cluster.evidence.gather import Witness
+from cluster.why import fetch, ingresses, render, services, target, workloads
+from cluster.why.cause import Cause
+from cluster.why.world import CannotSee, World
+from control_plane.api import meta
+from control_plane.api.meta import Object
+
+_MAX_PROBLEMS = 8  # of a namespace get evidence
+_OF_PROGRAMS = (
+    "whether the programs do their work and answer correctly; statuses, probes and ports were looked at"
+)
+_OF_OTHERS = "anything that its status and its events do not show"
+
+
+def with_evidence(client: ClusterClient, world: World, cause: Cause) -> Cause:
+    """Return the explanation with the evidence about each failing object, and with its logs masked."""
+    if not world.namespace:
+        worlds = {f"namespace/{each.namespace}": each for each in fetch.by_namespace(world)}
+        because = (
+            with_evidence(client, worlds[it.about], it) if it.about in worlds else it for it in cause.because
+        )
+        return replace(cause, because=tuple(because))
+    witness = Witness(client, world.namespace)
+    cause = _masked(witness, cause)
+    if cause.healthy:
+        return replace(
+            cause, evidence=tuple(witness.of_health(_pods_of(world, cause.about), render.text(cause)))
+        )
+    said, seen = render.text(cause), set[str]()
+
+    def added(problem: Cause) -> Cause:
+        pods = [each for each in _suspects(world, problem) if meta.uid_of(each) not in seen]
+        seen.update(map(meta.uid_of, pods))
+        return replace(problem, evidence=tuple(witness.of_failure(pods, said))) if pods else problem
+
+    if not cause.about.startswith("namespace/"):
+        return added(cause)
+    return replace(
+        cause, because=(*map(added, cause.because[:_MAX_PROBLEMS]), *cause.because[_MAX_PROBLEMS:])
+    )
+
+
+def not_judged(cause: Cause) -> str:
+    """Say what a healthy verdict leaves open, or return "" for any other."""
+    resource = target.resource_of(cause.about.partition("/")[0])
+    has_programs = cause.about == "the cluster" or resource not in ("", "nodes", "persistentvolumeclaims")
+    return "" if not cause.healthy else _OF_PROGRAMS if has_programs else _OF_OTHERS
+
+
+def _masked(witness: Witness, cause: Cause) -> Cause:
+    """Mask the logs, and the facts that quote a program: its last words, and the output of its probes."""
+    facts = (witness.masked(it) if "exit code" in it or "probe failed" in it else it for it in cause.facts)
+    because = (_masked(witness, each) for each in cause.because)
+    return replace(
+        cause, facts=tuple(facts), log=tuple(map(witness.masked, cause.log)), because=tuple(because)
+    )
+
+
+def _suspects(world: World, cause: Cause) -> list[Object]:
+    """List the pods of the deepest causes that have any."""
+    return [pod for each in cause.because for pod in _suspects(world, each)] or _pods_of(world, cause.about)
+
+
+def _pods_of(world: World, about: str) -> list[Object]:
+    kind, _, name = about.partition("/")
+    try:
+        obj = world.get(resource := target.resource_of(kind), name)
+        return list(_pods_behind(world, resource, obj)) if obj else []
+    except CannotSee:
+        return []
+
+
+def _pods_behind(world: World, resource: str, obj: Object) -> Iterator[Object]:
+    if resource == "pods":
+        yield obj
+    elif resource == "namespaces":
+        yield from world.all("pods")
+    elif resource == "services":
+        yield from services.well_pods(world, obj)
+    elif resource == "ingresses":
+        yield from (pod for each in ingresses.backends(world, obj) for pod in services.well_pods(world, each))
+    else:
+        yield from workloads.all_pods(world, obj)

@@ -1,0 +1,298 @@
+"""Reads what is known of a namespace now, and words the evidence about some of its pods. The calls block.
+
+What cannot be read is left out. All that is quoted passes `Witness.masked`, which takes out the values of the
+namespace's Secrets; if those cannot be read, nothing is quoted.
+"""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import closing, suppress
+from datetime import datetime
+from functools import cached_property
+from itertools import chain, islice
+
+import orjson
+
+from cluster.client import ClusterClient
+from cluster.evidence import edits, log_lines, statuses
+from cluster.evidence.log_lines import Logged, Quote
+from cluster.log_view import sources
+from cluster.past.history_text import printable
+from cluster.why import pods as pod_rules
+from cluster.why.containers import failing
+from cluster.why.world import event_time_s
+from component_base.program.redaction import redacted
+from control_plane.api import meta
+from control_plane.api.meta import Object
+from control_plane.journal import Change
+from node.agent import environment
+from node.network import listening
+from node.runtime.leftovers import BUILT_IN
+
+RECENT_S = 3600.0
+_MAX_OBJECTS = 2000  # of each kind
+_MAX_WORKLOADS, _MAX_PODS, _MAX_LOG_FILES, _TAIL_LINES = 8, 4, 6, 2000  # each within the one before
+_MAX_READ_CHARS, _MAX_QUOTED_CHARS = 4000, 240
+_OF_A_KIND, _MAX_QUOTES, _MAX_LINES = 2, 3, 10
+_LATELY_S = 120.0  # how far back the log of a pod counts that seems to work
+_BEFORE_UNREADY_S = 30.0  # a probe takes that long to fail, by default
+_COLOUR = re.compile(r"\x1b\[[0-9;]*m")
+
+
+class Witness:
+    """One namespace at one moment. Each source is read once, when it is first needed."""
+
+    def __init__(self, client: ClusterClient, namespace: str) -> None:
+        self._client, self._namespace, self.now_s = client, namespace, time.time()
+        self._lists: dict[str, list[Object] | None] = {}
+        self._logs: dict[str, list[Logged]] = {}
+
+    @property
+    def pods(self) -> list[Object]:
+        return self._listed("pods") or []
+
+    def of_failure(self, pods: Sequence[Object], said: str = "") -> list[str]:
+        """Word the evidence about pods that do not do their job, except for what the text `said` has."""
+        since_s, words = self.now_s - RECENT_S, self._words_of(pods)
+        return _shortened(
+            self._restarts([] if "restarted" in said else pods, since_s),
+            self._quotes(self._of_failing(pods), said),
+            self._edits(pods, words),
+            self._quotes(
+                (it for it in self._lately(self._named(words, pods)) if it.weight), said, _OF_A_KIND
+            ),
+            self._events(pods, since_s, said),
+            self._connections(pods),
+        )
+
+    def of_health(self, pods: Sequence[Object], said: str = "") -> list[str]:
+        """Word what speaks against pods that seem to work: recent restarts and errors, with their context."""
+        restarts = self._restarts([] if "restarted" in said else pods, self.now_s - _LATELY_S)
+        found = _shortened(restarts, self._quotes((it for it in self._lately(pods) if it.weight > 1), said))
+        return (
+            _shortened(found, self._edits(pods, self._words_of(pods)), self._connections(pods))
+            if found
+            else []
+        )
+
+    def since(self, began_s: float) -> list[str]:
+        """Word what is new in the whole namespace since a moment at which all worked."""
+        quotes = []
+        for own in _by_workload(self.pods):
+            lines, is_well = self.log(own), all(map(pod_rules.is_well, own))
+            before = [*(it for it in lines if it.at_s < began_s), *self._of_former(own, began_s)]
+            found = log_lines.telling([it for it in lines if it.at_s >= began_s], before)
+            quotes += [(it, is_well) for it in found if it.is_new or not before or not is_well][:_OF_A_KIND]
+        chosen = [it for it, _ in sorted(quotes, key=lambda each: (each[1], -each[0].weight))]
+        loud = {each.line.pod for each in chosen if each.weight}
+        suspects = [
+            it
+            for it in self.pods
+            if not meta.is_deleting(it) and (not pod_rules.is_well(it) or meta.name_of(it) in loud)
+        ]
+        return _shortened(
+            self._restarts(self.pods, began_s),
+            self._quotes(chosen),
+            self._events([it for it in self.pods if not meta.is_deleting(it)], began_s),
+            self._connections(suspects),
+        )
+
+    def log(self, pods: Sequence[Object]) -> list[Logged]:
+        """Return the latest lines of the first few pods, with those of their earlier runs."""
+        for uid in {meta.uid_of(each) for each in pods[:_MAX_PODS]} - self._logs.keys():
+            self._logs[uid] = [
+                it for pod in sources.pods(self._client.home, f"*_*_{uid}*") for it in _read(pod)
+            ]
+        return [line for each in pods[:_MAX_PODS] for line in self._logs[meta.uid_of(each)]]
+
+    def masked(self, text: str) -> str:
+        if self._secrets is None:
+            return "(not shown, since the Secrets that it might reveal could not be read)"
+        return redacted(text, self._secrets)
+
+    def quoted(self, text: str) -> str:
+        """Make a line of a log or event fit to print. Errors end with their reason, so the middle is cut."""
+        text, half = printable(" ".join(self.masked(text).split())), _MAX_QUOTED_CHARS // 2
+        return text if len(text) <= _MAX_QUOTED_CHARS else f"{text[:half]}…{text[-half:]}"
+
+    @cached_property
+    def changes(self) -> list[Change]:
+        return edits.read(self._client.home, self._namespace, self.now_s - RECENT_S, self.now_s)
+
+    # ---- each kind of evidence
+
+    def _restarts(self, pods: Sequence[Object], since_s: float) -> Iterable[str]:
+        found = (
+            [line for it in own for line in statuses.restarts(it, since_s, self.now_s)]
+            for own in _by_workload(pods)
+        )
+        return islice((lines[0] for lines in found if lines), _OF_A_KIND)
+
+    def _of_failing(self, pods: Sequence[Object]) -> list[Quote]:
+        """Compare the first pod of each workload with its own past, or with its siblings that work."""
+        found = []
+        for pod, *others in _by_workload(pods):
+            if pod_rules.is_well(pod):
+                found += self._lately([pod, *others])
+                continue
+            ready = meta.condition(pod, "Ready") or {}
+            worked_s = (meta.parse_time(ready.get("lastTransitionTime")) or 0) - _BEFORE_UNREADY_S
+            lines = self.log([pod])
+            siblings = [it for it in self.pods if _workload(it) == _workload(pod) and pod_rules.is_well(it)]
+            before = [*(it for it in lines if it.at_s < worked_s), *self.log(siblings)]
+            found += log_lines.telling([it for it in lines if it.at_s >= worked_s] or lines[-1:], before)
+        return [each for each in found if each.weight] or found[:_OF_A_KIND]
+
+    def _lately(self, pods: Sequence[Object]) -> list[Quote]:
+        found, since_s = [], self.now_s - _LATELY_S
+        for lines in map(self.log, _by_workload(pods)):
+            now, before = (
+                [it for it in lines if it.at_s >= since_s],
+                [it for it in lines if it.at_s < since_s],
+            )
+            found += log_lines.telling(now, before)[:_OF_A_KIND]
+        return found
+
+    def _of_former(self, pods: Sequence[Object], began_s: float) -> Iterator[Logged]:
+        """Yield what the pods of this workload that are gone had logged before a moment."""
+        present = set(map(meta.uid_of, self.pods))
+        found = sources.pods(self._client.home, f"{self._namespace}_{_workload(pods[0])}-*_*")
+        for each in islice((it for it in found if it.uid not in present), _MAX_PODS):
+            yield from (it for it in _read(each) if it.at_s < began_s)
+
+    def _quotes(self, quotes: Iterable[Quote], said: str = "", most: int = _MAX_QUOTES) -> Iterator[str]:
+        shown = log_lines.shape(said)
+        unsaid = (
+            it for it in quotes if log_lines.shape(self.masked(it.line.text)[:_MAX_QUOTED_CHARS]) not in shown
+        )
+        for line, times, is_new, _ in islice(unsaid, most):
+            when = statuses.ago(line.at_s, self.now_s)
+            often = f"{times} like it, the last {when}" if times > 1 else when
+            yield f"{'new in' if is_new else 'in'} the log of pod/{line.pod} ({often}): {self.quoted(line.text)}"
+
+    def _events(self, pods: Sequence[Object], since_s: float, said: str = "") -> Iterator[str]:
+        found, shown = (
+            statuses.warnings(self._listed("events", "type%3DWarning") or (), pods, since_s),
+            log_lines.shape(said),
+        )
+        for each in [it for it in found if log_lines.shape(it.get("message") or "") not in shown][
+            :_OF_A_KIND
+        ]:
+            about, when = each["involvedObject"], statuses.ago(event_time_s(each), self.now_s)
+            name = f"{about.get('kind', '').lower()}/{about.get('name')}"
+            yield f"{name} got a warning {when}: {self.quoted(each['message'])}"
+
+    def _edits(self, pods: Sequence[Object], words: set[str]) -> Iterator[str]:
+        with suppress(*edits.UNREADABLE):
+            for each in islice(edits.described(self.changes, pods, words, self.now_s), _OF_A_KIND):
+                head, colon, values = each.partition(": ")
+                yield printable(head + colon) + self.quoted(values)
+
+    def _connections(self, pods: Sequence[Object]) -> Iterator[str]:
+        names = {meta.nested(it, "status", "podIP"): f"pod/{meta.name_of(it)}" for it in self.pods}
+        names |= {
+            it["spec"].get("clusterIP"): f"service/{meta.name_of(it)}"
+            for it in self._listed("services") or ()
+        }
+        for pod, *_ in _by_workload(pods)[:_OF_A_KIND]:
+            is_own = not pod["spec"].get("hostNetwork") and not pod["status"].get("podIP", "").startswith(
+                "127."
+            )
+            if is_own and (pid := self._pid_of(pod)):
+                yield statuses.connections(pod, listening.tcp_of(pid), names)
+
+    # ---- sources
+
+    def _listed(self, resource: str, fields: str = "") -> list[Object] | None:
+        if resource not in self._lists:
+            path = (
+                f"/api/v1/namespaces/{self._namespace}/{resource}?limit={_MAX_OBJECTS}&fieldSelector={fields}"
+            )
+            found, _ = self._client.api(path)
+            is_cut = found and resource == "secrets" and meta.nested(found, "metadata", "continue")
+            self._lists[resource] = found["items"] if found and not is_cut else None
+        return self._lists[resource]
+
+    @cached_property
+    def _secrets(self) -> set[str] | None:
+        """The values of the Secrets, also those before a recent edit: plain, line by line, and as base64."""
+        if (found := self._listed("secrets", "type!%3Dhelm.sh/release.v1")) is None:
+            return None
+        with suppress(*edits.UNREADABLE):
+            found = [
+                *found,
+                *filter(None, (it.before() for it in self.changes if it.object.resource == "secrets")),
+            ]
+        plain = (value for each in found for value in environment.data_of("Secret", each).values())
+        encoded = (value or "" for each in found for value in (each.get("data") or {}).values())
+        return {line.strip() for value in chain(plain, encoded) for line in value.splitlines()}
+
+    def _words_of(self, pods: Sequence[Object]) -> set[str]:
+        """Return the names that these pods have or mention, and those of the Services that select them."""
+        firsts = [own[0] for own in _by_workload(pods)]
+        texts = [orjson.dumps(each["spec"]["containers"]).decode() for each in firsts]
+        texts += [line.text for each in firsts for line in self.log([each])]
+        own = (
+            meta.name_of(it)
+            for it in self._listed("services") or ()
+            if any(_selects(it, pod) for pod in firsts)
+        )
+        return {*re.findall(r"[a-z][a-z0-9-]*", " ".join(texts)), *map(_workload, firsts), *own}
+
+    def _named(self, words: set[str], but: Sequence[Object]) -> list[Object]:
+        """List the pods of other workloads behind the Services with these names."""
+        services = [each for each in self._listed("services") or () if meta.name_of(each) in words]
+        own = set(map(_workload, but))
+        return [
+            it
+            for it in self.pods
+            if _workload(it) not in own and any(_selects(each, it) for each in services)
+        ]
+
+    def _pid_of(self, pod: Object) -> int:
+        for each in failing.statuses(pod):
+            if found := re.fullmatch(r"process://(\w+)", each.get("containerID") or ""):
+                for file in self._client.home.nodes.glob(
+                    f"*/{BUILT_IN}/sandboxes/*/containers/{found[1]}/status.json"
+                ):
+                    with suppress(OSError, ValueError):
+                        if pid := orjson.loads(file.read_bytes()).get("pid"):
+                            return int(pid)
+        return 0
+
+
+def _shortened(*kinds: Iterable[str]) -> list[str]:
+    return list(dict.fromkeys(filter(None, chain(*kinds))))[:_MAX_LINES]
+
+
+def _selects(service: Object, pod: Object) -> bool:
+    selector = service["spec"].get("selector")
+    return bool(selector) and selector.items() <= meta.labels(pod).items()
+
+
+def _workload(pod: Object) -> str:
+    name: str = (meta.controller_of(pod) or pod["metadata"]).get("name", "")
+    return name.removesuffix(f"-{meta.labels(pod).get('pod-template-hash')}")
+
+
+def _by_workload(pods: Iterable[Object]) -> list[list[Object]]:
+    """Group pods. Those that fail come first, and those that are being deleted last."""
+    found: dict[str, list[Object]] = {}
+    for each in sorted(pods, key=lambda pod: (meta.is_deleting(pod), pod_rules.is_well(pod))):
+        found.setdefault(_workload(each), []).append(each)
+    return list(found.values())[:_MAX_WORKLOADS]
+
+
+def _read(pod: sources.Pod) -> Iterator[Logged]:
+    with suppress(OSError, ValueError):  # a log is rotated or moved away meanwhile
+        files = sorted(pod.directory.glob("*/*.log"), key=lambda each: each.stat().st_mtime)
+        for file in files[-_MAX_LOG_FILES:]:
+            with closing(sources.of_container(pod.name, file)) as log:
+                for line in log.recent(_TAIL_LINES, ""):
+                    text = _COLOUR.sub("", line.text[:_MAX_READ_CHARS].decode(errors="replace")).rstrip()
+                    yield Logged(
+                        datetime.fromisoformat(line.time.removesuffix("Z") + "Z").timestamp(), pod.name, text
+                    )

@@ -1,0 +1,181 @@
+"""What is shown of a pod's log, restarts, events, connections and edits, and that no Secret is."""
+
+from __future__ import annotations
+
+import base64
+import os
+import socket
+from types import SimpleNamespace
+
+import pytest
+
+from cluster.evidence import edits, explained, log_lines, statuses
+from cluster.evidence.gather import Witness
+from cluster.evidence.log_lines import Logged
+from cluster.home import Home
+from cluster.why import render, target
+from cluster.why.world import World
+from control_plane.journal import Change, Kind, Reference
+from node.network import listening
+from tests.cluster.why.build import NOW_S, ago, containers, event, node, obj, pod
+
+USES = {"containers": [{"name": "c", "envFrom": [{"secretRef": {"name": "login"}}], "args": ["db:5432"]}]}
+ENDED = {"terminated": {"exitCode": 1, "startedAt": ago(9), "finishedAt": ago(5)}}
+CRASHING = containers(
+    {"state": {"waiting": {"reason": "CrashLoopBackOff"}}, "lastState": ENDED, "restartCount": 4}
+)
+
+
+def secret(value: str) -> dict:
+    return obj("login") | {"data": {"password": base64.b64encode(value.encode()).decode()}}
+
+
+def change(resource: str, name: str, before, after, kind=Kind.MODIFIED) -> Change:
+    where = Reference("", resource, "default", name)
+    return Change(
+        1, int(NOW_S - 40) * 1000, where, kind, "ann", "patch", "kubectl", 0, before, after, lambda _, it: it
+    )
+
+
+class Namespace:
+    def __init__(self, root) -> None:
+        self.home, self.changes = Home(root), []
+        self.objects = {"pods": [], "events": [], "services": [], "secrets": [secret("present-value")]}
+
+    def api(self, path: str):
+        found = self.objects[path.partition("?")[0].rpartition("/")[2]]
+        return (None, "refused") if found is None else ({"items": found}, "")
+
+    def add(self, made: dict, *lines: tuple[float, str]) -> dict:
+        name, uid = made["metadata"]["name"], made["metadata"]["uid"]
+        (folder := self.home.nodes / f"node-1/logs/pods/default_{name}_{uid}/c").mkdir(parents=True)
+        (folder / "0.log").write_text(
+            "".join(f"{ago(s)[:-1]}.000000000Z stdout F {text}\n" for s, text in lines)
+        )
+        self.objects["pods"].append(made)
+        return made
+
+    def witness(self) -> Witness:
+        return Witness(self, "default")
+
+
+@pytest.fixture
+def shop(tmp_path, monkeypatch):
+    made = Namespace(tmp_path)
+    monkeypatch.setattr("cluster.evidence.gather.time", SimpleNamespace(time=lambda: NOW_S))
+    monkeypatch.setattr(edits, "read", lambda *_: made.changes)
+    return made
+
+
+def test_a_failure_has_its_restarts_new_errors_edits_neighbours_and_events(shop):
+    old = [(500, "error: no metrics at 10.0.0.1"), (7, "error: no metrics at 10.0.0.2")]
+    web = shop.add(
+        pod("web", spec=USES, status=CRASHING),
+        *old,
+        (20, "login 1 failed"),
+        (9, "login 2 failed"),
+        (6, "bye"),
+    )
+    shop.add(pod("db-0", labels={"app": "db"}), (8, "FATAL: wrong password"), (7, "checkpoint"))
+    shop.add(pod("stranger"), (8, "FATAL: of no concern"))
+    shop.objects["services"] = [obj("db", spec={"selector": {"app": "db"}})]
+    shop.objects["events"] = [
+        event(web, reason, f"it is {reason}") | {"type": "Warning"} for reason in ("Odd", "BackOff")
+    ]
+    shop.objects["events"][0]["involvedObject"]["kind"] = "Pod"
+    shop.changes = [
+        change("secrets", "login", secret("a"), secret("b")),
+        change("configmaps", "other", {"a": 1}, {"a": 2}),
+    ]
+    assert shop.witness().of_failure([web]) == [
+        "the container c of pod/web was restarted 4 times; it last ended 5 s ago, with exit code 1",
+        "new in the log of pod/web (2 like it, the last 9 s ago): login 2 failed",
+        "in the log of pod/web (7 s ago): error: no metrics at 10.0.0.2",
+        "ann (kubectl) changed secrets/login 40 s ago: data.password",
+        "in the log of pod/db-0 (8 s ago): FATAL: wrong password",
+        "pod/web got a warning 5 s ago: it is Odd",
+    ]
+    assert len(shop.witness().of_failure([web], "was restarted | login 3 failed | it is Odd")) == 3
+
+
+def test_since_a_fault_only_what_is_new_counts(shop):
+    shop.add(
+        pod("web"), (50, '"GET /" 200'), (50, "error 1, as ever"), (5, '"GET /" 500'), (4, "error 2, as ever")
+    )
+    assert shop.witness().since(NOW_S - 10) == ['new in the log of pod/web (5 s ago): "GET /" 500']
+
+
+def test_no_value_of_a_secret_is_shown_even_an_earlier_one(shop):
+    encoded = secret("present-value")["data"]["password"]
+    web = shop.add(
+        pod("web", spec=USES, status=CRASHING), (6, f"error: \x07earlier-value {encoded} http://a:b@c")
+    )
+    shop.changes = [change("secrets", "login", secret("earlier-value\n"), secret("present-value"))]
+    world = World("default", {"pods": [web], "nodes": [node()]}, NOW_S)
+    world.last_lines = lambda *_: ["tried present-value"]
+
+    def shown() -> str:
+        return render.text(explained.with_evidence(shop, world, target.explain(world, "pods", "web")))
+
+    assert "| tried ***\n" in shown()
+    assert r"error: \x07*** *** http://***@c" in shown()
+    shop.objects["secrets"] = None
+    assert "-value" not in shown()
+
+
+@pytest.mark.parametrize(
+    ("key", "value", "shown"),
+    [
+        ("PORT", "2", "data.PORT: 1 → 2"),
+        ("API_KEY", "2", "data.API_KEY"),
+        ("URL", "pg://a:b@c", "data.URL"),
+        ("ini", "password=b", "data.ini"),
+    ],
+)
+def test_an_edit_shows_its_values_unless_they_may_be_secret(key, value, shown):
+    edit = change("configmaps", "web", {"data": {key: "1"}}, {"data": {key: value}})
+    assert list(edits.described([edit, edit], [], {"web"}, NOW_S)) == [
+        f"ann (kubectl) changed configmaps/web 40 s ago: {shown}"
+    ]
+
+
+def test_an_edit_after_a_containers_start_says_so():
+    running = pod(spec=USES, status=containers({"state": {"running": {"startedAt": ago(90)}}}))
+    (line,) = edits.described(
+        [change("secrets", "login", None, secret("a"), Kind.ADDED)], [running], set(), NOW_S
+    )
+    assert line == "ann (kubectl) created secrets/login 40 s ago, after the start of pod/p, which uses it"
+
+
+def test_a_former_leaders_name_is_found_where_it_is_written_anew(shop):
+    shop.changes = [change("configmaps", "log", {"data": "a-1"}, {"data": "a-1 a-2"})]
+    assert [edits.signed(shop.home, "default", each, 0) for each in ("a-1", "a-2")] == ["", "configmaps/log"]
+
+
+@pytest.mark.parametrize(
+    ("moments", "has_stopped"),
+    [
+        (range(10), True),
+        ([*range(10), 13], False),
+        (range(5), False),
+        (range(-50, 10, 10), False),
+        ([9] * 9, False),
+    ],
+    ids=["regular", "back", "over before the fault", "not yet due", "a burst"],
+)
+def test_a_line_that_no_longer_comes(moments, has_stopped):
+    lines = [
+        *(Logged(at, "p", f"job {at} done") for at in moments),
+        *(Logged(at, "p", "beat") for at in range(27)),
+    ]
+    assert bool(log_lines.stopped(lines, 10, 12, 27)) is has_stopped
+
+
+def test_connections_are_read_from_the_kernel():
+    with socket.create_server(("127.0.0.1", 0)) as server, socket.create_connection(server.getsockname()):
+        port = server.getsockname()[1]
+        sockets = [each for each in listening.tcp_of(os.getpid()) if port in (each.port, each.peer_port)]
+    assert statuses.connections(pod(), sockets, {"127.0.0.1": "service/db"}) == (
+        f"pod/p listens on 127.0.0.1:{port}, and has not accepted 1 waiting connection, "
+        f"and is connected to service/db:{port}"
+    )
