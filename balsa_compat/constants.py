@@ -60,3 +60,7 @@ OR_BOUNDS = ", or two bounds such as 2..4 between which it follows the load"
 
 # balsa_cluster
 TIMESTAMP = "tag:yaml.org,2002:timestamp"
+CUT_SHORT = (
+    "new requests were answered throughout, so one was probably cut when its pod ended. "
+    "Let open requests finish after SIGTERM, within the grace period."
+)

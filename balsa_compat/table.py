@@ -196,7 +196,7 @@ NAMES = {
         "Blow": "cluster.chaos.outcome:InjectedFault",
         **dict.fromkeys(("FAILED", "HELD", "TOLERATED", "UNPROVEN"), "cluster.chaos.verdicts"),
     },
-    "cluster.chaos.remedies": {"explain": "cluster.chaos.review"},
+    "cluster.chaos.remedies": {"explain": "cluster.chaos.review", "CUT_SHORT": "balsa_compat.constants"},
     "cluster.chaos.strikes": {
         **dict.fromkeys(("aimed", "land"), "cluster.chaos.catalog"),
         **dict.fromkeys(("ELECTION_INTERVAL_S", "ELECTION_TIMEOUT_S"), "cluster.chaos.catalog.processes"),

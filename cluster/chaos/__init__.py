@@ -7,7 +7,8 @@ a workload           its calls, which are observed; dependencies.py guesses them
 the faults           catalog has one class for each kind, on fault_kind.py, and they share a scene.py; strikes.py
                      finds their targets; drain.py, rollout.py, oom.py, endings.py and time_skip.py do longer work
 credentials          what the faults that renew tokens and Secrets know about pods
-a run                run.py, rounds.py and recovery.py; watchers.py, steady.py and probes.py watch
+a run                run.py, rounds.py and recovery.py; baseline.py is its control; watchers.py, steady.py and
+                     probes.py watch
 the load             command_probe.py; http_get.py; for a Service, service_probe.py with routing.py (pure) and
                      sockets.py; presence.py for a workload without one
 consistency          the check of the store and the API, which store_check.py and api_check.py run on a cluster

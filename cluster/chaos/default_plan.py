@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from copy import deepcopy
+from functools import partial
 
 from cluster import control
 from cluster.chaos import aim, catalog, dependencies, empty_dirs, leaders, liveness, remedies, strikes
@@ -14,6 +15,7 @@ from cluster.chaos.calls import directory
 from cluster.chaos.calls.directory import Callee
 from cluster.chaos.catalog.callers import GIVE_A_TEST
 from cluster.chaos.catalog.links import HANG_S
+from cluster.chaos.checks import COMMAND, PYTHON
 from cluster.chaos.credentials import mounts, served
 from cluster.chaos.plan import Settings
 from cluster.chaos.planned import Plan
@@ -24,13 +26,15 @@ from cluster.chaos.verdicts import UNPROVEN, Verdict
 from cluster.client import ClusterClient
 from cluster.cluster_spec import NetworkMode
 from cluster.faults.kinds import LINK_CUT, POD_PAUSE, SECRET_RENEW
-from control_plane.api import meta
-from control_plane.client.gvr import SERVICES
+from cluster.wording import some
+from control_plane.api import meta, selectors
+from control_plane.client.gvr import CRON_JOBS, PODS, SERVICES
 from node.agent.probe_state import Timing
 
 _MAX_DEPENDENCIES = 8  # of one workload
 _MAX_PROBE_WAIT_S = 40  # a cut waits no longer for a liveness probe to run, and as long again for its verdict
 _MARGIN_S = 2
+_MAX_NAMED = 6
 _MAX_LEASE_S = 40  # the holder of a Lease that lasts longer is not paused until it expires
 _TAKEOVER_S = 5  # after a Lease has expired; client-go tries every 2 to 4.4 s
 _RECOVER_S, _SLOW_START_S, _MAX_START_S = 60, 15, 600
@@ -84,6 +88,27 @@ class Target:
             )
             for name, callee in self._configured_but_unseen_callees(scene)
         ]
+
+    def not_judged(self, plan: Plan) -> list[str]:
+        """List what the checks of this plan cannot notice, and what else runs in the namespace."""
+        found = []
+        if not any(each.kind in (COMMAND, PYTHON) for each in plan.checks):
+            names = some([each.partition("/")[2] for each in self.workloads], _MAX_NAMED)
+            found.append(
+                f"the work of {names}, beyond being ready and passing the checks; give a test after --"
+            )
+        if not any(each.is_invariant for each in plan.checks):
+            found.append("whether data was lost, or work was done twice; give an --invariant")
+        listed = partial(aim.listed, self._client, PODS, self.namespace)
+        labels = (selectors.format_label_selector(it["spec"]["selector"]) for it in self.workloads.values())
+        aimed = {meta.name_of(pod) for each in labels for pod in listed(each)}
+        others = {directory.workload_of(it) for it in listed() if meta.name_of(it) not in aimed}
+        others |= {
+            f"cronjob/{meta.name_of(it)}" for it in aim.listed(self._client, CRON_JOBS, self.namespace)
+        }
+        if others := others - self.workloads.keys():
+            found.append(f"{some(sorted(others), _MAX_NAMED)}, at which this run was not aimed")
+        return found
 
     def _settings_with_defaults(self, scene: Scene | None) -> Settings:
         settings = deepcopy(self._given)

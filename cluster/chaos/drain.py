@@ -19,6 +19,7 @@ from cluster.chaos import aim
 from cluster.chaos.planned import Strike
 from cluster.client import FAILURES, ClusterClient
 from cluster.errors import ClusterError
+from cluster.wording import failure
 from component_base.program.faults import CORDON_ANNOTATION
 from control_plane.api import meta
 from control_plane.client import gvr
@@ -156,7 +157,7 @@ class Drain:
         try:
             return self._client.change(method, path, body)
         except FAILURES as error:
-            return 0, repr(error)
+            return 0, failure(error)
 
     def _list_nodes(self) -> list[meta.Object]:
         return aim.listed(self._client, gvr.NODES, "", "balsa.dev/hollow!=true")

@@ -28,7 +28,9 @@ def document(outcome: Outcome) -> str:
             suite, "testcase", classname=_CLASS, name=name, time=f"{lengths_s.get(each.round, 0):.1f}"
         )
         if each.result in _ELEMENTS:
-            SubElement(case, _ELEMENTS[each.result], message=each.text).text = "\n".join(each.requests)
+            SubElement(case, _ELEMENTS[each.result], message=each.text).text = "\n".join(
+                (*each.seen, *each.requests)
+            )
         SubElement(case, "system-out").text = "\n".join(filter(None, (each.text, *each.evidence)))
     whole = SubElement(suite, "testcase", classname=_CLASS, name="the run as a whole")
     SubElement(

@@ -83,6 +83,8 @@ class Record:
     began_s: float = 0.0  # of the try that is under way
     passes: int = 0  # since its last failure
     failed: list[tuple[float, str]] = field(default_factory=list)  # the first such tries of the present round
+    control_tries: int = 0  # while no fault was injected
+    control_failures: int = 0
 
     def note(self, began_s: float, ended_s: float, trouble: str) -> None:
         """Record one try of the check. An empty `trouble` means that it passed."""
@@ -106,6 +108,8 @@ class Record:
 
     def is_steady(self) -> bool:
         """Tell whether the check has passed often enough since it last failed."""
+        if self.control_failures:  # it is flaky, and may never pass that often
+            return not self.trouble
         if self.unit != RUN or self.is_function or not self.outages or self.passes >= _STEADY_RUNS:
             return not self.trouble
         return not self.trouble and self.began_s - self.outages[-1].to_s >= _STEADY_S
@@ -190,7 +194,8 @@ class Felt:
         return self.check in (API_NAME, STORE_NAME) or self.reason.startswith(UNREADABLE)
 
     def __str__(self) -> str:
-        return f"{self.check} failed for {self.length} ({self.reason})"
+        name = f'the check "{self.check}"' if " has " in self.check else self.check
+        return f"{name} failed for {self.length} ({self.reason})"
 
 
 class _FeltInClusterTime(Felt):
@@ -279,6 +284,7 @@ class Outcome:
     activity: list[Activity] = field(default_factory=list)
     remarks: list[str] = field(default_factory=list)  # what was left unchecked on purpose
     first_term: Election | None = None  # the store's, when the run began
+    not_judged: list[str] = field(default_factory=list)  # what no check of this run could have noticed
 
     def add_findings(self, findings: Findings) -> None:
         """Add what the check of one history, or of the API, has found."""
@@ -332,6 +338,7 @@ class Outcome:
             for name in self._failed_functions()
             if self.status == EXIT_HELD
         ]
+        hints += [f"not judged: {each}" for each in self.not_judged]
         if {each.number for each in self.rounds} <= {each.round for each in self.verdicts} and self.verdicts:
             # The verdicts have said what happened in the rounds.
             others = [each for each in self.violations if not each.startswith(("In round", UNRECOVERED))]

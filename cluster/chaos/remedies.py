@@ -18,10 +18,6 @@ from control_plane.api import meta
 STEP_DOWN = (
     "Make a leader step down unless it has renewed its Lease in time, by an update with its resourceVersion."
 )
-CUT_SHORT = (
-    "new requests were answered throughout, so one was probably cut when its pod ended. "
-    "Let open requests finish after SIGTERM, within the grace period."
-)
 _HOOK_S = 5
 # The images and the usual names of servers whose replicas do not share their data.
 _STORES = re.compile(
@@ -46,14 +42,15 @@ def of_traffic(before: Placement, traffic: Traffic, is_graceful: bool) -> Iterat
     if traffic.early and not any(each.get("readinessProbe") for each in spec["containers"]):
         yield "pods get traffic before they can serve it. Add a readinessProbe."
     elif traffic.early:
-        yield "pods are ready before they can serve. Let the readinessProbe wait for the end of their start."
+        yield "new pods had passed their readinessProbe, and failed their first requests."
     if not traffic.late or not is_graceful:
         return
-    has_hook = any(meta.nested(each, "lifecycle", "preStop") for each in spec["containers"])
-    remedy = "Let the preStop hook first sleep" if has_hook else "Add a preStop hook that sleeps"
+    if any(meta.nested(each, "lifecycle", "preStop") for each in spec["containers"]):
+        yield "pods stopped answering while they still got traffic, although they have a preStop hook."
+        return
     is_short = spec.get("terminationGracePeriodSeconds", 2 * _HOOK_S) < 2 * _HOOK_S
     longer = ", and add that to terminationGracePeriodSeconds" if is_short else ""
-    yield f"pods stop while they still get traffic. {remedy} for {_HOOK_S} s{longer}."
+    yield f"pods stop while they still get traffic. Add a preStop hook that sleeps for {_HOOK_S} s{longer}."
 
 
 def is_outage(before: Placement, traffic: Traffic) -> bool:

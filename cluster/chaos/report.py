@@ -98,7 +98,7 @@ def _verdict_table(outcome: Outcome) -> Markup:
 def _verdict_row(verdict: verdicts.Verdict) -> list[object]:
     tone = {verdicts.FAILED: parts.BAD, verdicts.HELD: parts.GOOD}.get(verdict.result, parts.WARNING)
     title = tag("b", f"{verdicts.SIGNS[verdict.result]} {verdict.title}", class_=tone)
-    seen = [tag("div", each, class_="muted") for each in verdict.evidence]
+    seen = [tag("div", each, class_="muted") for each in (*verdict.seen, *verdict.evidence)]
     if verdict.requests:
         failed = (tag("div", each) for each in verdict.requests)
         seen.append(tag("details", tag("summary", "The first that failed"), *failed, class_="muted"))

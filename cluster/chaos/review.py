@@ -11,7 +11,18 @@ from dataclasses import replace
 
 from cluster.chaos import aim, catalog, empty_dirs, liveness, remedies, strikes
 from cluster.chaos.fault_kind import FaultKind, Finding
-from cluster.chaos.outcome import API_NAME, LOOK, REQUEST, RUN, STORE_NAME, Felt, Outcome, Round
+from cluster.chaos.outcome import (
+    API_NAME,
+    LOOK,
+    REQUEST,
+    RUN,
+    STORE_NAME,
+    UNRECOVERED,
+    Felt,
+    Outcome,
+    Record,
+    Round,
+)
 from cluster.chaos.planned import EXPECTED_OUTAGE_S, Plan, Strike
 from cluster.chaos.routing import Traffic
 from cluster.chaos.verdicts import FAILED, HELD, TOLERATED, UNPROVEN, Verdict
@@ -53,6 +64,9 @@ class Review:
         self._liveness = liveness.Tally()
         self.faults: list[FaultKind] = []  # those that have begun
         self.findings: list[Finding] = []
+        self.seen: Sequence[str] = ()
+        self.namespace = entries[0].namespace
+        self.has_verdict = bool(self._workload or self._label)
 
     def look(self, client: ClusterClient) -> None:
         """Record the workload and the state of its pods, before faults are injected. The call blocks."""
@@ -96,7 +110,7 @@ class Review:
         """Add the verdict on a finished round of faults to the run's outcome, if the faults were aimed at a
         workload.
         """
-        if self._workload is None and not self._label:
+        if not self.has_verdict:
             return
         reasons = [
             *(each.explain_invariant() for each in self.faults),
@@ -124,8 +138,38 @@ class Review:
                 tuple(self.evidence),
                 requests,
                 is_warning,
+                tuple(self.seen) if result == FAILED or is_warning else (),
             )
         )
+
+    def unexplained(self, round_: Round, traffic: Traffic) -> list[tuple[Record, int, int]] | None:
+        """Return None unless the round has failed. Else list the checks that alone have failed it, with their tries
+        and failures, unless their requests had no pod to go to or met one that was starting or ending."""
+        if self._at is None or self._outcome.verdicts[self._at].result != FAILED:
+            return None
+        names = [each.check for each in round_.felt if each.is_too_long]
+        if (
+            len(names) < len(self._violations_of(round_))
+            or traffic.found_no_pod
+            or traffic.early
+            or traffic.late
+        ):
+            return []
+        return [
+            (it, max(it.tries - tries, 1), it.failures - lost)
+            for it, tries, lost in self._counts
+            if it.name in names
+        ]
+
+    def withdraw(self, round_: Round, doubt: str) -> None:
+        """Turn a failed round into one that proves nothing."""
+        assert self._at is not None
+        outcome, prefix = self._outcome, f"In round {round_.number}, "
+        outcome.violations[:] = [each for each in outcome.violations if not each.startswith(prefix)]
+        outcome.verdicts[self._at] = replace(
+            outcome.verdicts[self._at], result=UNPROVEN, text=f"{doubt}.", seen=()
+        )
+        outcome.doubts.append(f"Round {round_.number} had failures that may not be due to its fault.")
 
     def amend(self, finding: Finding | None) -> None:
         """Add to the verdict what a fault has found after its round."""
@@ -147,6 +191,11 @@ class Review:
     def _verdict(self, round_: Round, traffic: Traffic, is_complete: bool) -> tuple[str, str, bool]:
         """Return the round's result, its text, and whether that is a warning."""
         texts = [_with_remedy(each) for each in self.findings if each.is_violation]
+        lasting = [
+            each.partition(": ")[2] for each in self._violations_of(round_) if each.startswith(UNRECOVERED)
+        ]
+        if lasting:  # that explains the outage too
+            return FAILED, " Also, ".join([f"it has not recovered: {lasting[0]}", *texts]), False
         if too_long := [each for each in round_.felt if each.is_too_long]:
             return FAILED, " Also, ".join([self._explain_outage(too_long[0], traffic), *texts]), False
         if violations := self._violations_of(round_):
@@ -177,12 +226,13 @@ class Review:
         for record, tries, failures in self._counts:
             tries, failures = record.tries - tries, record.failures - failures
             if record.unit in (REQUEST, RUN):
+                rest = "; the others failed around the fault, which is tolerated" if failures else ""
                 pods = (
                     f", at {counted(len(traffic.served), 'pod')}"
                     if record.workload and traffic.served
                     else ""
                 )
-                yield f"{record.name}: {tries - failures:,} of {counted(tries, record.unit)} passed{pods}"
+                yield f"{record.name}: {tries - failures:,} of {counted(tries, record.unit)} passed{pods}{rest}"
             else:
                 yield f"{record.name}: it held {'again' if failures else 'throughout'}"
 
@@ -220,10 +270,6 @@ class Review:
         seen = self._describe(felt, traffic)
         if self._before and len(self._kinds) == 1 and (why := explain(self._kinds[0], self._before, traffic)):
             return f"{seen}: {' Also, '.join(why)}"
-        failed = [record for record, _, failures in self._counts if record.failures > failures]
-        is_graceful = all(KINDS[each].is_graceful for each in self._kinds)
-        if is_graceful and traffic.served and all(each.unit == RUN for each in failed):
-            return f"{seen}: {remedies.CUT_SHORT}"
         return f"{seen}."
 
     def _describe(self, felt: Felt, traffic: Traffic) -> str:

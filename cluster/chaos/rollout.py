@@ -7,6 +7,7 @@ import time
 from cluster.chaos import aim
 from cluster.client import FAILURES, ClusterClient
 from cluster.errors import ClusterError
+from cluster.wording import failure
 from control_plane.api import meta
 from control_plane.client import gvr
 
@@ -47,7 +48,7 @@ def _set_restart_time(client: ClusterClient, workload: str, namespace: str, rest
     try:
         _, why = client.change("PATCH", aim.path(workload, namespace), {"spec": {"template": template}})
     except FAILURES as error:
-        why = repr(error)
+        why = failure(error)
     if why:
         raise ClusterError(f"{workload} cannot be restarted: {why}")
 

@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 
 from cluster.chaos import catalog, steady
+from cluster.chaos.baseline import Control
 from cluster.chaos.checks import COMMAND, HTTP, PYTHON
 from cluster.chaos.fault_kind import FaultKind, Finding
 from cluster.chaos.outcome import UNRECOVERED, InjectedFault, Round
@@ -16,6 +17,7 @@ from cluster.chaos.review import Review
 from cluster.chaos.scene import Scene
 from cluster.client import ClusterClient
 from cluster.errors import ClusterError
+from cluster.evidence.gather import Witness
 from cluster.faults.kinds import KINDS
 from control_plane.client.client import Client
 from node.proxy import strict
@@ -39,6 +41,8 @@ class Rounds:
         self._outcome, self._recovery, self._say = scene.outcome, recovery, say
         self._unsettled: list[tuple[Round, Review, FaultKind]] = []
         self.is_invariant_false = False
+        self.control = Control(scene)
+        self._resumed_s = 0.0  # when the latest control has ended
 
     async def play(self, planned: Sequence[Strike]) -> bool:
         """Inject the faults of one round, and return whether the cluster has recovered from them."""
@@ -53,9 +57,14 @@ class Rounds:
             planned = [await self._resolve_targets(each) for each in planned]
             has_recovered = await self._strike_and_recover(planned, round_, review)
             is_complete = True
-            return has_recovered
         finally:
             self._end_round(planned, round_, review, is_complete)
+        traffic = self._scene.traffics.get(review.workload, self._scene.traffic)
+        if round_.recovery_s is not None and (failed := review.unexplained(round_, traffic)) is not None:
+            if doubt := await self.control.doubt(round_, failed):
+                review.withdraw(round_, doubt)
+            self._resumed_s = self._scene.clock()
+        return has_recovered
 
     async def settle(self) -> None:
         """Wait for what the faults of earlier rounds find only later, and add it to their verdicts."""
@@ -77,7 +86,9 @@ class Rounds:
 
     def _begin_round(self) -> Round:
         rounds = self._outcome.rounds
-        rounds.append(Round(len(rounds) + 1, rounds[-1].to_s if rounds else self._scene.clock()))
+        rounds.append(
+            Round(len(rounds) + 1, max(rounds[-1].to_s, self._resumed_s) if rounds else self._scene.clock())
+        )
         for traffic in (self._scene.traffic, *self._scene.traffics.values()):
             traffic.reset()
         for record in self._outcome.checks:
@@ -140,6 +151,8 @@ class Rounds:
         for finding in findings.values():
             if finding is not None and (finding.is_violation or not review.findings):
                 self._record_finding(finding, round_, review)
+        if why or review.findings or any(each.failed for each in self._outcome.checks):
+            await asyncio.to_thread(self._gather_evidence, round_, review)  # before any pod is replaced
         if why and not blamed:
             waited = f"{self._plan.recover_s:g} s after round {round_.number}"
             self._outcome.violations.append(f"{UNRECOVERED} {waited}: {why}.")
@@ -163,10 +176,16 @@ class Rounds:
         tolerate_s = max(each.entry.tolerate_s for each in planned)
         self._outcome.close(round_, self._scene.clock(), is_graceful, tolerate_s, review.workload)
         review.look_again(self._cluster)  # not in a thread: the task may have been cancelled
+        if self.is_invariant_false:
+            self._gather_evidence(round_, review)
         traffic = self._scene.traffics.get(review.workload, self._scene.traffic)
         review.close(round_, traffic, is_complete, self.is_invariant_false)
         for line in (*round_.felt, *round_.remarks, *review.evidence):
             self._say(f"{'':>10}{line}")
+
+    def _gather_evidence(self, round_: Round, review: Review) -> None:
+        if review.has_verdict:
+            review.seen = Witness(self._cluster, review.namespace).since(self._outcome.began + round_.from_s)
 
     async def _resolve_targets(self, strike: Strike) -> Strike:
         aimed = catalog.KINDS[strike.fault.kind].aimed

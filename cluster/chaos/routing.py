@@ -132,7 +132,9 @@ class Router:
     def answered(self, target: Target, problem: str = "") -> None:
         """Note that an endpoint has answered, and what is wrong with its answer."""
         if problem:
-            self._unreachable.add(target)
+            # An error of a pod that has served does not show that it has stopped.
+            if target not in self._answered:
+                self._unreachable.add(target)
             self._traffic.silent[target] = problem
             return
         self._traffic.served.add(target.pod)

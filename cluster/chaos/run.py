@@ -100,6 +100,12 @@ class Run:
             watchers.start(self._store.keep_bounded(2 * FULL_OPERATIONS))
             self._rounds = Rounds(self._cluster, client, self._plan, self._scene, recovery, self._say)
             opened.callback(self._rounds.abandon)
+            watchers.start(self._rounds.control.watch_machine())
+            await self._rounds.control.before_faults()
+            if self._target is not None:
+                self._outcome.not_judged = await asyncio.to_thread(self._target.not_judged, self._plan)
+            elif client is not None and not self._plan.checks:
+                self._outcome.not_judged = ["your applications; name one, or give a --check"]
             await self._play_rounds(self._rounds, planned)
 
     async def _play_rounds(self, rounds: Rounds, planned: Iterable[Sequence[Strike]]) -> None:
@@ -166,7 +172,9 @@ class Run:
         self._outcome.verdicts += target.unseen(self._scene)
         await watchers.drop_checks_of(target.stores)
         for each in target.stores:
-            self._say(f"{'':>10}{each} keeps state in one replica, so it is only restarted and cut off")
+            self._say(
+                f"{'':>10}{each} keeps state in one replica, so its own outages do not count, only its return"
+            )
         return planned
 
     def _observed_calls(self) -> list[Call]:

@@ -18,6 +18,7 @@ from cluster.components.node import JOINED
 from cluster.errors import ClusterError
 from cluster.faults.kinds import KINDS
 from cluster.health import machine_status
+from cluster.wording import failed_checks
 from control_plane.api import meta
 from control_plane.api.errors import StatusError
 from control_plane.api.machines import Server
@@ -82,7 +83,7 @@ def unwell(ask: ClusterClient, struck: Collection[str]) -> str:
         if row["state"] in ("paused", "restarting"):
             return f"{name} is {row['state']}"
         if name in struck and (why := not_back(ask, name, row["component"])):
-            return f"{name} is not back: {why}"
+            return f"{name} is not back: {failed_checks(why)}"
     if ask.spec.other_servers() and (why := _describe_unhealthy_machine(ask)):
         return why
     if ask.spec.is_store_only:

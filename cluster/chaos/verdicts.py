@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from cluster.evidence.log_lines import shape
 from cluster.wording import counted
 
 FAILED, UNPROVEN, TOLERATED, HELD = "failed", "unproven", "tolerated", "held"
@@ -24,6 +25,7 @@ class Verdict:
     evidence: tuple[str, ...] = ()  # what was seen to work
     requests: tuple[str, ...] = ()  # the first that failed
     is_warning: bool = False  # it is tolerated, and names a weakness
+    seen: tuple[str, ...] = ()  # what was new in the namespace, if it did not hold
 
     @property
     def title(self) -> str:
@@ -32,19 +34,32 @@ class Verdict:
 
 
 def lines(verdicts: Sequence[Verdict]) -> list[str]:
-    """Return a line with the worst verdict of each fault and workload, and one with the first request that failed.
-    The faults that held share the last line.
+    """Return a line with the worst verdict of each fault and workload, with what was seen and the first request
+    that failed. Nothing is said twice. The faults that held share the last line.
     """
     worst: dict[tuple[str, str], Verdict] = {}
     for each in sorted(verdicts, key=lambda each: (list(SIGNS).index(each.result), not each.is_warning)):
         worst.setdefault((each.title, each.workload), each)
     bad = [each for each in worst.values() if each.result != HELD]
     width = max((len(each.title) for each in bad), default=0)
-    found = []
+    found, said = [], dict[tuple[str, str], str]()
     for each in bad:
         others = {one.workload for one in verdicts if not each.label or one.label == each.label} - {""}
         name = each.workload.partition("/")[2] if len(others) > 1 else ""
-        found.append(f"  {SIGNS[each.result]} {each.title:<{width}}  {name and f'{name}: '}{each.text}")
+        what, _, why = each.text.partition(": ")
+        first = (
+            said.setdefault((each.workload, why), each.title) if why and each.result == FAILED else each.title
+        )
+        text = each.text if first == each.title else f"{what}, for the same reason as with {first}."
+        found.append(f"  {SIGNS[each.result]} {each.title:<{width}}  {name and f'{name}: '}{text}")
+        if first != each.title:
+            continue
+        news = (
+            one
+            for one in each.seen
+            if said.setdefault(("", shape(one.partition("): ")[2] or one)), each.title) == each.title
+        )
+        found += [f"{'':<{width + 6}}{one}" for one in news]
         found += [f"{'':<{width + 6}}first: {one}" for one in each.requests[:1] if each.result == FAILED]
     titles = dict.fromkeys(each.title for each in worst.values())
     held = [f"{SIGNS[HELD]} {each}" for each in titles if all(one.title != each for one in bad)]

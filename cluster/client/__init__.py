@@ -20,6 +20,7 @@ from cluster.cluster_spec import ClusterSpec
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.store_access import StoreAccess
+from cluster.wording import failure
 from control_plane.client.blocking import connection
 from control_plane.client.blocking.connection import FAILURES as FAILURES
 from control_plane.client.blocking.connection import REQUEST_TIMEOUT_S as REQUEST_TIMEOUT_S
@@ -84,7 +85,7 @@ class ClusterClient:
         try:
             status, body = self._get(f"https://127.0.0.1:{port}{path}", self.api_context, REQUEST_TIMEOUT_S)
         except FAILURES as error:
-            return f"no answer yet ({error!r})"
+            return f"no answer yet ({failure(error)})"
         return "" if status == 200 else body.decode(errors="replace").strip() or f"HTTP {status}"
 
     def _get_json_or_reason(self, url: str, context: ssl.SSLContext) -> tuple[Any, str]:
@@ -92,7 +93,7 @@ class ClusterClient:
             status, body = self._get(url, context, self._timeout_s)
             document = orjson.loads(body)
         except (*FAILURES, orjson.JSONDecodeError) as error:
-            return None, f"no answer yet ({error!r})"
+            return None, f"no answer yet ({failure(error)})"
         return (document, "") if status == 200 else (None, document.get("message", f"HTTP {status}"))
 
     def _get(self, url: str, context: ssl.SSLContext, timeout_s: float) -> tuple[int, bytes]:

@@ -13,6 +13,7 @@ from cluster.cluster_spec import ClusterSpec
 from cluster.components.component import LOCAL, Component, Count, Leaf, Place, Stage, StopPhase
 from cluster.role import Role
 from cluster.store_access import StoreAccess
+from cluster.wording import failure
 from component_base.program.overload import stretched
 from control_plane.api import machines
 from node.network import addresses
@@ -125,7 +126,7 @@ def _not_back(client: ClusterClient, process: str) -> str:
         answer = connection.getresponse()
         return "" if answer.status == 200 else answer.read().decode(errors="replace")
     except FAILURES as error:
-        return f"no answer yet ({error!r})"
+        return f"no answer yet ({failure(error)})"
     finally:
         connection.close()
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from cluster.client import FAILURES, ClusterClient
 from cluster.cluster_spec import ClusterSpec
 from cluster.components.component import Component, Count, Stage
+from cluster.wording import failure
 from control_plane.client.blocking import connection
 
 PROCESS, COUNT = "registry-1", "registries"
@@ -21,7 +22,7 @@ def _why_not_ready(client: ClusterClient, _process: str = PROCESS) -> str:
     try:
         status, _ = connection.request("GET", url, client.api_context, stretch=False)
     except FAILURES as error:
-        return f"no answer yet ({error!r})"
+        return f"no answer yet ({failure(error)})"
     return "" if status == 200 else f"HTTP {status}"
 
 

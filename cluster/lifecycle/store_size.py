@@ -24,6 +24,7 @@ from cluster.lifecycle import crash_loop, rollout
 from cluster.lifecycle.progress import Progress
 from cluster.state import intents, pki, ports, spec_file
 from cluster.supervisor import store_members
+from cluster.wording import failure
 from component_base.program.waiting import Polls
 
 TIMEOUT_S = 60.0
@@ -189,7 +190,7 @@ def _ask(api: ClusterClient, besides: str, path: str, body: dict[str, Any]) -> d
             )
             answer: dict[str, Any] = orjson.loads(data)
         except (OSError, http.client.HTTPException, orjson.JSONDecodeError) as error:
-            why = repr(error)
+            why = failure(error)
             continue
         if status == 200:
             return answer

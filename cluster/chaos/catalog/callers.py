@@ -7,6 +7,7 @@ merely kept a connection may open the next when it needs one.
 
 from __future__ import annotations
 
+import asyncio
 import math
 from collections.abc import Sequence
 
@@ -15,11 +16,13 @@ from cluster.chaos.calls.directory import workload_of
 from cluster.chaos.calls.graph import Link
 from cluster.chaos.catalog import pods as pod_faults
 from cluster.chaos.fault_kind import FaultKind, Finding, unproven, warning
+from cluster.evidence import log_lines
+from cluster.evidence.gather import Witness
 from control_plane.api import meta
 
 RECONNECT_S = 35.0  # longer than the usual backoff, circuit breaker and DNS cache, which take 30 s
 GIVE_A_TEST = "Give a test that needs it, after --."
-_RESTORE = "Restore subscriptions and sessions after reconnecting."
+_QUIET_S, _QUIET_POLL_S = 15.0, 1.0  # for a worker to log again what it used to
 _IDLE_RECONNECT_S = (
     8.0  # for a worker that had only kept a connection, and for a server's calls to be regular
 )
@@ -80,10 +83,10 @@ class OutageOfDependency(FaultKind):
             )
         if silent:  # its checks pass, so it may do without
             text = f"{_caller_names(silent)} had called {self.dependency} regularly, and has not since"
-            return warning(text, "If it needs that, let it reconnect after an error.")
+            return warning(text, "")
         if unused := [each for each in self._unused() if self.scene.is_worker(each.pod)]:
-            return warning(self._describe_unused(unused), _RESTORE)
-        return self._lack_of_evidence()
+            return warning(self._describe_unused(unused), "")
+        return await self._quiet_worker() or self._lack_of_evidence()
 
     def repair(self) -> bool:
         """Delete the broken callers that a controller replaces, and tell whether there were any."""
@@ -121,18 +124,36 @@ class OutageOfDependency(FaultKind):
             return self._finding_of_no_reconnect(silent, result)
         if unused := self._unused():
             self._note_broken(unused)
-            return Finding(self._describe_unused(unused) + result, _RESTORE)
+            return Finding(self._describe_unused(unused) + result)
         self._broken = [each.pod for each in self._observed_links()]
-        return Finding(f"{self.dependency} is back, but {why}", self._remedy_when_reached())
+        return Finding(f"{self.dependency} is back, but {why}")
 
-    def _remedy_when_reached(self) -> str:
-        return ""
+    async def _quiet_worker(self) -> Finding | None:
+        """Report workers that have stopped logging what they used to. Heartbeats keep their connections busy."""
+        workers = [each.pod for each in self._observed_links() if self.scene.is_worker(each.pod)]
+        began = self.scene.outcome.began
+        end_s = self.scene.clock() + _QUIET_S
+        while workers:
+            witness = Witness(self.cluster, meta.namespace_of(workers[0]))
+            lines = await asyncio.to_thread(witness.log, workers)
+            if not (
+                gone := log_lines.stopped(lines, began + self.began_s, began + self._back_s, began + end_s)
+            ):
+                break
+            if self.scene.clock() >= end_s:
+                since = f"in the {_QUIET_S:g} s after {self.dependency} came back"
+                return warning(
+                    f"{since}, {gone.line.pod} no longer logged lines like {witness.quoted(gone.line.text)!r}",
+                    "",
+                )
+            await asyncio.sleep(_QUIET_POLL_S)
+        return None
 
     def _finding_of_no_reconnect(self, silent: Sequence[Link], result: str) -> Finding:
         self._note_broken(silent)
         if all(each.is_open for each in silent):
             text = f"{_caller_names(silent)} has a connection to {self.dependency}, but hears nothing on it{result}"
-            return Finding(text, "Give it a timeout or a heartbeat, and reconnect when that fails.")
+            return Finding(text)
         if all(each.misdirected_s > max(self._back_s, each.tried_s + _LAG_S) for each in silent):
             text = (
                 f"{_caller_names(silent)} still calls the address that {self.dependency} had before{result}"
@@ -140,7 +161,7 @@ class OutageOfDependency(FaultKind):
             return Finding(text, "Resolve its name again for each connection.")
         if all(each not in self._kept and each.tried_s < self._back_s for each in silent):
             text = f"{_caller_names(silent)} has not tried to call {self.dependency} again{result}"
-            return Finding(text, "Look for a pool, lock or circuit breaker that an error leaves stuck.")
+            return Finding(text)
         text = f"{_caller_names(silent)} never connected to {self.dependency} again{result}"
         return Finding(text, "Reconnect after an error.")
 

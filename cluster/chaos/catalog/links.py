@@ -175,11 +175,7 @@ class LinkCut(LinkFault, callers.OutageOfDependency):
             if each.unit == RUN and (now_s - each.began_s >= _STALL_S or stalls.abandoned_s >= _ABANDONED_S):
                 return Finding(f"{waited}, and a request of {each.name} hung on it", remedy)
         is_worker = any(map(self.scene.is_worker, self._callers))
-        return (
-            warning(waited, f"If it has no timeout, a lost node stops it for good. {remedy}")
-            if is_worker
-            else None
-        )
+        return warning(waited, "") if is_worker else None
 
     async def _explain_readiness(self, cut_s: float) -> Finding | None:
         """Blame a readiness probe that fails in all pods without the dependency, although requests still passed."""
@@ -203,9 +199,7 @@ class LinkCut(LinkFault, callers.OutageOfDependency):
             return Finding(
                 f"{text}, although its requests still passed", f"Leave {self.dependency} out of them."
             )
-        return warning(
-            text, f"If it can serve some requests without {self.dependency}, leave that out of them."
-        )
+        return warning(text, "")
 
     def _lack_of_evidence(self) -> Finding | None:
         if not self._target_workload or self.plan.at_once > 1:

@@ -9,15 +9,17 @@ from collections.abc import Iterator, Sequence
 from typing import ClassVar
 
 from cluster.chaos import aim, leaders, liveness, oom, remedies, strikes
-from cluster.chaos.fault_kind import FaultKind, Finding, Landing, Syntax
+from cluster.chaos.fault_kind import FaultKind, Finding, Landing, Syntax, warning
 from cluster.chaos.words import selector
 from cluster.client import FAILURES, ClusterClient
 from cluster.errors import ClusterError
+from cluster.evidence import edits
 from cluster.faults.kinds import KINDS, POD_KILL, POD_OOM, POD_PAUSE
 from control_plane.api import meta
 from control_plane.client import gvr
 
 _MAX_FAILED_STARTS = 3  # the kubelet's backoff spreads them over 30 s
+_STEP_DOWN_S = 3.0
 
 
 class PodFault(FaultKind):
@@ -104,9 +106,7 @@ class PodOom(PodFault):
         if self._crashed is None:
             return None
         text = f"pod/{meta.name_of(self._crashed)} does not start again after its container was killed"
-        return Finding(
-            text, "Let it clean up what a crash leaves in its volumes, such as a lock; see its log."
-        )
+        return Finding(text)
 
     def repair(self) -> bool:
         """Delete the crashing pod, unless it has a claim whose data would outlive it."""
@@ -171,6 +171,17 @@ class PodPause(PodFault):
         super().end()
         if self._following is not None:
             self._following.cancel()
+
+    async def diagnose(self, why: str) -> Finding | None:
+        """Report writes in the name of a paused leader, after it has woken and another has taken over."""
+        if self._leadership is None or not self._leadership.has_passed:
+            return None
+        pod, woken_s = meta.name_of(self._leadership.pod), self.began_s + self.strike.for_s
+        await asyncio.sleep(woken_s + 2 * _STEP_DOWN_S - self.scene.clock())
+        since_s = self.scene.outcome.began + woken_s + _STEP_DOWN_S
+        written = await asyncio.to_thread(edits.signed, self.cluster.home, self.entry.namespace, pod, since_s)
+        text = f"pod/{pod} had lost its Lease, and {_STEP_DOWN_S:g} s after its pause its name was still written to"
+        return warning(f"{text} {written}", "") if written else None
 
     def conclude(self) -> Finding | None:
         """Report a paused leader that took its Lease back from its successor."""

@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from cluster.chaos import aim, empty_dirs, oom, remedies, strikes
+from cluster.chaos import aim, empty_dirs, oom, strikes
 from cluster.chaos.calls.directory import workload_of
 from cluster.chaos.catalog import callers
 from cluster.chaos.catalog import pods as pod_faults
@@ -92,12 +92,6 @@ class PodRestart(callers.OutageOfDependency):
             text = f"the connections to {self.dependency} were idle, and none was opened afterwards"
             return unproven(text, callers.GIVE_A_TEST)
         return callers.not_called(self.dependency, "afterwards")
-
-    def _remedy_when_reached(self) -> str:
-        """Return advice for callers that reach the restarted dependency again and still fail."""
-        if any(remedies.has_claim(each["spec"]) for each in self._restart.pods):
-            return ""
-        return f"If {self.dependency} has lost its data, keep that in a PersistentVolumeClaim."
 
 
 class _Restart:

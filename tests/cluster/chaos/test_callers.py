@@ -1,7 +1,9 @@
 """A namespace under the user's command, on a simulated cluster: what its callers have to do when db goes away."""
 
 import asyncio
+import itertools
 import json
+import time
 from contextlib import asynccontextmanager
 from xml.etree import ElementTree
 
@@ -177,7 +179,7 @@ def test_broken_pods_are_replaced_and_not_broken_again(shop):
     shop.reconnects = False
     replace()
     output = run(shop.sim, "namespace/default --rounds 2 -- ./smoke-test.sh")
-    assert "deployment/db keeps state in one replica, so it is only restarted and cut off" in output
+    assert "deployment/db keeps state in one replica, so its own outages do not count" in output
     assert "the broken pods were replaced, so that the run can go on" in output
     assert "? db cut off    it was left out: web did not recover from the restart" in output
 
@@ -190,7 +192,7 @@ def test_broken_pods_are_replaced_and_not_broken_again(shop):
             "-- ./smoke-test.sh",
             "✗ db cut off  the readiness probes of all pods of web failed, although",
         ),
-        (False, "", "~ db cut off  the readiness probes of all pods of web failed. If it can"),
+        (False, "", "~ db cut off  the readiness probes of all pods of web failed.\n"),
         (True, "-- ./smoke-test.sh", "✓ db cut off"),
     ],
 )
@@ -216,21 +218,38 @@ def test_a_pod_that_connects_again_and_fails_a_little_later(shop):
     assert "✗ db restarted  web-1 connected to db again, but no longer uses it, and " in output
 
 
-def test_a_command_that_alone_fails_in_a_graceful_fault_has_lost_a_request(shop, monkeypatch):
+@pytest.mark.parametrize(
+    ("fails", "stall_s", "verdict"),
+    [
+        (lambda number: number == 22, 0, "✗ pod-delete  1 of"),
+        (
+            lambda number: number % 8 == 0,
+            0,
+            "? pod-delete  smoke.sh also fails while no fault is injected (2 of 16 runs).",
+        ),
+        (lambda number: number % 22 == 0, 0, "? pod-delete  smoke.sh also fails while no fault is injected"),
+        (lambda number: number == 22, 2, "? pod-delete  this machine stalled for"),
+    ],
+    ids=["only with the fault", "flaky", "seldom flaky", "a stalled machine"],
+)
+def test_a_fault_is_blamed_only_if_the_command_passes_without_it(shop, monkeypatch, fails, stall_s, verdict):
     @asynccontextmanager
-    async def served(check, home, client, traffic):
+    async def opened(*_):
         async def probe():
-            traffic.served.add("pod/web-1")
-            return ""
+            if not fails(next(numbers)):
+                return ""
+            time.sleep(stall_s)  # noqa: ASYNC251 - in simulated time
+            return "exit status 52"
 
         yield probe
 
-    monkeypatch.setattr(probes, "_service", served)
-    shop.is_needed = False
-    shop.sim.clock.after(1, lambda: setattr(shop, "problem", "exit status 52"))
-    shop.sim.clock.after(2, lambda: (setattr(shop, "problem", ""), shop.put_pod("web-2", WEB)))
-    output = run(shop.sim, "deploy/web --rounds 1 --fault 'pod-delete deploy/web' -- ./smoke-test.sh")
-    assert "Let open requests finish after SIGTERM" in output
+    numbers, shop.is_needed = itertools.count(1), False
+    monkeypatch.setattr(command_probe, "opened", opened)
+    shop.sim.clock.after(7, lambda: shop.put_pod("web-2", WEB))
+    output = run(shop.sim, "deploy/web --rounds 1 --fault 'pod-delete deploy/web' -- ./smoke.sh")
+    assert verdict in output
+    assert ("SIGTERM" in output, "Nothing was proven" in output) == (False, verdict[0] == "?")
+    assert "not judged: deployment/db, at which this run was not aimed" in output
 
 
 def test_a_dependency_that_is_named_and_never_called_is_reported(shop):

@@ -139,9 +139,15 @@ def test_a_pod_is_paused_for_as_long_as_its_lease_lasts(web, monkeypatch):
     ("kind", "nodes", "seen", "container", "remedy"),
     [
         ("rollout", "abc", Traffic(early={"p"}), {}, "Add a readinessProbe"),
-        ("rollout", "abc", Traffic(early={"p"}), {"readinessProbe": {"exec": {}}}, "ready before they can"),
+        ("rollout", "abc", Traffic(early={"p"}), {"readinessProbe": {"exec": {}}}, "their first requests"),
         ("rollout", "abc", Traffic(late={"p"}), {}, "Add a preStop hook"),
-        ("rollout", "abc", Traffic(late={"p"}), {"lifecycle": {"preStop": {"exec": {}}}}, "hook first sleep"),
+        (
+            "rollout",
+            "abc",
+            Traffic(late={"p"}),
+            {"lifecycle": {"preStop": {"exec": {}}}},
+            "although they have",
+        ),
         ("pod-kill", "abc", Traffic(late={"p"}), {}, ""),
         ("rollout", "abc", Traffic(), {}, ""),
         ("pod-pause", "a", Traffic(found_no_pod=True), {}, "only one replica"),

@@ -214,10 +214,11 @@ def test_a_process_that_does_not_come_back_ends_the_run(cluster):
     cluster.processes.never_ready.add("node")
     assert run(cluster, "--rounds 5 --recover 5s --fault 'kill node-1 for=1s'") == (
         "   0.2 s  round 1: kill node-1 for 1.0 s\n"
-        "          waiting: node-1 is not back: no answer yet (ConnectionRefusedError('refused'))\n"
+        "          waiting: node-1 is not back: no answer yet (refused)\n"
         "Something did not hold. The run had 1 fault in 6 s.\n"
         "The cluster had not recovered 5 s after round 1: node-1 is not back: no answer yet "
-        "(ConnectionRefusedError('refused')).\n"
+        "(refused).\n"
+        "not judged: your applications; name one, or give a --check\n"
         "exit 1\n"
     )
 
@@ -459,10 +460,12 @@ def test_the_node_of_a_workload_is_chosen_when_the_fault_begins(cluster):
     assert run(cluster, "deploy/web --rounds 1 --fault 'node-loss hosting=deploy/web for=1s'") == text("""
         It checks deployment/web has a ready pod.
            0.2 s  round 1: node-loss node-2 for 1.0 s, which stopped pod/web in default
-                  deployment/web has a ready pod failed for 1.0 s (none of its pods can work)
+                  the check "deployment/web has a ready pod" failed for 1.0 s (none of its pods can work)
                   deployment/web has a ready pod: it held again
           ✓ node-loss
         Everything held. The run had 1 fault in 4 s. It stopped pod/web in default.
+        not judged: the work of web, beyond being ready and passing the checks; give a test after --
+        not judged: whether data was lost, or work was done twice; give an --invariant
     """)
 
 
