@@ -98,8 +98,10 @@ class KubeletClient:
             async with asyncio.timeout(stretched(CONNECT_TIMEOUT_S)):
                 connected = await self._connect(url.hostname or "", url.port or 0)
                 return await over_tls(connected, context, url.hostname or ""), url.netloc
-        except (OSError, TimeoutError) as error:
-            raise errors.internal(f"error dialing backend: {str(error) or 'i/o timeout'}") from error
+        except (TimeoutError, ConnectionAbortedError) as error:  # the latter is the handshake's own timeout
+            raise errors.internal(f"error dialing backend: dial tcp {url.netloc}: i/o timeout") from error
+        except OSError as error:
+            raise errors.internal(f"error dialing backend: {error}") from error
 
     async def open(
         self, node: Object, path: Sequence[str], query: Mapping[str, str]

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 from ipaddress import ip_address
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from aiohttp import web
@@ -123,3 +124,14 @@ async def test_only_other_machines_are_reached_through_the_clusters_network(
     client = KubeletClient(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), namespace=namespace)
     with pytest.raises(StatusError, match="inside net" if is_inside else "Connect call failed"):
         await client.dial(node_at({"InternalIP": address}))  # the virtual loop connects to nothing
+
+
+@pytest.mark.parametrize(
+    "error", [TimeoutError(), ConnectionAbortedError("the TLS handshake takes too long")]
+)
+async def test_a_silent_kubelet_is_named_whichever_timeout_ends_first(error, monkeypatch):
+    client = KubeletClient(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+    monkeypatch.setattr(client, "base_url", lambda _: "https://127.0.0.1:10250")
+    monkeypatch.setattr(client, "_connect", AsyncMock(side_effect=error))
+    with pytest.raises(StatusError, match=r"dial tcp 127\.0\.0\.1:10250: i/o timeout"):
+        await client.dial({})
