@@ -61,9 +61,7 @@ class Witness:
             self._restarts([] if "restarted" in said else pods, since_s),
             self._quotes(self._of_failing(pods), said),
             self._edits(pods, words),
-            self._quotes(
-                (it for it in self._lately(self._named(words, pods)) if it.weight), said, _OF_A_KIND
-            ),
+            self._of_callees(pods, words, said),
             self._events(pods, since_s, said),
             self._connections(pods),
         )
@@ -72,10 +70,11 @@ class Witness:
         """Word what speaks against pods that seem to work: recent restarts and errors, with their context."""
         restarts = self._restarts([] if "restarted" in said else pods, self.now_s - _LATELY_S)
         found = _shortened(restarts, self._quotes((it for it in self._lately(pods) if it.weight > 1), said))
-        return (
-            _shortened(found, self._edits(pods, self._words_of(pods)), self._connections(pods))
-            if found
-            else []
+        if not found:
+            return []
+        words = self._words_of(pods)
+        return _shortened(
+            found, self._edits(pods, words), self._of_callees(pods, words, said), self._connections(pods)
         )
 
     def since(self, began_s: float) -> list[str]:
@@ -163,6 +162,10 @@ class Witness:
         for each in islice((it for it in found if it.uid not in present), _MAX_PODS):
             yield from (it for it in _read(each) if it.at_s < began_s)
 
+    def _of_callees(self, pods: Sequence[Object], words: set[str], said: str) -> Iterator[str]:
+        errors = (it for it in self._lately(self._named(words, pods)) if it.weight)
+        return self._quotes(errors, said, _OF_A_KIND)
+
     def _quotes(self, quotes: Iterable[Quote], said: str = "", most: int = _MAX_QUOTES) -> Iterator[str]:
         shown = log_lines.shape(said)
         unsaid = (
@@ -174,13 +177,10 @@ class Witness:
             yield f"{'new in' if is_new else 'in'} the log of pod/{line.pod} ({often}): {self.quoted(line.text)}"
 
     def _events(self, pods: Sequence[Object], since_s: float, said: str = "") -> Iterator[str]:
-        found, shown = (
-            statuses.warnings(self._listed("events", "type%3DWarning") or (), pods, since_s),
-            log_lines.shape(said),
-        )
-        for each in [it for it in found if log_lines.shape(it.get("message") or "") not in shown][
-            :_OF_A_KIND
-        ]:
+        found = statuses.warnings(self._listed("events", "type%3DWarning") or (), pods, since_s)
+        shown = log_lines.shape(said)
+        unsaid = (it for it in found if log_lines.shape(it.get("message") or "") not in shown)
+        for each in islice(unsaid, _OF_A_KIND):
             about, when = each["involvedObject"], statuses.ago(event_time_s(each), self.now_s)
             name = f"{about.get('kind', '').lower()}/{about.get('name')}"
             yield f"{name} got a warning {when}: {self.quoted(each['message'])}"

@@ -40,7 +40,10 @@ class Quote(NamedTuple):
 
 
 def shape(text: str) -> str:
-    return " ".join([*re.findall(r"\b[^\W\d]+\b", text), *_BAD_STATUS.findall(text)])
+    marked = _BAD_STATUS.sub(
+        lambda found: f"{found[0]}\0", text
+    )  # so that it keeps its place among the words
+    return " ".join(re.findall(r"\b[^\W\d]+\b|\d{3}(?=\0)", marked))
 
 
 def telling(now: Sequence[Logged], before: Sequence[Logged]) -> list[Quote]:

@@ -16,6 +16,7 @@ from node.network import listening
 from node.network.listening import TcpSocket
 
 _MAX_NAMED = 3
+_SAID_ELSEWHERE = ("BackOff", "ImageNotPulled")
 _STATES = {
     listening.ESTABLISHED: "is connected to",
     listening.SYN_SENT: "gets no answer when it connects to",
@@ -42,7 +43,7 @@ def warnings(events: Iterable[Object], pods: Sequence[Object], since_s: float) -
     uids = {*map(meta.uid_of, pods), *(owner.get("uid") for it in pods if (owner := meta.controller_of(it)))}
     found: dict[str, Object] = {}
     for each in sorted(events, key=event_time_s, reverse=True):
-        is_news = each.get("type") == "Warning" and each.get("reason") != "BackOff"  # the restarts say that
+        is_news = each.get("type") == "Warning" and each.get("reason") not in _SAID_ELSEWHERE
         if (
             is_news
             and event_time_s(each) >= int(since_s)

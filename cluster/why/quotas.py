@@ -38,9 +38,11 @@ def named_in(world: World, message: str) -> Cause | None:
     status = quota.get("status") or {}
     used, hard = status.get("used") or {}, status.get("hard") or {}
     facts = tuple(f"{key}: {used.get(key, '0')} of {hard[key]} used" for key in sorted(hard))
-    return Cause(
-        f"resourcequota/{meta.name_of(quota)}", "has no room left", facts, do=(_quota_advice(quota),)
-    )
+    about = f"resourcequota/{meta.name_of(quota)}"
+    if "exceeded quota" in message:
+        return Cause(about, "has no room left", facts, do=(_quota_advice(quota),))
+    step = "set these resources in the containers that the message names, or give defaults in a LimitRange"
+    return Cause(about, "admits only containers that state the resources that it limits", facts, do=(step,))
 
 
 def _quota_advice(quota: Object) -> str:

@@ -30,7 +30,7 @@ def _cause_tree_lines(cause: Cause, depth: int) -> Iterator[str]:
     indent = "   " * depth
     lead = f"{indent[3:]}└─ " if depth else ""
     yield f"{lead}{cause.about} {cause.says}"
-    yield from (f"{indent}   {fact}" for fact in cause.facts)
+    yield from (f"{indent}   {line}" for fact in cause.facts for line in fact.splitlines())
     if cause.log:
         yield f"{indent}   its log ends with:"
         yield from (f"{indent}   | {line}" for line in cause.log)

@@ -113,6 +113,7 @@ def test_other_kinds(cluster):
         "$ why cm/owned\n"
         "configmap/owned exists, and reports no problem\n"
         "   it belongs to replicaset/web\n"
+        "not judged: anything that its status and its events do not show\n"
         "$ why configmap/orphan\n"
         "configmap/orphan has lost its owners, so the garbage collector deletes it\n"
         "   it belongs to replicaset/web, which does not exist any more\n"
@@ -128,6 +129,7 @@ def test_other_kinds(cluster):
         "exit 1\n"
         "$ why clusterroles.rbac.authorization.k8s.io/view\n"
         "clusterrole/view exists, and reports no problem\n"
+        "not judged: anything that its status and its events do not show\n"
         "$ why clusterrole/edit\n"
         "2> balsa: there is no clusterrole 'edit'\n"
         "exit 1\n"
@@ -148,6 +150,7 @@ def test_other_kinds(cluster):
            it belongs to replicaset/web
            it belongs to replicaset/gone
            it belongs to shop/web
+        not judged: anything that its status and its events do not show
     """)
 
 

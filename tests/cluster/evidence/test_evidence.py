@@ -179,3 +179,9 @@ def test_connections_are_read_from_the_kernel():
         f"pod/p listens on 127.0.0.1:{port}, and has not accepted 1 waiting connection, "
         f"and is connected to service/db:{port}"
     )
+
+
+def test_a_line_with_a_status_is_recognised_inside_a_longer_text():
+    line = "probe failed with statuscode: 503"
+    assert log_lines.shape(line) in log_lines.shape(f"{line}\nnext: look")
+    assert log_lines.shape(line) != log_lines.shape(line.replace("503", "404"))
