@@ -16,7 +16,7 @@ from node.network import listening
 from node.network.listening import TcpSocket
 
 _MAX_NAMED = 3
-_SAID_ELSEWHERE = ("BackOff", "ImageNotPulled")
+_SAID_ELSEWHERE = ("BackOff", "ImageNotPulled", "FailedScheduling")  # from the present state; events outdate
 _STATES = {
     listening.ESTABLISHED: "is connected to",
     listening.SYN_SENT: "gets no answer when it connects to",
