@@ -57,7 +57,8 @@ VARIABLES = {
 }
 
 _IN_PROSE = "|".join(INSTEAD).replace("_", r"\s+")
-IN_PROSE = re.compile(rf"`[^`\n]*`|(?<![\w./-])({_IN_PROSE})(?![\w(/-]|\.\w)", re.IGNORECASE)
+_LABEL = "not judged:"  # what `balsa why` and `balsa chaos` print
+IN_PROSE = re.compile(rf"`[^`\n]*`|{_LABEL}|(?<![\w./-])({_IN_PROSE})(?![\w(/-]|\.\w)", re.IGNORECASE)
 IN_NAME = re.compile(rf"(?:^|_)({'|'.join(INSTEAD)})(?:_|$)")
 _ERROR = r"[\w.]+(?: [A-Z]\w+)?"  # such as `StatusError NotFound`
 BAD_DOCSTRING = re.compile(rf'"""(?:Of |Raises {_ERROR}(?:(?:,| or| and) {_ERROR})*\.""")')

@@ -89,7 +89,7 @@ class Target:
             for name, callee in self._configured_but_unseen_callees(scene)
         ]
 
-    def not_judged(self, plan: Plan) -> list[str]:
+    def not_checked(self, plan: Plan) -> list[str]:
         """List what the checks of this plan cannot notice, and what else runs in the namespace."""
         found = []
         if not any(each.kind in (COMMAND, PYTHON) for each in plan.checks):

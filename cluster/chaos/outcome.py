@@ -284,7 +284,7 @@ class Outcome:
     activity: list[Activity] = field(default_factory=list)
     remarks: list[str] = field(default_factory=list)  # what was left unchecked on purpose
     first_term: Election | None = None  # the store's, when the run began
-    not_judged: list[str] = field(default_factory=list)  # what no check of this run could have noticed
+    not_checked: list[str] = field(default_factory=list)  # what no check of this run could have noticed
 
     def add_findings(self, findings: Findings) -> None:
         """Add what the check of one history, or of the API, has found."""
@@ -338,7 +338,7 @@ class Outcome:
             for name in self._failed_functions()
             if self.status == EXIT_HELD
         ]
-        hints += [f"not judged: {each}" for each in self.not_judged]
+        hints += [f"not judged: {each}" for each in self.not_checked]
         if {each.number for each in self.rounds} <= {each.round for each in self.verdicts} and self.verdicts:
             # The verdicts have said what happened in the rounds.
             others = [each for each in self.violations if not each.startswith(("In round", UNRECOVERED))]

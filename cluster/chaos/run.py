@@ -103,9 +103,9 @@ class Run:
             watchers.start(self._rounds.control.watch_machine())
             await self._rounds.control.before_faults()
             if self._target is not None:
-                self._outcome.not_judged = await asyncio.to_thread(self._target.not_judged, self._plan)
+                self._outcome.not_checked = await asyncio.to_thread(self._target.not_checked, self._plan)
             elif client is not None and not self._plan.checks:
-                self._outcome.not_judged = ["your applications; name one, or give a --check"]
+                self._outcome.not_checked = ["your applications; name one, or give a --check"]
             await self._play_rounds(self._rounds, planned)
 
     async def _play_rounds(self, rounds: Rounds, planned: Iterable[Sequence[Strike]]) -> None:

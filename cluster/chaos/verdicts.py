@@ -35,20 +35,22 @@ class Verdict:
 
 def lines(verdicts: Sequence[Verdict]) -> list[str]:
     """Return a line with the worst verdict of each fault and workload, with what was seen and the first request
-    that failed. Nothing is said twice. The faults that held share the last line.
+    that failed. Nothing is printed twice. The faults that held share the last line.
     """
     worst: dict[tuple[str, str], Verdict] = {}
     for each in sorted(verdicts, key=lambda each: (list(SIGNS).index(each.result), not each.is_warning)):
         worst.setdefault((each.title, each.workload), each)
     bad = [each for each in worst.values() if each.result != HELD]
     width = max((len(each.title) for each in bad), default=0)
-    found, said = [], dict[tuple[str, str], str]()
+    found, printed = [], dict[tuple[str, str], str]()
     for each in bad:
         others = {one.workload for one in verdicts if not each.label or one.label == each.label} - {""}
         name = each.workload.partition("/")[2] if len(others) > 1 else ""
         what, _, why = each.text.partition(": ")
         first = (
-            said.setdefault((each.workload, why), each.title) if why and each.result == FAILED else each.title
+            printed.setdefault((each.workload, why), each.title)
+            if why and each.result == FAILED
+            else each.title
         )
         text = each.text if first == each.title else f"{what}, for the same reason as with {first}."
         found.append(f"  {SIGNS[each.result]} {each.title:<{width}}  {name and f'{name}: '}{text}")
@@ -57,7 +59,7 @@ def lines(verdicts: Sequence[Verdict]) -> list[str]:
         news = (
             one
             for one in each.seen
-            if said.setdefault(("", shape(one.partition("): ")[2] or one)), each.title) == each.title
+            if printed.setdefault(("", shape(one.partition("): ")[2] or one)), each.title) == each.title
         )
         found += [f"{'':<{width + 6}}{one}" for one in news]
         found += [f"{'':<{width + 6}}first: {one}" for one in each.requests[:1] if each.result == FAILED]

@@ -65,9 +65,9 @@ def run(args: Namespace) -> int:
 
 
 def _print_cause(args: Namespace, cause: Cause, complaints: Sequence[str]) -> int:
-    left_open = explained.not_judged(cause)
+    left_open = explained.not_checked(cause)
     if args.output in output.FOR_PROGRAMS:
-        more = {"not_judged": left_open} if left_open else {}
+        more = {"not_checked": left_open} if left_open else {}
         output.print_document(render.document(cause, complaints) | more, args.output)
     else:
         # The facts about a whole cluster are remarks, which must not read as its problems.

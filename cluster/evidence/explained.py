@@ -1,4 +1,4 @@
-"""Adds evidence to an explanation of `balsa why`, and says what a healthy one has not judged."""
+"""Adds evidence to an explanation of `balsa why`, and says what a healthy one has not checked."""
 
 from __future__ import annotations
 
@@ -34,12 +34,12 @@ def with_evidence(client: ClusterClient, world: World, cause: Cause) -> Cause:
         return replace(
             cause, evidence=tuple(witness.of_health(_pods_of(world, cause.about), render.text(cause)))
         )
-    said, seen = render.text(cause), set[str]()
+    printed, seen = render.text(cause), set[str]()
 
     def added(problem: Cause) -> Cause:
         pods = [each for each in _suspects(world, problem) if meta.uid_of(each) not in seen]
         seen.update(map(meta.uid_of, pods))
-        return replace(problem, evidence=tuple(witness.of_failure(pods, said))) if pods else problem
+        return replace(problem, evidence=tuple(witness.of_failure(pods, printed))) if pods else problem
 
     if not cause.about.startswith("namespace/"):
         return added(cause)
@@ -48,7 +48,7 @@ def with_evidence(client: ClusterClient, world: World, cause: Cause) -> Cause:
     )
 
 
-def not_judged(cause: Cause) -> str:
+def not_checked(cause: Cause) -> str:
     """Say what a healthy verdict leaves open, or return "" for any other."""
     resource = target.resource_of(cause.about.partition("/")[0])
     has_programs = cause.about == "the cluster" or resource not in ("", "nodes", "persistentvolumeclaims")

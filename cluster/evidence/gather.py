@@ -54,27 +54,29 @@ class Witness:
     def pods(self) -> list[Object]:
         return self._listed("pods") or []
 
-    def of_failure(self, pods: Sequence[Object], said: str = "") -> list[str]:
-        """Word the evidence about pods that do not do their job, except for what the text `said` has."""
+    def of_failure(self, pods: Sequence[Object], printed: str = "") -> list[str]:
+        """Word the evidence about pods that do not do their job, except for what the text `printed` has."""
         since_s, words = self.now_s - RECENT_S, self._words_of(pods)
         return _shortened(
-            self._restarts([] if "restarted" in said else pods, since_s),
-            self._quotes(self._of_failing(pods), said),
+            self._restarts([] if "restarted" in printed else pods, since_s),
+            self._quotes(self._of_failing(pods), printed),
             self._edits(pods, words),
-            self._of_callees(pods, words, said),
-            self._events(pods, since_s, said),
+            self._of_callees(pods, words, printed),
+            self._events(pods, since_s, printed),
             self._connections(pods),
         )
 
-    def of_health(self, pods: Sequence[Object], said: str = "") -> list[str]:
+    def of_health(self, pods: Sequence[Object], printed: str = "") -> list[str]:
         """Word what speaks against pods that seem to work: recent restarts and errors, with their context."""
-        restarts = self._restarts([] if "restarted" in said else pods, self.now_s - _LATELY_S)
-        found = _shortened(restarts, self._quotes((it for it in self._lately(pods) if it.weight > 1), said))
+        restarts = self._restarts([] if "restarted" in printed else pods, self.now_s - _LATELY_S)
+        found = _shortened(
+            restarts, self._quotes((it for it in self._lately(pods) if it.weight > 1), printed)
+        )
         if not found:
             return []
         words = self._words_of(pods)
         return _shortened(
-            found, self._edits(pods, words), self._of_callees(pods, words, said), self._connections(pods)
+            found, self._edits(pods, words), self._of_callees(pods, words, printed), self._connections(pods)
         )
 
     def since(self, began_s: float) -> list[str]:
@@ -162,12 +164,12 @@ class Witness:
         for each in islice((it for it in found if it.uid not in present), _MAX_PODS):
             yield from (it for it in _read(each) if it.at_s < began_s)
 
-    def _of_callees(self, pods: Sequence[Object], words: set[str], said: str) -> Iterator[str]:
+    def _of_callees(self, pods: Sequence[Object], words: set[str], printed: str) -> Iterator[str]:
         errors = (it for it in self._lately(self._named(words, pods)) if it.weight)
-        return self._quotes(errors, said, _OF_A_KIND)
+        return self._quotes(errors, printed, _OF_A_KIND)
 
-    def _quotes(self, quotes: Iterable[Quote], said: str = "", most: int = _MAX_QUOTES) -> Iterator[str]:
-        shown = log_lines.shape(said)
+    def _quotes(self, quotes: Iterable[Quote], printed: str = "", most: int = _MAX_QUOTES) -> Iterator[str]:
+        shown = log_lines.shape(printed)
         unsaid = (
             it for it in quotes if log_lines.shape(self.masked(it.line.text)[:_MAX_QUOTED_CHARS]) not in shown
         )
@@ -176,9 +178,9 @@ class Witness:
             often = f"{times} like it, the last {when}" if times > 1 else when
             yield f"{'new in' if is_new else 'in'} the log of pod/{line.pod} ({often}): {self.quoted(line.text)}"
 
-    def _events(self, pods: Sequence[Object], since_s: float, said: str = "") -> Iterator[str]:
+    def _events(self, pods: Sequence[Object], since_s: float, printed: str = "") -> Iterator[str]:
         found = statuses.warnings(self._listed("events", "type%3DWarning") or (), pods, since_s)
-        shown = log_lines.shape(said)
+        shown = log_lines.shape(printed)
         unsaid = (it for it in found if log_lines.shape(it.get("message") or "") not in shown)
         for each in islice(unsaid, _OF_A_KIND):
             about, when = each["involvedObject"], statuses.ago(event_time_s(each), self.now_s)

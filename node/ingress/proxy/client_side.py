@@ -440,7 +440,7 @@ class _TlsClientConnection(ClientConnection, DataProtocol):
 
 
 def _with_crlf(data: bytes) -> bytes:
-    """Mend a head whose lines all end with LF, as typed into netcat. A mixture could smuggle a header."""
+    """Repair a head whose lines all end with LF, as typed into netcat. A mixture could smuggle a header."""
     first_cr = data.find(b"\r")
     end = data.find(b"\n\n", 0, first_cr if first_cr >= 0 else None) + 2
     return data[:end].replace(b"\n", b"\r\n") + data[end:] if end > 2 else data

@@ -41,7 +41,7 @@ def test_a_selector_that_also_matches_a_worker_does_not_blame_the_port():
         "web": [Listening("TCP", "0.0.0.0", 80)],
         "worker": [Listening("TCP", "0.0.0.0", 9100)],
     }
-    said = answer(
+    printed = answer(
         service_hops.unheard(world, service, [pod(it, status={"podIP": it}) for it in world.listening])
     )
-    assert ("narrower selector" in said, "targetPort" in said) == (True, False)
+    assert ("narrower selector" in printed, "targetPort" in printed) == (True, False)

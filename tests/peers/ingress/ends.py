@@ -108,7 +108,7 @@ def _has_body(method: str, status: int) -> bool:
 
 
 def _result(status: int, fields, body: bytes) -> dict:
-    """Of a proxy's own answer, only the status counts."""
+    """Return what is compared. Of a proxy's own answer, that is only the status."""
     if "x-of" not in dict(fields):
         return {"status": status}
     return {"status": status, "fields": _noted(fields), "body": (len(body), zlib.crc32(body))}
