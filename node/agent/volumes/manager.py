@@ -143,7 +143,10 @@ class VolumeManager:
         """Tear down all of the pod's volumes. Raises VolumeError if something cannot be removed yet."""
         async with self._lock(pod_uid):
             base = self.pod_directory(pod_uid) / "volumes"
-            if (places := self._services.places) and not base.parents[1].is_symlink():
+            places = self._services.places
+            if places and base.parents[1].is_symlink():
+                base = places.pods / pod_uid / "volumes"  # drivers know their volumes by this path only
+            elif places:
                 await self._tear_down_below(places.pods / pod_uid / "volumes")
                 csi.remove_pod(places.pods / pod_uid)
             await self._tear_down_below(base)

@@ -13,7 +13,7 @@ import pytest
 from control_plane.api.meta import Object
 from control_plane.client import gvr
 from node.agent.plugins.places import Places
-from node.agent.volumes import csi
+from node.agent.volumes import csi, pod_files
 from node.runtime.interface import Device
 from tests.node.agent.plugins.driver import Registrar
 from tests.node.agent.plugins.storage_driver import NAME, StorageDriver
@@ -25,7 +25,7 @@ UNIQUE = f"kubernetes.io/csi/{NAME}^disk-1"
 
 @pytest.fixture
 async def driver(node: Node) -> AsyncIterator[StorageDriver]:
-    places = Places(node.root)
+    pod_files.lay_out(places := Places(node.root))
     made = StorageDriver(places.kubelet / "plugins" / NAME, places.registry)
     await made.start()
     yield made
