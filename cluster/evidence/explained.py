@@ -50,9 +50,13 @@ def with_evidence(client: ClusterClient, world: World, cause: Cause) -> Cause:
 
 def not_checked(cause: Cause) -> str:
     """Say what a healthy verdict leaves open, or return "" for any other."""
+    if not cause.healthy:
+        return ""
+    if cause.about == "the store":
+        return "whether its answers are consistent"
     resource = target.resource_of(cause.about.partition("/")[0])
     has_programs = cause.about == "the cluster" or resource not in ("", "nodes", "persistentvolumeclaims")
-    return "" if not cause.healthy else _OF_PROGRAMS if has_programs else _OF_OTHERS
+    return _OF_PROGRAMS if has_programs else _OF_OTHERS
 
 
 def _masked(witness: Witness, cause: Cause) -> Cause:

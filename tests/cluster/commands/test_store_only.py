@@ -81,7 +81,10 @@ def test_a_whole_cluster_is_left_as_it_is(sim):
 
 
 def test_why_names_the_members_that_do_not_work(store):
-    assert store.balsa("why") == "the store has no problem: all its members work and know the leader\n"
+    assert store.balsa("why") == (
+        "the store has no problem: all its members work and know the leader\n"
+        "not judged: whether its answers are consistent\n"
+    )
     store.balsa("chaos inject partition store-2")
     assert store.balsa("why") == (
         "the store works, but not all its members do\n"
