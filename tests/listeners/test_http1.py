@@ -78,8 +78,8 @@ ROWS = {
     "a space before the first header": row(head(start=START + b" X: a\r\n"), REFUSED),
     "a bare LF in a header": row(head(b"X: a\n" + CHUNKED) + EMPTY, REFUSED),
     "a bare CR in a header": row(head(b"X: a\r" + CHUNKED) + EMPTY, REFUSED),
-    # The store and the ingress parse a head when its CRLF CRLF has come, and wait 30 s for that.
-    "only bare LFs": row([GOOD.replace(b"\r", b"")], REFUSED, store="open", ingress="open"),
+    # The ingress takes these, as nginx does.
+    "only bare LFs": row([GOOD.replace(b"\r", b"")], REFUSED, ingress="200 open"),
     # Heads
     # The store has no use for the host, and scripts leave it out.
     "no host": row(START + b"\r\n", REFUSED, store=SERVED),
