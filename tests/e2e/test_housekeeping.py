@@ -191,11 +191,12 @@ def test_streams_and_answers_outlast_all_housekeeping(tmp_path):
             until(
                 lambda: max(machine.servers(draining=True)) <= "apiserver-4", "unused servers have ended", 90
             )
-            draining = machine.servers(draining=True)
             until(lambda: datetime.datetime.now(datetime.UTC) not in first, "a certificate has expired", 120)
             until(lambda: "compacted the store" in logs_of_servers(machine), "a compaction", 120)
             for each in held:
                 each.check("two")
+            draining = machine.servers(draining=True)  # by now, only those that hold a stream
+            assert draining
             machine.load_for(4)
             assert draining.items() <= machine.servers(draining=False).items(), "they serve again"
             machine.load_for(2)
