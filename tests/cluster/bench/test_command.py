@@ -239,7 +239,7 @@ def test_faults_that_do_not_strike_or_do_not_end(sim, own):
         "2> store-put, 1 client: waiting for the recovery",
         (
             "store-put, 1 client: the cluster has not recovered from the fault: node-1 is not back: no "
-            "answer yet (ConnectionRefusedError('refused'))."
+            "answer yet (refused)."
         ),
     ]
 

@@ -213,7 +213,7 @@ def test_a_pod_that_connects_again_and_fails_a_little_later(shop):
         shop.packets = []
         shop.sim.clock.after(4, lambda: setattr(shop, "problem", "HTTP 503"))
 
-    shop.sim.clock.after(6.5, fall_silent)
+    shop.sim.clock.after(10.5, fall_silent)
     output = run(shop.sim, f"{RESTART} -- ./smoke-test.sh")
     assert "✗ db restarted  web-1 connected to db again, but no longer uses it, and " in output
 

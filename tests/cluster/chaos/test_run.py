@@ -66,6 +66,7 @@ def test_everything_holds(cluster):
         "   4.0 s  round 2: pause scheduler-1 for 5.0 s\n"
         "\n"
         f"Everything held. The run had 2 faults in 10 s.{NO_PODS}\n"
+        "not judged: your applications; name one, or give a --check\n"
         "report: report.html\n"
         "replay: balsa chaos --rounds 2 --seed 1 --order listed --rest 1s --store-clients 0 "
         "--fault 'kill store leader for=2s' --fault 'pause scheduler-1 for=5s'\n"
@@ -140,6 +141,7 @@ def test_a_run_ends_after_the_round_in_which_its_time_is_over(cluster):
            3.6 s  round 2: clock (+60 s) node-2 for 1.0 s
            6.0 s  round 3: pause scheduler-1 for 2.0 s
         Everything held. The run had 3 faults in 9 s.
+        not judged: your applications; name one, or give a --check
     """)
 
 
@@ -237,6 +239,7 @@ def test_harm_that_shows_during_the_rest(cluster):
                   scheduler-1 was not struck, but ended and was started again
         Something did not hold. The run had 1 fault in 5 s.
         The cluster had not recovered 2 s after round 1: pod/web in default is not ready.
+        not judged: your applications; name one, or give a --check
         exit 1
     """)
 
@@ -269,6 +272,7 @@ def test_killed_pods_have_to_be_replaced(cluster):
            0.2 s  round 1: pod-kill pod/b, pod/a
                   waiting: 1 of 3 pods of app=web are ready
         Everything held. The run had 1 fault in 6 s. It stopped pod/b in default, pod/a in default.
+        not judged: your applications; name one, or give a --check
     """)
     assert cluster.names("pods") == ["alone", "c", "d", "e", "pending", "succeeded"]
     assert [each.body for each in cluster.api.requests("DELETE")] == [{"gracePeriodSeconds": 0}] * 2
@@ -279,6 +283,7 @@ def test_faults_that_cannot_be_injected_prove_nothing(cluster):
     assert run(cluster, "--rounds 1 --fault 'kill store leader for=1s' --spare store-1") == text("""
                   kill the leader of store for 1.0 s was left out: store-1 leads, and is spared
         Nothing was proven. The run had 0 faults in 2 s.
+        not judged: your applications; name one, or give a --check
         No fault could be injected.
         exit 3
     """)
@@ -286,6 +291,7 @@ def test_faults_that_cannot_be_injected_prove_nothing(cluster):
     assert run(cluster, "--rounds 1 --fault 'kill store leader for=1s'") == text("""
                   kill the leader of store for 1.0 s was left out: no leader of store was found within 5 s
         Nothing was proven. The run had 0 faults in 7 s.
+        not judged: your applications; name one, or give a --check
         No fault could be injected.
         exit 3
     """)

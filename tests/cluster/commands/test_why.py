@@ -72,6 +72,7 @@ def test_the_processes_are_part_of_the_answer(cluster):
     assert cluster.balsa("why node/node-1") == text("""
         node/node-1 has been ready for an unknown time
            0 pods of 0
+        not judged: anything that its status and its events do not show
     """)
     cluster.balsa("pause node-1")
     cluster.answers["GET /api/v1/namespaces/default/events"] = (
@@ -165,6 +166,7 @@ def test_a_past_state_has_no_processes(cluster, monkeypatch):
         2> as of 2027-01-15 08:01:40:
         node/node-1 has been ready for an unknown time
            0 pods of 0
+        not judged: anything that its status and its events do not show
         $ why pod/a
         2> as of 2027-01-15 08:01:40:
         pod/a waits for the scheduler to look at it

@@ -101,7 +101,7 @@ def test_a_change_that_fails_is_rolled_back(sim):
         nodes: 0 → 1
         ! the change failed; the previous settings are restored
         ✓ node-1 ended                60.6 s
-        2> balsa: node-1 is not ready after 60 s: no answer yet (ConnectionRefusedError('refused'))
+        2> balsa: node-1 is not ready after 60 s: no answer yet (refused)
         exit 1
     """)
 
