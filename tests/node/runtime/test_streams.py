@@ -81,10 +81,10 @@ async def test_exec_without_streams_reads_nothing(runtime: ProcessRuntime, conta
     assert await run(runtime, container, "cat; exit 3") == 3
 
 
-async def test_exec_ends_although_a_child_keeps_the_pipe(runtime: ProcessRuntime, container: str) -> None:
+async def test_exec_lasts_while_a_child_keeps_the_pipe(runtime: ProcessRuntime, container: str) -> None:
     out = Taken()
-    assert await run(runtime, container, "echo now; sleep 1000 & exit 0", stdout=out) == 0
-    assert bytes(out.data) == b"now\n"
+    assert await run(runtime, container, "echo now; (sleep 3; echo late) & exit 0", stdout=out) == 0
+    assert bytes(out.data) == b"now\nlate\n"
 
 
 async def test_exec_survives_input_that_is_not_read(runtime: ProcessRuntime, container: str) -> None:

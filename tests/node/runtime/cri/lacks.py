@@ -19,7 +19,6 @@ SOMETIMES = {
 WAITS_IN_VAIN = {
     "test_two_are_attached_and_one_is_slow": LAST_OUTPUT,
     "test_a_stop_signal_of_ones_own": "containerd 1.6 knows the image's stop signal only",
-    "test_exec_ends_although_a_child_keeps_the_pipe": "exec ends when nobody has its output open any more",
     "test_exec_survives_input_that_is_not_read": "exec ends when its input is read or closed",
     "test_a_cancelled_exec_kills_its_command": "a command goes on when who has started it hangs up",
 }
