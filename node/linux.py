@@ -108,7 +108,7 @@ def setns(fd: int, kind: int = 0) -> None:
     _raise_on_errno(_libc.setns(fd, ctypes.c_int(kind)), "setns")
 
 
-def enter(path: str, kind: int) -> None:
+def enter(path: str | os.PathLike[str], kind: int) -> None:
     """Move the calling thread into the namespace that a file of /proc stands for."""
     namespace = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:

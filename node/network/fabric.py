@@ -281,9 +281,5 @@ def enter_namespace(directory: Path, node: str = "") -> None:
     path, pid = inside(directory, node), HolderClient(directory).pid
     theirs = Path(f"/proc/{pid}/ns/user")
     if theirs.readlink() != Path("/proc/self/ns/user").readlink():
-        user = os.open(theirs, os.O_RDONLY | os.O_CLOEXEC)
-        linux.setns(user, linux.CLONE_NEWUSER)
-        os.close(user)
-    namespace = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    linux.setns(namespace, linux.CLONE_NEWNET)
-    os.close(namespace)
+        linux.enter(theirs, linux.CLONE_NEWUSER)
+    linux.enter(path, linux.CLONE_NEWNET)

@@ -17,11 +17,11 @@ from node.network.netfilter.batch import IPV4, IPV6, Batch, Hook
 from node.network.netfilter.expressions import (
     AT_LEAST,
     AT_MOST,
-    NETWORK_HEADER,
     TRANSPORT_HEADER,
     Verdict,
     client,
     compare,
+    destination,
     from_loopback,
     in_set,
     is_related,
@@ -55,15 +55,16 @@ def table(walls: Isolation, version: int = 4) -> Batch:
     free = [is_related(), _between_neighbours()] if version == 6 else [is_related()]
     _add_base_chain(batch, "in", Hook.INPUT, [from_loopback(), *free], begun="ingress", answered="egress")
     # A packet that a mesh has redirected to the sidecar still names the interface that it was meant for.
-    stays = [to_loopback(), _to_loopback_address(version)]
+    stays = [to_loopback(), _to_loopback_address(batch.family)]
     _add_base_chain(batch, "out", Hook.OUTPUT, [*stays, *free], begun="egress", answered="ingress")
     return batch
 
 
-def _to_loopback_address(version: int) -> tuple[bytes, ...]:
+def _to_loopback_address(family: int) -> tuple[bytes, ...]:
     """Match packets for the address that REDIRECT gives them. The load balancers have others of 127.0.0.0/8."""
-    address, offset = (ip_address("::1"), 24) if version == 6 else (ip_address("127.0.0.1"), 16)
-    return payload(NETWORK_HEADER, offset, len(address.packed)), compare(address.packed)
+    return destination(family), compare(
+        ip_address("::1" if family == socket.AF_INET6 else "127.0.0.1").packed
+    )
 
 
 def _between_neighbours() -> tuple[bytes, ...]:

@@ -42,9 +42,7 @@ def main(program: str, directory: str, network: str, lifeline_pid: int) -> int:
     except BlockingIOError:
         return 0
     lifeline = linux.pidfd_open(lifeline_pid) if lifeline_pid else -1
-    namespace = os.open(network, os.O_RDONLY | os.O_CLOEXEC)
-    linux.setns(namespace, linux.CLONE_NEWNET)
-    os.close(namespace)
+    linux.enter(network, linux.CLONE_NEWNET)
     os.setsid()
     os.umask(0o022)
     inherited.reset()
