@@ -201,16 +201,17 @@ def _describe_probe_outcome(key: Key | None, outcome: Outcome, doubt: str = "") 
 
 def explanations(home: Home, keys: Sequence[Key]) -> Iterable[str]:
     """Yield what `balsa why` says of the first few of these objects. Raises ClusterError."""
+    spec = spec_file.load(home)
     for each in keys[:MAX_EXPLAINED]:
         world = asyncio.run(fetch.fetch(home, KubeConfig.load(home.admin), each.namespace))
         world.last_lines = partial(attempts.last_lines, home)
         world.recent_lines = partial(attempts.recent_lines, home)
-        world.failing_urls = partial(urls.failing, spec_file.load(home), "ingresses")
+        world.failing_urls = partial(urls.failing, spec, "ingresses")
         try:
             cause = target.explain(world, target.resource_of(each.kind.lower()), each.name)
         except target.UnknownTarget as error:
             yield error.problem
         else:
-            if spec := spec_file.load(home):
+            if spec:
                 cause = explained.with_evidence(ClusterClient(home, spec), world, cause)
             yield from render.text(cause).split("\n")

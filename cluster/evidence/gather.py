@@ -27,6 +27,7 @@ from cluster.why.world import event_time_s
 from component_base.program.redaction import redacted
 from control_plane.api import meta
 from control_plane.api.meta import Object
+from control_plane.api.selectors import selects
 from control_plane.journal import Change
 from node.agent import environment
 from node.network import listening
@@ -240,7 +241,7 @@ class Witness:
         own = (
             meta.name_of(it)
             for it in self._listed("services") or ()
-            if any(_selects(it, pod) for pod in firsts)
+            if any(selects(it, pod) for pod in firsts)
         )
         return {*re.findall(r"[a-z][a-z0-9-]*", " ".join(texts)), *map(_workload, firsts), *own}
 
@@ -249,9 +250,7 @@ class Witness:
         services = [each for each in self._listed("services") or () if meta.name_of(each) in words]
         own = set(map(_workload, but))
         return [
-            it
-            for it in self.pods
-            if _workload(it) not in own and any(_selects(each, it) for each in services)
+            it for it in self.pods if _workload(it) not in own and any(selects(each, it) for each in services)
         ]
 
     def _pid_of(self, pod: Object) -> int:
@@ -268,11 +267,6 @@ class Witness:
 
 def _shortened(*kinds: Iterable[str]) -> list[str]:
     return list(dict.fromkeys(filter(None, chain(*kinds))))[:_MAX_LINES]
-
-
-def _selects(service: Object, pod: Object) -> bool:
-    selector = service["spec"].get("selector")
-    return bool(selector) and selector.items() <= meta.labels(pod).items()
 
 
 def _workload(pod: Object) -> str:

@@ -40,9 +40,8 @@ class Quote(NamedTuple):
 
 
 def shape(text: str) -> str:
-    marked = _BAD_STATUS.sub(
-        lambda found: f"{found[0]}\0", text
-    )  # so that it keeps its place among the words
+    # A bad status is marked, so that it keeps its place among the words.
+    marked = _BAD_STATUS.sub(lambda found: f"{found[0]}\0", text)
     return " ".join(re.findall(r"\b[^\W\d]+\b|\d{3}(?=\0)", marked))
 
 

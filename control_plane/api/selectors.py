@@ -13,7 +13,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from control_plane.api import names
+from control_plane.api import meta, names
 from control_plane.api.errors import quote
 
 _TOKEN = re.compile(r"\s*(?:(==|!=|[=,()!<>])|([^\s=,()!<>]+))", re.ASCII)
@@ -120,6 +120,13 @@ def from_set(labels: Mapping[str, str] | None) -> LabelSelector:
     if not labels:
         return NOTHING
     return LabelSelector(tuple(Requirement(k, "=", frozenset((v,))) for k, v in sorted(labels.items())))
+
+
+def selects(service: meta.Object, pod: meta.Object) -> bool:
+    """Tell whether a Service selects a pod."""
+    wanted = service["spec"].get("selector")
+    is_beside = meta.namespace_of(service) == meta.namespace_of(pod)
+    return is_beside and bool(wanted) and wanted.items() <= meta.labels(pod).items()
 
 
 def format_label_selector(selector: Mapping[str, Any] | None) -> str:

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from cluster.faults.link_rules import pod_ips
 from control_plane.api import meta
+from control_plane.api.selectors import selects as selects
 
 API = "the API"
 _WORKLOADS = ("deployment/", "statefulset/", "daemonset/")
@@ -76,10 +77,3 @@ def workload_of(pod: meta.Object) -> str:
         if kind == "replicaset" and name.endswith(suffix)
         else f"{kind}/{name}"
     )
-
-
-def selects(service: meta.Object, pod: meta.Object) -> bool:
-    """Tell whether a Service selects a pod."""
-    wanted = service["spec"].get("selector")
-    is_beside = meta.namespace_of(service) == meta.namespace_of(pod)
-    return is_beside and bool(wanted) and wanted.items() <= meta.labels(pod).items()
