@@ -231,7 +231,8 @@ def test_otherwise_sys_is_the_machines(
 ) -> None:
     tried = []
     monkeypatch.setattr("node.agent.plugins.mounts.mount_sysfs", lambda it, _: tried.append(it))
-    assert (NodePaths(places, netns).find(path).path, tried) == (Path(path), mounted)
+    expected = Volume(Path(path), node_path="/" if path == "/" else "")
+    assert (NodePaths(places, netns).find(path), tried) == (expected, mounted)
 
 
 @pytest.mark.parametrize(
