@@ -57,10 +57,10 @@ LEGEND = (
 STEPS_S = (1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 1800, 3600, 7200)
 OF_NODES = ("pull", "egress", "proxy-mode")
 OR_BOUNDS = ", or two bounds such as 2..4 between which it follows the load"
-
-# balsa_cluster
-TIMESTAMP = "tag:yaml.org,2002:timestamp"
 CUT_SHORT = (
     "new requests were answered throughout, so one was probably cut when its pod ended. "
     "Let open requests finish after SIGTERM, within the grace period."
 )
+
+# balsa_cluster
+TIMESTAMP = "tag:yaml.org,2002:timestamp"

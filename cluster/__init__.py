@@ -11,6 +11,7 @@ bottom, each layer imports only those below it:
     machines/           joining other machines, and inviting them
     sweep/, envtest/    for authors of operators
     chaos/, dashboard/  the engines behind the larger commands, with saved/, log_view/, past/, snapshots/ and why/
+    evidence/           what was observed of pods, for `balsa why`, `chaos` and `up`; it imports why/
     report/             the page and the charts of the HTML reports
     lifecycle/          starting a cluster and changing it, seen from the command that waits for it
     host/               what this machine allows, and how `balsa doctor --fix` changes that
@@ -22,7 +23,6 @@ bottom, each layer imports only those below it:
     components/         one declaration for each program that a cluster is made of
     object_names.py     KIND/NAME, as kubectl reads it
     wording.py          numbers with their nouns, and short forms of long texts
-    evidence/           what was observed of pods, for why/, chaos/ and a failed `balsa up`
     health/             why a cluster cannot answer, what its host has run out of, and the status of its machines
     client/             HTTPS to the components and to other control-plane machines
     store_access.py     the endpoints and credentials of the store

@@ -6,7 +6,7 @@
 <root>/sandboxes/<id>/containers/<id>/spec.json      what the shim carries out           (agent → shim)
 <root>/sandboxes/<id>/containers/<id>/status.json    state, times, exit code             (shim)
 <root>/sandboxes/<id>/containers/<id>/layer/, own-volumes/   what it writes, until it ends  (shim)
-<root>/init/                                         the same three files for the node's PID 1
+<root>/init/shim.json, shim.sock, shim.log           the node's PID 1                    (agent → PID 1)
 <root>/removed/                                      what is being deleted
 """
 
