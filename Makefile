@@ -17,7 +17,7 @@ ARGS ?=
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help up down status check test coverage guards test-integration test-e2e test-changed test-upgrade test-all test-peers test-machines
-.PHONY: sim sim-cluster sim-membership sim-edits chaos interruptions shortages soak gallery gallery-chaos gallery-servers fuzz mutants pictures kubernetes-api format bench clean
+.PHONY: sim sim-cluster sim-membership sim-edits chaos interruptions shortages soak gallery gallery-chaos gallery-servers fuzz mutants docs pictures kubernetes-api format bench clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-17s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -164,6 +164,17 @@ fuzz: .venv/.dev ## test the C extension under AddressSanitizer, then fuzz the p
 mutants: .venv/.dev ## measure how many random mutants the quick tests kill (ARGS="--seed N --count 200 store")
 	@$(BIN)/pip install --quiet --disable-pip-version-check 'cosmic-ray~=8.9'
 	@$(BIN)/python -m tests.mutation $(ARGS)
+
+.venv/.docs: .venv/.run
+	@echo "installing the manual's tools into .venv"
+	@$(call INSTALL,'.[docs]',--no-compile)
+	@touch $@
+
+# An incremental build would miss a link that a change of another page has broken.
+docs: .venv/.docs ## build the manual as a site with search, in build/docs; a broken link fails it
+	@rm -rf build/docs
+	@$(BIN)/sphinx-build --quiet --fail-on-warning --nitpicky docs build/docs
+	@echo "open build/docs/index.html"
 
 pictures: .venv/.dev ## take the pictures of the docs again; needs Chromium and pngquant
 	@$(BIN)/python -m tests.cluster.dashboard.pictures
