@@ -35,13 +35,15 @@ STATED = {
     },
     "guides/benchmarking.md": {
         "for 2.5 s each": (2.5, "cluster.bench.plan:TOUR_SECONDS"),
+        "a quarter of the space": (0.25, "cluster.bench.budget:ROOM_SHARE"),
+    },
+    "maintainers/benchmarks.md": {
         "Each namespace gets 3,000 pods": (3000, "cluster.bench.cluster_load.shape:NAMESPACE_PODS"),
         "8 KiB of room for each pod": (8 * KIB, "cluster.bench.cluster_load.phases:POD_BYTES"),
         "256 B": (256, "cluster.bench.plan:VALUE_BYTES"),
         "a ConfigMap 1 KiB": (KIB, "cluster.bench.objects:CONFIG_MAP_BYTES"),
         "`timeout` (10 s;": (10, "cluster.bench.connection:REQUEST_TIMEOUT_S"),
         "60 s for a list": (60, "cluster.bench.loads.api:LIST_TIMEOUT_S"),
-        "a quarter of the space": (0.25, "cluster.bench.budget:ROOM_SHARE"),
     },
     "guides/skipping-time.md": {
         "silent for 50 seconds": (

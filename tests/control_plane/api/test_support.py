@@ -126,9 +126,7 @@ def rows(kind: str, entry: Entry) -> Iterator[str]:
             shown = (
                 f"the {which} annotations that [the class `nginx` serves](guides/ingress.md#the-class-nginx)"
             )
-        effect = (
-            "refused, since it protects" if each.protects else "refused" if each.is_needed else "reported"
-        )
+        effect = "refused for security" if each.protects else "refused" if each.is_needed else "reported"
         yield f"| {kind} | {shown}{where} | {effect} | {each.why} |\n"
     if not by_entry:
         yield f"| {kind} | none | | |\n"

@@ -1,0 +1,93 @@
+"""This module writes docs/flags.md from the commands' parsers: `python -m tests.packaging.flag_tables`."""
+
+from __future__ import annotations
+
+import argparse
+import re
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+from cluster.commands import COMMANDS
+from cluster.commands.parser import _parsers
+
+PAGE = Path(__file__).resolve().parents[2] / "docs" / "flags.md"
+# The guides refer to the flags of these commands. The others have few, which their `--help` shows.
+_WITH_TABLES = ("up", "chaos", "bench", "test-operator", "envtest", "image", "image build")
+_HEAD = """\
+# Commands and flags
+
+<!-- Do not edit: `python -m tests.packaging.flag_tables` writes this page from the parsers. -->
+
+This page lists all commands, and the flags of the larger ones. `balsa COMMAND --help` shows the flags of any
+command or [component](configuration.md#flags-of-components).
+The exit status is 0 after success, 1 after an error, 2 after wrong usage and 130 after an interruption."""
+
+
+def render() -> str:
+    """Return the text that the page should have."""
+    blocks = [_HEAD, _table("command", ((f"`balsa {each.name}`", each.help) for each in COMMANDS))]
+    for command in _WITH_TABLES:
+        blocks += [f"## balsa {command}", *_sections(command)]
+    return "\n\n".join(blocks) + "\n"
+
+
+def _sections(command: str) -> Iterator[str]:
+    """Yield a command's tables, without the flags that the page has shown for `balsa up` already."""
+    parser = _parser(command)
+    shown = set() if command == "up" else set(_flags(_parser("up")._actions))
+    if len(shown.intersection(_flags(parser._actions))) > 1:  # nearly every command has `--name`
+        yield "It also takes the settings of [`balsa up`](#balsa-up) that describe a cluster on one machine."
+    for group in parser._action_groups:
+        flags = [row for row in _flags(group._group_actions) if row not in shown]
+        subcommands = [
+            (f"`balsa {command} {each.dest}`", each.help or "")
+            for action in group._group_actions
+            for each in getattr(action, "_choices_actions", ())
+        ]
+        if (flags or subcommands) and group.title and group not in (parser._positionals, parser._optionals):
+            title, _, remark = group.title.partition("; ")
+            yield f"### {_capitalized(title)}"
+            if remark:
+                yield f"{_capitalized(remark)}."
+        if flags:
+            yield _table("flag", flags)
+        if subcommands:
+            yield _table("command", subcommands)
+
+
+def _parser(command: str) -> argparse.ArgumentParser:
+    name, _, subcommand = command.partition(" ")
+    parser = _parsers([name])[1][name]
+    if not subcommand:
+        return parser
+    (action,) = (each for each in parser._actions if isinstance(each, argparse._SubParsersAction))
+    return action.choices[subcommand]
+
+
+def _flags(actions: Iterable[argparse.Action]) -> Iterator[tuple[str, str]]:
+    """Yield each flag with its help. The names are joined here, since versions of argparse differ in that."""
+    formatter = argparse.HelpFormatter("balsa")
+    for action in actions:
+        if action.option_strings and action.dest != "help" and action.help != argparse.SUPPRESS:
+            value = "" if action.nargs == 0 else f" {formatter._format_args(action, action.dest.upper())}"
+            meaning = (action.help or "") % vars(action)
+            # "Below" is the epilog of `--help`, which the page does not have.
+            yield f"`{'`, `'.join(action.option_strings)}{value}`", meaning.replace(", see below", "")
+
+
+def _table(subject: str, rows: Iterable[tuple[str, str]]) -> str:
+    lines = (f"| {_cell(name)} | {_cell(meaning)} |" for name, meaning in rows)
+    return "\n".join([f"| {subject} | meaning |", "|---|---|", *lines])
+
+
+def _cell(text: str) -> str:
+    """Escape what Markdown would take for the end of a cell or for a formula."""
+    return re.sub(r"[|$]", r"\\\g<0>", text)
+
+
+def _capitalized(text: str) -> str:
+    return text[0].upper() + text[1:]
+
+
+if __name__ == "__main__":
+    PAGE.write_text(render())
