@@ -225,9 +225,11 @@ def sweep(owner: Path) -> None:
     keeps those that still have a process."""
     with contextlib.suppress(OSError, KeyError):
         for group in _cgroup_paths(_name(owner)):
-            for each in [*group.glob("*/*/"), *group.glob("*/"), group]:
+            for each in [*group.glob("pod*/*/"), *group.glob("*/"), group]:
+                # The empty cgroups inside a running container are its own.
                 with contextlib.suppress(OSError):
-                    each.rmdir()
+                    if not any(procs.read_text() for procs in each.rglob("cgroup.procs")):
+                        cgroups.remove_unused(str(each))
 
 
 def _cgroup_paths(name: str) -> list[Path]:

@@ -47,6 +47,19 @@ def enter(plan: dict[str, Any], pid: int) -> None:
             write(path, str(pid))
 
 
+def join(procs: str, first_pid: int) -> None:
+    """Move this process into a container's cgroup. One that has handed controllers down, as Docker and systemd do,
+    takes no process: then it joins the container's first process, as with runc. Raises OSError."""
+    try:
+        write(procs, "0")
+    except OSError:
+        for directory, _, _ in os.walk(os.path.dirname(procs)):
+            with contextlib.suppress(OSError), open(f"{directory}/cgroup.procs") as file:
+                if first_pid and first_pid in map(int, file):
+                    return write(file.name, "0")
+        raise
+
+
 def create(plan: dict[str, Any]) -> None:
     for directory in plan["directories"]:
         _make_group(directory)
@@ -114,5 +127,13 @@ def _remove_group(directory: str) -> None:
             return
         except OSError:
             time.sleep(REMOVE_PAUSE_S)
+            remove_unused(directory)  # a privileged container may have made cgroups of its own
         else:
             return
+
+
+def remove_unused(directory: str) -> None:
+    """Remove a cgroup and all below it. The kernel keeps those that have a process."""
+    for each, _, _ in os.walk(directory, topdown=False):
+        with contextlib.suppress(OSError):
+            os.rmdir(each)

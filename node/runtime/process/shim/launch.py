@@ -126,10 +126,10 @@ def terminal(spec: dict[str, Any], console: socket.socket) -> Stdio:
     return slave, slave, slave
 
 
-def join_cgroups(spec: dict[str, Any]) -> None:
+def join_cgroups(spec: dict[str, Any], first_pid: int = 0) -> None:
     for path in spec["cgroup_files"]:
         with contextlib.suppress(OSError):
-            cgroups.write(path, "0")
+            cgroups.join(path, first_pid)
 
 
 def enter_namespaces(pid: int, names: tuple[str, ...]) -> None:

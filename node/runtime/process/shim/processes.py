@@ -182,7 +182,7 @@ def _fork_inside(
     def helper() -> None:
         try:
             if spec is not None:
-                launch.join_cgroups(spec)
+                launch.join_cgroups(spec, target)
             if target:
                 launch.enter_namespaces(target, names)
             os.write(writer, str(forks.start(child, flags | CLONE_PARENT)).encode())

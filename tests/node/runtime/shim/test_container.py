@@ -345,6 +345,23 @@ def test_a_cgroup_is_removed_once_it_is_empty_and_its_parents_if_they_are(
     assert [each.name for each in tmp_path.rglob("*")] == ["all", "other"]
 
 
+def test_the_cgroups_that_a_container_has_made_go_with_its_own(tmp_path: Path) -> None:
+    (tmp_path / "own/docker/inner").mkdir(parents=True)
+    cgroups.remove({"directories": [tmp_path / "own"], "parents": []})
+    assert not list(tmp_path.iterdir())
+
+
+def test_an_exec_joins_the_first_process_where_the_containers_cgroup_takes_none(tmp_path: Path) -> None:
+    (tmp_path / "cgroup.procs").mkdir()  # which refuses the write
+    for name, pid in (("docker", "8"), ("init", "7")):
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "cgroup.procs").write_text(pid)
+    cgroups.join(f"{tmp_path}/cgroup.procs", 7)
+    assert [(tmp_path / each / "cgroup.procs").read_text() for each in ("docker", "init")] == ["8", "0"]
+    with pytest.raises(OSError):
+        cgroups.join(f"{tmp_path}/cgroup.procs", 0)
+
+
 @pytest.mark.parametrize("is_waiting", [True, False])
 def test_a_listener_whose_programs_have_ended_tells_of_no_change_of_user(is_waiting: bool) -> None:
     reader, writer = os.pipe()
