@@ -15,7 +15,7 @@ from typing import Any
 from cluster.saved import checks
 from cluster.snapshots import plan
 from cluster.state.relocation import NODES, SERVICES, Unreadable, decoded
-from control_plane.api import load_balancers, machines, meta
+from control_plane.api import coredns, load_balancers, machines, meta
 from control_plane.api.meta import Object
 from control_plane.api.support import storage
 from control_plane.apiserver.storage import codec
@@ -150,7 +150,8 @@ def _make_portable(key: bytes, obj: Object) -> Object | None:
 def images(values: Values) -> set[str]:
     """Collect the names of images in pods, in their templates and in custom resources."""
     having = (decoded(key, value) for key, value in values.items() if b'"image"' in value)
-    return {name for each in having for name in _find_image_names(each.get("spec") or each.get("template"))}
+    specs = (each.get("spec") or each.get("template") for each in having if not coredns.is_stand_in(each))
+    return {name for each in specs for name in _find_image_names(each)}
 
 
 def _find_image_names(value: Any) -> Iterator[str]:

@@ -7,7 +7,7 @@ import pytest
 from cluster.saved import objects
 from cluster.state import relocation
 from cluster.state.relocation import Place
-from control_plane.api import machines
+from control_plane.api import coredns, machines
 from tests import builders
 
 
@@ -60,6 +60,7 @@ def test_images_are_found_in_templates_volumes_and_custom_resources():
         b"/registry/shop.example/shops/a/s": stored(spec={"image": "c"}),
         b"/registry/podtemplates/a/t": stored(template={"spec": {"containers": [{"image": "d"}]}}),
         b"/registry/configmaps/a/c": stored(data={"image": "no"}),
+        b"/registry/deployments/kube-system/coredns": stored(**coredns.deployment()),
         b"/registry/secrets/a/s": b"k8s:enc:",
     }
     assert objects.images(values) == {"a", "b", "c", "d"}
