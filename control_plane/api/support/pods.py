@@ -54,6 +54,12 @@ def _is_not_of_driver(mount: Object, pod: Object) -> bool:
     return not any(_KUBELET_DIRECTORY.match((each.get("hostPath") or {}).get("path", "")) for each in volumes)
 
 
+def _seeks_runtime_or_cni(source: Object, pod: Object) -> bool:
+    """Tell whether a hostPath is for CNI plugins or a runtime's socket. Agents for any runtime mount all of /run."""
+    is_agent = pod["spec"].get("hostPID") and source["path"].rstrip("/") in ("/run", "/var/run")
+    return bool(is_agent or _NOT_IN_A_NODE.match(source["path"]))
+
+
 _GATE_IS_OFF = Nothing("its feature gate is off, so it is dropped")
 _NAME = fields("name")
 _FIELD = fields("apiVersion fieldPath")
@@ -185,10 +191,8 @@ _VOLUME = fields(
     gitRepo=Nothing("the kubelet has no such plugin any more, so the pod does not start"),
     hostPath=fields(
         path=Unsupported(
-            "a node runs no CNI plugins, and has no socket of a container runtime",
-            only=Only(
-                "of CNI, containerd or CRI-O", lambda source, _: bool(_NOT_IN_A_NODE.match(source["path"]))
-            ),
+            "a node runs no CNI plugins and has no socket of a container runtime, so what needs them cannot work",
+            only=Only("of CNI, containerd or CRI-O, or /run with hostPID", _seeks_runtime_or_cni),
         ),
         type=storage.HOST_PATH_TYPES,
     ),

@@ -142,3 +142,17 @@ def test_the_docs_list_what_the_tables_say() -> None:
     expected = HEAD + "".join(row for kind, entry in tables.items() for row in rows(kind, entry))
     if f"\n{expected}\n" not in PAGE.read_text():
         pytest.fail(f"the table of fields in {PAGE.name} should be:\n\n{expected}", pytrace=False)
+
+
+@pytest.mark.parametrize(
+    ("path", "host_pid", "is_reported"),
+    [
+        ("/etc/cni/net.d", False, True),
+        ("/run/", True, True),
+        ("/run", False, False),
+        ("/run/udev", True, False),
+    ],
+)
+def test_a_pod_that_looks_for_cni_or_a_runtime_is_reported(path, host_pid, is_reported):
+    spec = {"hostPID": host_pid, "volumes": [{"name": "v", "hostPath": {"path": path}}]}
+    assert bool(pods.in_pod({"spec": spec}, "process", "", has_root=True)) is is_reported
