@@ -4,13 +4,16 @@ node; with programs of this machine, and from an unpacked image."""
 from __future__ import annotations
 
 import asyncio
+import statistics
 import time
 from contextlib import aclosing
 from typing import Any
 
+from bench import turns
 from bench.cluster import shell_image
 from bench.cluster.home import running
 from bench.report import spread
+from bench.versions import Code
 from certs.kubeconfig import KubeConfig
 from control_plane.client.client import Client
 from control_plane.client.gvr import PODS
@@ -19,6 +22,7 @@ ONE_BY_ONE = 30
 AT_ONCE = 50
 NAMESPACE = "default"
 TIMEOUT_S = 60.0
+_ROUNDS = 7
 
 
 HOST, UNPACKED = "busybox", shell_image.NAME
@@ -28,6 +32,27 @@ def run() -> dict[str, Any]:
     shell_image.load()
     with running() as home:
         return asyncio.run(_measure(KubeConfig.load(home.kubeconfig)))
+
+
+def run_first() -> dict[str, Any]:
+    """Time a new node's first pod, which also starts the node's PID 1, and its later ones."""
+    return turns.of_versions(_on_new_node, _ROUNDS)
+
+
+def _on_new_node(code: Code) -> turns.Figures:
+    with code.home() as home:
+        code.balsa(home, "up", "--nodes=1")
+        first_s, *later_s = asyncio.run(_one_by_one(KubeConfig.load(home.kubeconfig)))
+    return {"first pod (ms)": first_s * 1000, "later pods (ms)": statistics.median(later_s) * 1000}
+
+
+async def _one_by_one(config: KubeConfig) -> list[float]:
+    async with Client(config, user_agent="bench") as client:
+        watcher = Watcher(client)
+        await watcher.start()
+        seconds = [await start_one(client, watcher, f"one-{number}", HOST) for number in range(ONE_BY_ONE)]
+        await watcher.stop()
+    return seconds
 
 
 async def _measure(config: KubeConfig) -> dict[str, Any]:

@@ -37,6 +37,7 @@ class NodeClient:
         self._directory, self._layout, self._spawner = runtime_root / _DIRECTORY, layout, spawner
         self._init = ShimClient(self._directory)
         self._starting = asyncio.Lock()
+        self._may_have_root = True  # an earlier agent may have had it built
 
     async def start(self, network: Network) -> int:
         """Start the node's PID 1 unless it runs, and return its PID on the machine. Raises CreateError, OSError."""
@@ -52,6 +53,7 @@ class NodeClient:
                 "lifeline_pid": network.lifeline_pid,
             }
             (self._directory / "shim.json").write_text(json.dumps(config))
+            self._may_have_root = False
             await self._spawner.spawn_shim(self._directory)
             if not (pid := self._init.pid()):
                 raise CreateError("the node's PID 1 has ended")
@@ -73,6 +75,7 @@ class NodeClient:
             "hidden": list(host.hidden),
             "overlay_options": host.isolation.overlay_options.replace(VOLATILE, ""),
         }
+        self._may_have_root = True
         view = await self._request("root", "/proc/self/ns/mnt", layout=layout)
         for each in list(networks):
             await self.show_network(each, networks.get(each, ""))
@@ -80,6 +83,8 @@ class NodeClient:
 
     async def show_network(self, sandbox_id: str, netns_path: str) -> None:
         """Name a sandbox's network namespace in the node's /run/netns, or remove the name if there is no path."""
+        if not self._may_have_root:
+            return
         with contextlib.suppress(CreateError):  # the node or the sandbox has ended
             await self._request("netns", netns_path, name=f"cni-{sandbox_id[:32]}")
 
