@@ -3,6 +3,7 @@
 gather     reads a namespace's objects, logs, sockets and journal, and puts the most telling lines first
 log_lines  finds the lines of a log that are new, that report errors, or that have stopped coming (pure)
 statuses   words restarts, events and connections (pure)
+routes     words what lies between a pod and the Services that it names (pure)
 edits      chooses and words what people and programs have changed
 explained  adds evidence to an explanation of `balsa why`
 """

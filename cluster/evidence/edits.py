@@ -22,14 +22,8 @@ UNREADABLE = (BadJournal, NoKey, ClusterError, OSError)
 _MAX_READ = 50_000  # changes; if a period has more, its last tenth is read instead
 _MAX_FIELDS = 2
 _ROUTINE = ("events", "leases", "pods")
-_OF_THE_NAMESPACE = (
-    "networkpolicies",
-    "roles",
-    "rolebindings",
-    "serviceaccounts",
-    "limitranges",
-    "resourcequotas",
-)
+_OF_THE_NAMESPACE = ("networkpolicies", "limitranges", "resourcequotas")
+_OF_RIGHTS, _REFUSALS = ("roles", "rolebindings", "serviceaccounts"), {"forbidden", "unauthorized"}
 _BOOKKEEPING = ("status", "metadata.annotations", "metadata.finalizers")
 
 
@@ -66,12 +60,15 @@ def described(
 ) -> Iterator[str]:
     """Yield the latest edit of each object that matters to these pods: of what they use, of what has a name among
     the `words` of their specs and logs, and of what holds for the whole namespace."""
-    users = {reference: pod for pod in pods for reference in given.references(pod)}
-    seen = set()
+    users: dict[tuple[str, str], list[Object]] = {}
+    for pod in pods:
+        for reference in given.references(pod):
+            users.setdefault(reference, []).append(pod)
+    general, seen = _OF_THE_NAMESPACE + (_OF_RIGHTS if words & _REFUSALS else ()), set()
     for each in changes:
         resource, name = key = each.object.resource, each.object.name
-        matters = key in users or resource in _OF_THE_NAMESPACE or name in words
-        later = _after_start(users[key], each) if key in users else ""
+        matters = key in users or resource in general or name in words
+        later = next(filter(None, (_after_start(it, each) for it in users.get(key, ()))), "")
         if (
             key in seen
             or not matters
@@ -94,7 +91,21 @@ def _after_start(pod: Object, change: Change) -> str:
         meta.parse_time(meta.nested(it, "state", "running", "startedAt")) for it in failing.statuses(pod)
     )
     is_later = any(each and each + 1 < change.time_ms / 1000 for each in starts)
-    return f", after the start of pod/{meta.name_of(pod)}, which uses it" if is_later else ""
+    return f", after the start of pod/{meta.name_of(pod)}, which {_use(pod, change)}" if is_later else ""
+
+
+def _use(pod: Object, change: Change) -> str:
+    """Say how a pod uses the changed ConfigMap or Secret."""
+    spec, key = pod["spec"], (change.object.resource, change.object.name)
+    names = [
+        it["name"] for it in spec.get("volumes") or () if key in given.references({"spec": {"volumes": [it]}})
+    ]
+    mounts = [
+        it for each in spec["containers"] for it in each.get("volumeMounts") or () if it["name"] in names
+    ]
+    if mounts and all(each.get("subPath") for each in mounts):
+        return "mounts it by subPath and so gets no updates"
+    return "mounts it" if names else "took variables from it at that start"
 
 
 def _field(field: Difference, resource: str) -> str:

@@ -12,8 +12,11 @@ from cluster.why.cause import Cause
 from cluster.why.world import CannotSee, World
 from control_plane.api import meta
 from control_plane.api.meta import Object
+from control_plane.api.selectors import selects
 
 _MAX_PROBLEMS = 8  # of a namespace get evidence
+_MAX_NAMESPACES = 32  # that seem healthy have their logs read
+_NOISY, _HAS_PROBLEMS = "keeps logging an error", "is active, and some objects in it have problems"
 _OF_PROGRAMS = (
     "whether the programs do their work and answer correctly; statuses, probes and ports were looked at"
 )
@@ -23,13 +26,9 @@ _OF_OTHERS = "anything that its status and its events do not show"
 def with_evidence(client: ClusterClient, world: World, cause: Cause) -> Cause:
     """Return the explanation with the evidence about each failing object, and with its logs masked."""
     if not world.namespace:
-        worlds = {f"namespace/{each.namespace}": each for each in fetch.by_namespace(world)}
-        because = (
-            with_evidence(client, worlds[it.about], it) if it.about in worlds else it for it in cause.because
-        )
-        return replace(cause, because=tuple(because))
-    witness = Witness(client, world.namespace)
-    cause = _masked(witness, cause)
+        return _of_cluster(client, world, cause)
+    witness = Witness(client, world.namespace, world)
+    cause = _masked(witness, _doubted(witness, world, cause))
     if cause.healthy:
         return replace(
             cause, evidence=tuple(witness.of_health(_pods_of(world, cause.about), render.text(cause)))
@@ -46,6 +45,52 @@ def with_evidence(client: ClusterClient, world: World, cause: Cause) -> Cause:
     return replace(
         cause, because=(*map(added, cause.because[:_MAX_PROBLEMS]), *cause.because[_MAX_PROBLEMS:])
     )
+
+
+def _of_cluster(client: ClusterClient, world: World, cause: Cause) -> Cause:
+    """Add evidence to the namespaces that fail, and add those whose pods keep logging errors."""
+    worlds = {f"namespace/{each.namespace}": each for each in fetch.by_namespace(world)}
+    because = [
+        with_evidence(client, worlds.pop(it.about), it) if it.about in worlds else it for it in cause.because
+    ]
+    if cause.about != "the cluster":
+        return replace(cause, because=tuple(because))
+    inhabited = [(about, each) for about, each in worlds.items() if _pods_of(each, about)]
+    for about, each in inhabited[:_MAX_NAMESPACES]:
+        if Witness(client, each.namespace).lasting_errors(_pods_of(each, about)):
+            because.append(with_evidence(client, each, Cause(about, _HAS_PROBLEMS)))
+    return replace(cause, says="has problems", because=tuple(because), healthy=False) if because else cause
+
+
+def _doubted(witness: Witness, world: World, cause: Cause) -> Cause:
+    """Withdraw a healthy verdict if a pod keeps logging an error, or if no Service of a workload reaches it."""
+    is_namespace, pods = cause.about.startswith("namespace/"), _pods_of(world, cause.about)
+    if not cause.healthy and not is_namespace:
+        return cause
+    noisy = tuple(
+        Cause(f"pod/{it.line.pod}", f"is ready, but {_NOISY}") for it in witness.lasting_errors(pods)
+    )
+    if is_namespace:
+        says = _HAS_PROBLEMS if cause.healthy else cause.says
+        return replace(cause, says=says, because=cause.because + noisy, healthy=False) if noisy else cause
+    if broken := _unreachable(world, cause.about, pods):
+        return replace(
+            cause, says=f"{cause.says}, but its Service has a problem", because=broken, healthy=False
+        )
+    who = "it" if cause.about.startswith("pod/") or not noisy else noisy[0].about
+    return replace(cause, says=f"{cause.says}, but {who} {_NOISY}", healthy=False) if noisy else cause
+
+
+def _unreachable(world: World, about: str, pods: list[Object]) -> tuple[Cause, ...]:
+    """Explain the Services of a workload, if all of them fail."""
+    if not about.startswith(("deployment/", "statefulset/", "daemonset/")):
+        return ()
+    try:
+        own = (it for it in world.all("services") if any(selects(it, pod) for pod in pods))
+        found = tuple(services.explain(world, each) for each in own)
+    except CannotSee:
+        return ()
+    return () if any(each.healthy for each in found) else found
 
 
 def not_checked(cause: Cause) -> str:

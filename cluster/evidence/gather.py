@@ -17,13 +17,14 @@ from itertools import chain, islice
 import orjson
 
 from cluster.client import ClusterClient
-from cluster.evidence import edits, log_lines, statuses
+from cluster.evidence import edits, log_lines, routes, statuses
 from cluster.evidence.log_lines import Logged, Quote
+from cluster.evidence.statuses import workload
 from cluster.log_view import sources
 from cluster.past.history_text import printable
 from cluster.why import pods as pod_rules
-from cluster.why.containers import failing
-from cluster.why.world import event_time_s
+from cluster.why.containers import failing, given
+from cluster.why.world import CannotSee, World, event_time_s
 from component_base.program.redaction import redacted
 from control_plane.api import meta
 from control_plane.api.meta import Object
@@ -38,15 +39,19 @@ _MAX_OBJECTS = 2000  # of each kind
 _MAX_WORKLOADS, _MAX_PODS, _MAX_LOG_FILES, _TAIL_LINES = 8, 4, 6, 2000  # each within the one before
 _MAX_READ_CHARS, _MAX_QUOTED_CHARS = 4000, 240
 _OF_A_KIND, _MAX_QUOTES, _MAX_LINES = 2, 3, 10
+_MAX_HOPS = 2  # how far the Services that pods name are followed
 _LATELY_S = 120.0  # how far back the log of a pod counts that seems to work
 _BEFORE_UNREADY_S = 30.0  # a probe takes that long to fail, by default
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
+_FIELDS = {"events": "type%3DWarning", "secrets": "type!%3Dhelm.sh/release.v1"}
+_Calls = list[tuple[Object, Object]]  # pods, and Services that they name
 
 
 class Witness:
     """One namespace at one moment. Each source is read once, when it is first needed."""
 
-    def __init__(self, client: ClusterClient, namespace: str) -> None:
+    def __init__(self, client: ClusterClient, namespace: str, world: World | None = None) -> None:
+        self._world = world
         self._client, self._namespace, self.now_s = client, namespace, time.time()
         self._lists: dict[str, list[Object] | None] = {}
         self._logs: dict[str, list[Logged]] = {}
@@ -57,28 +62,35 @@ class Witness:
 
     def of_failure(self, pods: Sequence[Object], printed: str = "") -> list[str]:
         """Word the evidence about pods that do not do their job, except for what the text `printed` has."""
-        since_s, words = self.now_s - RECENT_S, self._words_of(pods)
+        since_s, calls = self.now_s - RECENT_S, self._calls(pods)
+        callees = [it for it in self.pods if any(selects(service, it) for _, service in calls)]
+        quotes = list(self._quotes(self._of_failing(pods), printed))
+        errors = (it for it in self._lately([*callees, *self._callers(pods)]) if it.weight)
         return _shortened(
             self._restarts([] if "restarted" in printed else pods, since_s),
-            self._quotes(self._of_failing(pods), printed),
-            self._edits(pods, words),
-            self._of_callees(pods, words, printed),
+            quotes,
+            islice(self._routes(pods, calls, " ".join(quotes), printed), _MAX_QUOTES),
+            self._edits([*pods, *callees], self._words_of(pods) | {meta.name_of(it) for _, it in calls}),
+            self._newlines([*pods, *callees] if "newline" not in printed else []),
+            self._quotes(errors, printed, _OF_A_KIND),
             self._events(pods, since_s, printed),
-            self._connections(pods),
+            self._connections([*pods, *callees]),
         )
 
     def of_health(self, pods: Sequence[Object], printed: str = "") -> list[str]:
-        """Word what speaks against pods that seem to work: recent restarts and errors, with their context."""
-        restarts = self._restarts([] if "restarted" in printed else pods, self.now_s - _LATELY_S)
-        found = _shortened(
-            restarts, self._quotes((it for it in self._lately(pods) if it.weight > 1), printed)
-        )
-        if not found:
-            return []
-        words = self._words_of(pods)
+        """Word what speaks against pods that seem to work: recent restarts, and their and their callers' errors."""
+        errors = [it for it in self._lately(pods) if it.weight > 1]
         return _shortened(
-            found, self._edits(pods, words), self._of_callees(pods, words, printed), self._connections(pods)
+            self._restarts([] if "restarted" in printed else pods, self.now_s - _LATELY_S),
+            self._quotes([*errors, *self.lasting_errors(self._callers(pods))], printed),
+            islice(self._routes(pods, self._calls(pods), "", printed), _MAX_QUOTES),
+            self._edits(pods, self._words_of(pods)) if errors else (),
         )
+
+    def lasting_errors(self, pods: Sequence[Object]) -> list[Quote]:
+        """Return, for each workload of these pods that has one, an error that it logs again and again."""
+        logs = map(self.log, _by_workload(it for it in pods if meta.condition_is_true(it, "Ready")))
+        return [found for it in logs if (found := log_lines.lasting(it, self.now_s - _LATELY_S, self.now_s))]
 
     def since(self, began_s: float) -> list[str]:
         """Word what is new in the whole namespace since a moment at which all worked."""
@@ -118,6 +130,7 @@ class Witness:
     def quoted(self, text: str) -> str:
         """Make a line of a log or event fit to print. Errors end with their reason, so the middle is cut."""
         text, half = printable(" ".join(self.masked(text).split())), _MAX_QUOTED_CHARS // 2
+        text = text if len(text) <= _MAX_QUOTED_CHARS else log_lines.without_routine_fields(text)
         return text if len(text) <= _MAX_QUOTED_CHARS else f"{text[:half]}…{text[-half:]}"
 
     @cached_property
@@ -143,7 +156,7 @@ class Witness:
             ready = meta.condition(pod, "Ready") or {}
             worked_s = (meta.parse_time(ready.get("lastTransitionTime")) or 0) - _BEFORE_UNREADY_S
             lines = self.log([pod])
-            siblings = [it for it in self.pods if _workload(it) == _workload(pod) and pod_rules.is_well(it)]
+            siblings = [it for it in self.pods if workload(it) == workload(pod) and pod_rules.is_well(it)]
             before = [*(it for it in lines if it.at_s < worked_s), *self.log(siblings)]
             found += log_lines.telling([it for it in lines if it.at_s >= worked_s] or lines[-1:], before)
         return [each for each in found if each.weight] or found[:_OF_A_KIND]
@@ -161,13 +174,28 @@ class Witness:
     def _of_former(self, pods: Sequence[Object], began_s: float) -> Iterator[Logged]:
         """Yield what the pods of this workload that are gone had logged before a moment."""
         present = set(map(meta.uid_of, self.pods))
-        found = sources.pods(self._client.home, f"{self._namespace}_{_workload(pods[0])}-*_*")
+        found = sources.pods(self._client.home, f"{self._namespace}_{workload(pods[0])}-*_*")
         for each in islice((it for it in found if it.uid not in present), _MAX_PODS):
             yield from (it for it in _read(each) if it.at_s < began_s)
 
-    def _of_callees(self, pods: Sequence[Object], words: set[str], printed: str) -> Iterator[str]:
-        errors = (it for it in self._lately(self._named(words, pods)) if it.weight)
-        return self._quotes(errors, printed, _OF_A_KIND)
+    def _routes(self, pods: Sequence[Object], calls: _Calls, quoted: str, printed: str) -> Iterator[str]:
+        if self._world is None:
+            return
+        with suppress(CannotSee):
+            firsts = [] if "DNS" in printed else [own[0] for own in _by_workload(pods)]
+            unsaid = [each for each in calls if f"service/{meta.name_of(each[1])}" not in printed]
+            yield from routes.obstacles(self._world, firsts, unsaid)
+            yield from routes.addresses(self._world, quoted)
+
+    def _newlines(self, pods: Sequence[Object]) -> Iterable[str]:
+        """Name a one-line value of a Secret that ends with a newline, which the mask hides from the reader."""
+        found = (
+            f"the value {key} of secret/{meta.name_of(secret)} ends with a newline"
+            for secret in self._used("secrets", pods)
+            for key, value in environment.data_of("Secret", secret).items()
+            if re.fullmatch(r"\S+\r?\n", value)
+        )
+        return islice(found, 1)
 
     def _quotes(self, quotes: Iterable[Quote], printed: str = "", most: int = _MAX_QUOTES) -> Iterator[str]:
         shown = log_lines.shape(printed)
@@ -180,7 +208,7 @@ class Witness:
             yield f"{'new in' if is_new else 'in'} the log of pod/{line.pod} ({often}): {self.quoted(line.text)}"
 
     def _events(self, pods: Sequence[Object], since_s: float, printed: str = "") -> Iterator[str]:
-        found = statuses.warnings(self._listed("events", "type%3DWarning") or (), pods, since_s)
+        found = statuses.warnings(self._listed("events") or (), pods, since_s)
         shown = log_lines.shape(printed)
         unsaid = (it for it in found if log_lines.shape(it.get("message") or "") not in shown)
         for each in islice(unsaid, _OF_A_KIND):
@@ -209,11 +237,10 @@ class Witness:
 
     # ---- sources
 
-    def _listed(self, resource: str, fields: str = "") -> list[Object] | None:
+    def _listed(self, resource: str) -> list[Object] | None:
         if resource not in self._lists:
-            path = (
-                f"/api/v1/namespaces/{self._namespace}/{resource}?limit={_MAX_OBJECTS}&fieldSelector={fields}"
-            )
+            query = f"limit={_MAX_OBJECTS}&fieldSelector={_FIELDS.get(resource, '')}"
+            path = f"/api/v1/namespaces/{self._namespace}/{resource}?{query}"
             found, _ = self._client.api(path)
             is_cut = found and resource == "secrets" and meta.nested(found, "metadata", "continue")
             self._lists[resource] = found["items"] if found and not is_cut else None
@@ -222,7 +249,7 @@ class Witness:
     @cached_property
     def _secrets(self) -> set[str] | None:
         """The values of the Secrets, also those before a recent edit: plain, line by line, and as base64."""
-        if (found := self._listed("secrets", "type!%3Dhelm.sh/release.v1")) is None:
+        if (found := self._listed("secrets")) is None:
             return None
         with suppress(*edits.UNREADABLE):
             found = [
@@ -237,21 +264,41 @@ class Witness:
         """Return the names that these pods have or mention, and those of the Services that select them."""
         firsts = [own[0] for own in _by_workload(pods)]
         texts = [orjson.dumps(each["spec"]["containers"]).decode() for each in firsts]
+        texts += [
+            value for it in self._used("configmaps", firsts) for value in (it.get("data") or {}).values()
+        ]
         texts += [line.text for each in firsts for line in self.log([each])]
         own = (
             meta.name_of(it)
             for it in self._listed("services") or ()
             if any(selects(it, pod) for pod in firsts)
         )
-        return {*re.findall(r"[a-z][a-z0-9-]*", " ".join(texts)), *map(_workload, firsts), *own}
+        return {*re.findall(r"[a-z][a-z0-9-]*", " ".join(texts).lower()), *map(workload, firsts), *own}
 
-    def _named(self, words: set[str], but: Sequence[Object]) -> list[Object]:
-        """List the pods of other workloads behind the Services with these names."""
-        services = [each for each in self._listed("services") or () if meta.name_of(each) in words]
-        own = set(map(_workload, but))
-        return [
-            it for it in self.pods if _workload(it) not in own and any(selects(each, it) for each in services)
-        ]
+    def _used(self, resource: str, pods: Sequence[Object]) -> list[Object]:
+        """List the ConfigMaps or Secrets that these pods use."""
+        names = {name for pod in pods for kind, name in given.references(pod) if kind == resource}
+        return [it for it in self._listed(resource) or () if meta.name_of(it) in names] if names else []
+
+    def _calls(self, pods: Sequence[Object]) -> _Calls:
+        """Pair each workload's first pod with the other Services that it names, and so on for their pods."""
+        calls: _Calls = []
+        left = [it for it in self._listed("services") or () if not any(selects(it, pod) for pod in pods)]
+        for _ in range(_MAX_HOPS):
+            words = [(own[0], self._words_of(own)) for own in _by_workload(pods)]
+            new = [(pod, it) for pod, own in words for it in left if meta.name_of(it) in own][:_MAX_WORKLOADS]
+            calls += new
+            pods = [it for it in self.pods if any(selects(service, it) for _, service in new)]
+            left = [it for it in left if not any(selects(it, pod) for pod in pods)]
+        return calls
+
+    def _callers(self, pods: Sequence[Object]) -> list[Object]:
+        """List the pods of other workloads that name a Service of these."""
+        services = self._listed("services") or ()
+        names = {meta.name_of(it) for it in services if any(selects(it, pod) for pod in pods)}
+        own = set(map(workload, pods))
+        others = _by_workload(it for it in self.pods if workload(it) not in own) if names else []
+        return [pod for each in others if names & self._words_of(each) for pod in each]
 
     def _pid_of(self, pod: Object) -> int:
         for each in failing.statuses(pod):
@@ -269,16 +316,11 @@ def _shortened(*kinds: Iterable[str]) -> list[str]:
     return list(dict.fromkeys(filter(None, chain(*kinds))))[:_MAX_LINES]
 
 
-def _workload(pod: Object) -> str:
-    name: str = (meta.controller_of(pod) or pod["metadata"]).get("name", "")
-    return name.removesuffix(f"-{meta.labels(pod).get('pod-template-hash')}")
-
-
 def _by_workload(pods: Iterable[Object]) -> list[list[Object]]:
     """Group pods. Those that fail come first, and those that are being deleted last."""
     found: dict[str, list[Object]] = {}
     for each in sorted(pods, key=lambda pod: (meta.is_deleting(pod), pod_rules.is_well(pod))):
-        found.setdefault(_workload(each), []).append(each)
+        found.setdefault(workload(each), []).append(each)
     return list(found.values())[:_MAX_WORKLOADS]
 
 

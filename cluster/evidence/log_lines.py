@@ -20,6 +20,17 @@ _BAD_STATUS = re.compile(r'(?:" |(?i:status|code)\W{1,3})([45]\d\d)\b')
 _FRAME = re.compile(
     r"\s{2,}|\t|\W*$|Traceback \(|goroutine \d|During handling|The above exception|Exception occurred"
 )
+_NO_ERRORS = re.compile(
+    r"(?i)\b(0|no|without) (err|fail)\w*|\b\w*(err|fail)\w*\W{1,3}(0|none|null|nil|false)\b(?!\.)"
+)
+_LEVEL = re.compile(
+    r"(?i)\b(?:(trace|debug|info|note|notice)|warn|warning|err|error|fatal|crit|critical)\b|^(I)\d{4} "
+)
+_ROUTINE_FIELD = re.compile(
+    r'"?\b(ts|time|timestamp|\w+_time|caller|source|logger)("\s*:\s*|=)("[^"]*"|[^\s,{}]+)[, ]*'
+)
+_LASTING_S = 15.0  # less may be a wait for a server that starts
+_FLOOD = 500  # so many lines last too, since only the end of a log is read
 _LEAST_REGULAR = 5  # lines of one shape, over at least _REGULAR_SPAN_S
 _REGULAR_SPAN_S, _SILENT_GAPS = 2.0, 4
 
@@ -36,7 +47,7 @@ class Quote(NamedTuple):
     line: Logged
     times: int
     is_new: bool
-    weight: int  # 2 for an error in words, 1 for a status of HTTP that is one, and else 0
+    weight: int  # 2 for an error in words, 1 for one at the level info or a bad status of HTTP, and else 0
 
 
 def shape(text: str) -> str:
@@ -55,6 +66,22 @@ def telling(now: Sequence[Logged], before: Sequence[Logged]) -> list[Quote]:
     return sorted(
         found, key=lambda it: (it.is_new and it.weight, it.weight, it.is_new, it.line.at_s), reverse=True
     )
+
+
+def lasting(lines: Sequence[Logged], since_s: float, now_s: float) -> Quote | None:
+    """Find an error that has come regularly since then, and has not stopped."""
+    for own in _by_shape(each for each in lines if each.at_s >= since_s).values():
+        span_s, last = own[-1].at_s - own[0].at_s, own[-1]
+        is_regular = len(own) >= _LEAST_REGULAR and (span_s >= _LASTING_S or len(own) >= _FLOOD)
+        is_error = _weight(last.text) > 1 or any(it.startswith("5") for it in _BAD_STATUS.findall(last.text))
+        if is_regular and is_error and now_s - last.at_s <= _SILENT_GAPS * span_s / len(own) + 1:
+            return Quote(last, len(own), False, 2)
+    return None
+
+
+def without_routine_fields(text: str) -> str:
+    """Drop the times and the places in the source from a line of JSON or logfmt."""
+    return _ROUTINE_FIELD.sub("", text)
 
 
 def stopped(lines: Sequence[Logged], fault_s: float, back_s: float, now_s: float) -> Quote | None:
@@ -79,4 +106,7 @@ def _by_shape(lines: Iterable[Logged]) -> dict[str, list[Logged]]:
 
 
 def _weight(text: str) -> int:
-    return 2 if _ERROR.search(text) else int(bool(_BAD_STATUS.search(text)))
+    if not _ERROR.search(_NO_ERRORS.sub("", text)):
+        return int(bool(_BAD_STATUS.search(text)))
+    level = _LEVEL.search(text)
+    return 1 if level and any(level.groups()) else 2

@@ -66,12 +66,21 @@ def connections(pod: Object, sockets: Sequence[TcpSocket], names: Mapping[str, s
     if waiting := sum(each.unread for each in listeners):
         parts.append(f"has not accepted {counted(waiting, 'waiting connection')}")
     ports = {each.port for each in listeners}
+    served = (each for each in sockets if each.state == listening.ESTABLISHED and each.port in ports)
+    for peer, count in Counter(names.get(each.peer, each.peer) for each in served).most_common(1):
+        parts += [f"has {count} connections from {peer}"] if count > 1 else []
     for state, verb in _STATES.items():
         calls = (each for each in sockets if each.state == state and each.port not in ports)
         peers = Counter(f"{names.get(each.peer, each.peer)}:{each.peer_port}" for each in calls)
         if named := [f"{peer} ({count} times)" if count > 1 else peer for peer, count in peers.most_common()]:
             parts.append(f"{verb} {some(named, _MAX_NAMED)}")
     return f"pod/{meta.name_of(pod)} {', and '.join(parts)}" if parts else ""
+
+
+def workload(pod: Object) -> str:
+    """Return the name of a pod's Deployment or other controller, or else its own."""
+    name: str = (meta.controller_of(pod) or pod["metadata"]).get("name", "")
+    return name.removesuffix(f"-{meta.labels(pod).get('pod-template-hash')}")
 
 
 def ago(at_s: float, now_s: float) -> str:

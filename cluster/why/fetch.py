@@ -116,8 +116,8 @@ async def fetch(home: Home, config: KubeConfig, namespace: str, at_s: float | No
 async def _around_failures(
     client: Client, objects: dict[str, list[Object]], namespace: str, *, reads_secrets: bool
 ) -> dict[str, list[Object]]:
-    """Fetch what the rules of `containers/` need, if a container fails. What may not be read is left out, and those
-    rules then say less."""
+    """Fetch what the rules of `containers/` need, if a container fails or a NetworkPolicy may be in the way. What
+    may not be read is left out, and those rules then say less."""
     unwell = [each for each in objects.get("pods", ()) if failing.statuses(each) and not pods.is_well(each)]
     found: dict[str, list[Object]] = {}
 
@@ -133,7 +133,7 @@ async def _around_failures(
             one = await client.get(gvr.SECRETS if resource == "secrets" else gvr.CONFIGMAPS, name, within)
             found.setdefault(resource, []).append(one)
 
-    if not unwell:
+    if not unwell and not objects.get("networkpolicies"):
         return found
     used = dict.fromkeys((meta.namespace_of(pod), *each) for pod in unwell for each in given.references(pod))
     wanted = [each for each in used if each[2] and (reads_secrets or each[1] != "secrets")]

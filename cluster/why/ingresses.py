@@ -132,7 +132,8 @@ def _problems(world: World, ingress: Object) -> Iterator[Cause]:
         used = [each for each in ports if port in (each["port"], each.get("name"))]
         service = {**service, "spec": {**service["spec"], "ports": used}}
         if not used:
-            known = ", ".join(str(each["port"]) for each in ports) or "none"
+            named = (f"{it['port']} ({it['name']})" if it.get("name") else str(it["port"]) for it in ports)
+            known = ", ".join(named) or "none"
             step = f"correct the port in ingress/{meta.name_of(ingress)}"
             yield Cause(f"service/{name}", f"has no port {port}; it has {known}", do=(step,))
         elif not (found := services.explain(world, service)).healthy:

@@ -339,12 +339,14 @@ def _explain_failing_probes(world: World, pod: Object) -> Iterator[Cause]:
             says = f"is not ready: the {kind} probe of {name} cannot be run"
             yield Cause(_pod_reference(pod), says, (message,), do=(f"correct the {kind} probe",))
             continue
-        facts = (message,) if message else (f"the {kind} probe has not succeeded yet",)
+        result, facts = ("fails", (message,)) if message else ("has not succeeded yet", ())
         step = (
             f"look for the reason in the log: kubectl -n {meta.namespace_of(pod)} logs "
             f"{meta.name_of(pod)} -c {name}"
         )
-        yield Cause(_pod_reference(pod), f"is not ready: the {kind} probe of {name} fails", facts, do=(step,))
+        yield Cause(
+            _pod_reference(pod), f"is not ready: the {kind} probe of {name} {result}", facts, do=(step,)
+        )
 
 
 def _starting_or_ready(world: World, pod: Object) -> Cause:

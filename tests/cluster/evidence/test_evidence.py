@@ -14,6 +14,7 @@ from cluster.evidence.gather import Witness
 from cluster.evidence.log_lines import Logged
 from cluster.home import Home
 from cluster.why import render, target
+from cluster.why.cause import Cause
 from cluster.why.world import World
 from control_plane.journal import Change, Kind, Reference
 from node.network import listening
@@ -144,7 +145,71 @@ def test_an_edit_after_a_containers_start_says_so():
     (line,) = edits.described(
         [change("secrets", "login", None, secret("a"), Kind.ADDED)], [running], set(), NOW_S
     )
-    assert line == "ann (kubectl) created secrets/login 40 s ago, after the start of pod/p, which uses it"
+    assert line == (
+        "ann (kubectl) created secrets/login 40 s ago, after the start of pod/p, "
+        "which took variables from it at that start"
+    )
+
+
+@pytest.mark.parametrize(("part", "ending"), [("", "mounts it"), ("a", "by subPath and so gets no updates")])
+def test_an_edit_says_whether_it_reaches_a_mount(part, ending):
+    spec = {
+        "volumes": [{"name": "v", "configMap": {"name": "m"}}],
+        "containers": [{"name": "c", "volumeMounts": [{"name": "v", "subPath": part}]}],
+    }
+    running = pod(spec=spec, status=containers({"state": {"running": {"startedAt": ago(90)}}}))
+    (line,) = edits.described([change("configmaps", "m", None, {}, Kind.ADDED)], [running], set(), NOW_S)
+    assert line.endswith(ending)
+
+
+def test_an_edit_of_rights_matters_only_to_a_pod_that_is_refused():
+    edit = change("roles", "hook", {}, None, Kind.DELETED)
+    assert [len([*edits.described([edit], [], {word}, NOW_S)]) for word in ("fine", "forbidden")] == [0, 1]
+
+
+@pytest.mark.parametrize(
+    ("text", "ages_s", "is_healthy"),
+    [
+        ("ERROR no answer", range(40, 0, -3), False),
+        ('"GET /" 502', range(40, 0, -3), False),
+        ("ERROR no answer", range(90, 30, -3), True),
+        ("ERROR no answer", range(9, 0, -1), True),
+        ("INFO cache entry not found", range(40, 0, -3), True),
+        ("done, errors=0", range(40, 0, -3), True),
+        ('"GET /favicon.ico" 404', range(40, 0, -3), True),
+    ],
+)
+def test_a_ready_pod_that_keeps_logging_an_error_is_not_healthy(shop, text, ages_s, is_healthy):
+    web = shop.add(pod("web"), *((each, text) for each in ages_s))
+    objects = {"pods": [web], "nodes": [node()], "namespaces": [obj("default")]}
+    for within, about in (("default", "pod/web"), ("default", "namespace/default"), ("", "the cluster")):
+        found = explained.with_evidence(shop, World(within, objects, NOW_S), Cause(about, "is", healthy=True))
+        assert found.healthy is is_healthy
+        assert is_healthy or render.text(found).count(text) == 1
+
+
+def test_services_are_followed_from_pod_to_pod_and_addresses_are_named(shop):
+    web = shop.add(pod("web", spec=USES), (3, "error: 10.244.2.9:80 and 10.96.0.7:80 are silent"))
+    web["status"]["podIP"] = "10.244.1.2"
+    shop.add(pod("db-0", labels={"app": "db"}), (8, "asking disk"))
+    shop.objects["secrets"] = [secret("typed-by-echo\n")]
+    shop.objects["services"] = [
+        obj(name, spec={"selector": {"app": name}, "clusterIP": f"10.96.0.{number}"})
+        for number, name in enumerate(("db", "disk", "unnamed"), 7)
+    ]
+    witness = Witness(shop, "default", World("default", shop.objects, NOW_S))
+    _, service, *others = witness.of_failure([web], "service/db")
+    assert service.startswith("service/disk, which pod/db-0 names, selects app=disk: no pod has that")
+    assert others == [
+        "no pod of this namespace has the address 10.244.2.9 now",
+        "10.96.0.7 is the address of service/db",
+        "the value password of secret/login ends with a newline",
+    ]
+
+
+def test_a_long_line_loses_its_times_before_its_message(shop):
+    line = f'level=error ts={"1" * 120} msg="what counts" caller={"a" * 120} key=b'
+    assert shop.witness().quoted(line) == 'level=error msg="what counts" key=b'
 
 
 def test_a_former_leaders_name_is_found_where_it_is_written_anew(shop):

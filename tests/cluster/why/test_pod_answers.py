@@ -250,7 +250,7 @@ FINE = {"name": "a", "state": RUNS, "ready": True}
             },
             {},
             (
-                "pod/p is not ready: the startup probe of c fails; the startup probe has not succeeded yet "
+                "pod/p is not ready: the startup probe of c has not succeeded yet "
                 "→ look for the reason in the log: kubectl -n default logs p -c c"
             ),
         ),

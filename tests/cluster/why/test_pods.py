@@ -198,7 +198,7 @@ PODS = [
     ),
     pytest.param(
         {"pods": [pod(spec=PROBED, status=containers({"state": {"running": {}}, "started": False}))]},
-        "the startup probe of c fails the startup probe has not succeeded yet",
+        "the startup probe of c has not succeeded yet",
         "logs",
         id="startup probe",
     ),
