@@ -65,7 +65,7 @@ def described(
         for reference in given.references(pod):
             users.setdefault(reference, []).append(pod)
     general, seen = _OF_THE_NAMESPACE + (_OF_RIGHTS if words & _REFUSALS else ()), set()
-    for each in changes:
+    for each in sorted(changes, key=lambda it: (it.object.resource, it.object.name) not in users):
         resource, name = key = each.object.resource, each.object.name
         matters = key in users or resource in general or name in words
         later = next(filter(None, (_after_start(it, each) for it in users.get(key, ()))), "")

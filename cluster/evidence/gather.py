@@ -41,6 +41,7 @@ _MAX_READ_CHARS, _MAX_QUOTED_CHARS = 4000, 240
 _OF_A_KIND, _MAX_QUOTES, _MAX_LINES = 2, 3, 10
 _MAX_HOPS = 2  # how far the Services that pods name are followed
 _LATELY_S = 120.0  # how far back the log of a pod counts that seems to work
+_MEANWHILE_S = 45.0  # and that of its neighbours
 _BEFORE_UNREADY_S = 30.0  # a probe takes that long to fail, by default
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 _FIELDS = {"events": "type%3DWarning", "secrets": "type!%3Dhelm.sh/release.v1"}
@@ -65,7 +66,8 @@ class Witness:
         since_s, calls = self.now_s - RECENT_S, self._calls(pods)
         callees = [it for it in self.pods if any(selects(service, it) for _, service in calls)]
         quotes = list(self._quotes(self._of_failing(pods), printed))
-        errors = (it for it in self._lately([*callees, *self._callers(pods)]) if it.weight)
+        around = self._lately([*callees, *self._callers(pods)], 1)
+        errors = (it for it in around if it.weight and it.line.at_s > self.now_s - _MEANWHILE_S)
         return _shortened(
             self._restarts([] if "restarted" in printed else pods, since_s),
             quotes,
@@ -159,16 +161,17 @@ class Witness:
             siblings = [it for it in self.pods if workload(it) == workload(pod) and pod_rules.is_well(it)]
             before = [*(it for it in lines if it.at_s < worked_s), *self.log(siblings)]
             found += log_lines.telling([it for it in lines if it.at_s >= worked_s] or lines[-1:], before)
-        return [each for each in found if each.weight] or found[:_OF_A_KIND]
+        worst = max((each.weight for each in found), default=0)
+        return [each for each in found if each.weight == worst] if worst else found[:_OF_A_KIND]
 
-    def _lately(self, pods: Sequence[Object]) -> list[Quote]:
+    def _lately(self, pods: Sequence[Object], most: int = _OF_A_KIND) -> list[Quote]:
         found, since_s = [], self.now_s - _LATELY_S
         for lines in map(self.log, _by_workload(pods)):
             now, before = (
                 [it for it in lines if it.at_s >= since_s],
                 [it for it in lines if it.at_s < since_s],
             )
-            found += log_lines.telling(now, before)[:_OF_A_KIND]
+            found += log_lines.telling(now, before)[:most]
         return found
 
     def _of_former(self, pods: Sequence[Object], began_s: float) -> Iterator[Logged]:
@@ -190,7 +193,7 @@ class Witness:
     def _newlines(self, pods: Sequence[Object]) -> Iterable[str]:
         """Name a one-line value of a Secret that ends with a newline, which the mask hides from the reader."""
         found = (
-            f"the value {key} of secret/{meta.name_of(secret)} ends with a newline"
+            f"in secret/{meta.name_of(secret)}, data.{key} ends with a newline"
             for secret in self._used("secrets", pods)
             for key, value in environment.data_of("Secret", secret).items()
             if re.fullmatch(r"\S+\r?\n", value)

@@ -32,7 +32,7 @@ def closed(world: World, service: Object, pods: Sequence[Object]) -> Cause | Non
                 says = f"routes to port {port.port} of pod/{meta.name_of(pod)}, which nobody may reach"
                 step = f"kubectl -n {meta.namespace_of(pod)} describe {names.split(', ')[0]}"
                 step += f", and open port {port.port} to clients"
-                fact = f"selected by {names}: none of them opens this port"
+                fact = f"selected by {names}: none of them opens this port for {port.protocol}"
                 return Cause(f"service/{meta.name_of(service)}", says, (fact,), do=(step,))
     return None
 

@@ -203,7 +203,7 @@ def test_services_are_followed_from_pod_to_pod_and_addresses_are_named(shop):
     assert others == [
         "no pod of this namespace has the address 10.244.2.9 now",
         "10.96.0.7 is the address of service/db",
-        "the value password of secret/login ends with a newline",
+        "in secret/login, data.password ends with a newline",
     ]
 
 
