@@ -145,14 +145,15 @@ def checks(workload: Object, services: list[Object], is_strict: bool = True) -> 
 
 def for_users(workload: Object, services: list[Object]) -> list[Object]:
     """List the Services of a workload, without those that are for its peers or only for monitoring."""
-    return [
+    found = [
         each
         for each in services
         if leads_to(each, workload)
-        and not each["spec"].get("publishNotReadyAddresses")
         and _ports_for_users(each)
         and not meta.name_of(each).endswith(("-metrics", "-metrics-service"))
     ]
+    of_ready = [each for each in found if not each["spec"].get("publishNotReadyAddresses")]
+    return of_ready or [each for each in found if each["spec"].get("clusterIP") != "None"]
 
 
 def _ports_for_users(service: Object) -> list[Object]:

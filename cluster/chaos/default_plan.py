@@ -97,6 +97,15 @@ class Target:
             found.append(
                 f"the work of {names}, beyond being ready and passing the checks; give a test after --"
             )
+            served = [each for name, each in self.workloads.items() if name not in self.stores]
+            own = {
+                f"service/{meta.name_of(it)}"
+                for it in self._services
+                for each in served
+                if aim.leads_to(it, each)
+            }
+            if left := own - {each.subject for each in plan.checks}:
+                found.append(f"{some(sorted(left), _MAX_NAMED)}, which no check names")
         if not any(each.is_invariant for each in plan.checks):
             found.append("whether data was lost, or work was done twice; give an --invariant")
         listed = partial(aim.listed, self._client, PODS, self.namespace)

@@ -43,6 +43,7 @@ class Drain:
         self.evicted: list[str] = []
         self.left: list[str] = []  # the pods at which it gave up
         self.blocking_budget = ""  # it allows no eviction although all its pods are healthy
+        self.refusal = ""  # what the API server answered to the last eviction that failed
         entry = strike.entry
         self._namespace = entry.namespace if entry.hosting else ""
         self._selector = aim.selector(client, entry.hosting, entry.namespace) if entry.hosting else ""
@@ -63,6 +64,11 @@ class Drain:
             self.end()
             if self.left:
                 return
+
+    @property
+    def has_several_budgets(self) -> bool:
+        """Tell whether an eviction was refused for overlapping budgets, which no waiting changes."""
+        return "more than one PodDisruptionBudget" in self.refusal
 
     def end(self) -> None:
         """End the drain by asking the supervisor to release the fault's lease, so that the nodes are uncordoned."""
@@ -121,7 +127,7 @@ class Drain:
                 open_s = time.monotonic()
             elif time.monotonic() - open_s >= _BLOCKED_AFTER_S:
                 self.blocking_budget = budget
-            if self.blocking_budget or not self._is_still_in_force(end_s):
+            if self.blocking_budget or self.has_several_budgets or not self._is_still_in_force(end_s):
                 self.left = [f"pod/{meta.name_of(each)}" for each in pods]
                 return
             yield True
@@ -136,7 +142,9 @@ class Drain:
             "deleteOptions": {"preconditions": {"uid": meta.uid_of(pod)}},
         }
         status, why = self._try_api_write("POST", gvr.PODS.path(namespace, name, "eviction"), eviction)
-        if not why:
+        if why:
+            self.refusal = f"pod/{name}: {why.rstrip('.')}"
+        else:
             self.evicted.append(f"pod/{name} in {namespace}")
             self._owners.add(_namespace_and_owner(pod))
         return not why or status in (HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT)

@@ -50,5 +50,5 @@ def _has_files(client: ClusterClient, pod: meta.Object, volume: meta.Object) -> 
     node_root = client.home.nodes / client.spec.process_of(pod["spec"]["nodeName"])
     volumes = node_root / "pods" / meta.uid_of(pod) / "volumes" / EmptyDirVolume.directory
     with suppress(OSError):
-        return any((volumes / volume["name"]).iterdir())
+        return any(it.suffix not in (".pid", ".lock", ".sock") for it in (volumes / volume["name"]).iterdir())
     return False

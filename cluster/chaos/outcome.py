@@ -418,7 +418,8 @@ class Outcome:
         if not stopped:
             return "It stopped none of your pods; `balsa chaos deployment/NAME` aims at them."
         if self.verdicts and len(stopped) > 1:  # the rounds have named them
-            return f"It stopped {len(stopped)} pods."
+            count = sum(len(fault.stopped_pods) for each in self.rounds for fault in each.blows)
+            return f"It stopped a pod {count} times."
         return f"It stopped {some(list(stopped), _MAX_NAMED_PODS)}."
 
     def _check_outages(self) -> list[Felt]:

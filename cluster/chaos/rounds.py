@@ -22,7 +22,8 @@ from cluster.faults.kinds import KINDS
 from control_plane.client.client import Client
 from node.proxy import strict
 
-_LENIENT = "the service proxy passed over the silent node; kube-proxy uses its pods until it counts as failed"
+_REPAIRED = "the broken pods were replaced, so that the run can go on; the failures above include that time"
+_LENIENT = "Balsa's service proxy avoided the lost node at once; kube-proxy would use it until it is NotReady"
 
 
 class Rounds:
@@ -160,7 +161,7 @@ class Rounds:
             return not why
         with suppress(ClusterError):
             if all([await asyncio.to_thread(each.repair) for each in blamed]):
-                round_.remarks.append("the broken pods were replaced, so that the run can go on")
+                round_.remarks.append(_REPAIRED)
                 return not await self._recovery.until_well()
         return not why
 

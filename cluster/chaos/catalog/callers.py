@@ -126,7 +126,7 @@ class OutageOfDependency(FaultKind):
             self._note_broken(unused)
             return Finding(self._describe_unused(unused) + result)
         self._broken = [each.pod for each in self._observed_links()]
-        return Finding(f"{self.dependency} is back, but {why}")
+        return Finding(f"{self.dependency} is back, but this still fails: {why}")
 
     async def _quiet_worker(self) -> Finding | None:
         """Report workers that have stopped logging what they used to. Heartbeats keep their connections busy."""

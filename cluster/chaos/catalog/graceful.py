@@ -235,7 +235,8 @@ class Drain(_Graceful):
             text = f"the PodDisruptionBudget {budget} allows no eviction although all its pods are ready"
             return Finding(text, "Let it spare one pod, as maxUnavailable: 1 does.")
         if self.entry.hosting and self._drain.left:
-            return Finding(f"the drain gave up waiting to evict {self._drain.left[0]}", is_violation=False)
+            text = f"the drain could not evict {self._drain.refusal}"
+            return Finding(text, is_violation=self._drain.has_several_budgets)
         if self.entry.hosting:
             await self._await_replaced(self.entry.hosting, 0.0)  # the drain itself has waited for them
         return None

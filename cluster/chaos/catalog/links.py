@@ -149,7 +149,7 @@ class LinkCut(LinkFault, callers.OutageOfDependency):
     def evidence(self) -> list[str]:
         if not self._was_called:
             return super().evidence()
-        hung = f", and no request waited for {HANG_S:g} s" if self._requests else ""
+        hung = f", and no request took as long as {HANG_S:g} s" if self._requests else ""
         return [
             f"{callers.plain(self.entry.target)} called {self.dependency} meanwhile{hung}",
             *super().evidence(),

@@ -35,8 +35,13 @@ def test_the_check_of_a_workload(probe, selector, name):
 
 
 def test_a_service_for_peers_that_are_not_ready_is_not_requested():
-    (check,) = checks_of(PROBE, {"app": "web"}, publishNotReadyAddresses=True)
+    (check,) = checks_of(PROBE, {"app": "web"}, publishNotReadyAddresses=True, clusterIP="None")
     assert check.name == "deployment/web has a ready pod"
+
+
+def test_the_only_service_is_requested_even_if_it_has_pods_that_are_not_ready():
+    (check,) = checks_of(PROBE, {"app": "web"}, publishNotReadyAddresses=True)
+    assert check.name == "service/web port 80"
 
 
 @pytest.mark.parametrize(("address", "tolerate_s"), [("10.96.0.9", 0), ("None", 15)])

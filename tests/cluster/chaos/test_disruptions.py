@@ -57,6 +57,12 @@ def test_a_budget_that_allows_no_eviction_is_a_finding(web):
     assert web.balsa("chaos ls") == "no fault is in force\n"
 
 
+def test_an_eviction_that_two_budgets_forbid_is_a_finding(web):
+    web.answers[EVICTION] = (500, {"message": "This pod has more than one PodDisruptionBudget."})
+    web.clock.after(7, lambda: uncordon(web))
+    assert "✗ drain  the drain could not evict pod/a: This pod has more than one" in run(web, DRAIN)
+
+
 def test_a_drain_leaves_a_cordon_of_somebody_else_and_pods_that_cannot_move(web):
     web.put("nodes", "node-1", spec={"unschedulable": True})
     pod(web, "bare", metadata={})
