@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, suppress
 from datetime import datetime
 from functools import cached_property
-from itertools import chain, islice
+from itertools import chain, islice, product
 
 import orjson
 
@@ -25,6 +25,7 @@ from cluster.past.history_text import printable
 from cluster.why import pods as pod_rules
 from cluster.why.containers import failing, given
 from cluster.why.world import CannotSee, World, event_time_s
+from cluster.wording import some
 from component_base.program.redaction import redacted
 from control_plane.api import meta
 from control_plane.api.meta import Object
@@ -45,6 +46,7 @@ _MEANWHILE_S = 45.0  # and that of its neighbours
 _BEFORE_UNREADY_S = 30.0  # a probe takes that long to fail, by default
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 _FIELDS = {"events": "type%3DWarning", "secrets": "type!%3Dhelm.sh/release.v1"}
+_KEY_REFERENCES = (("secretKeyRef", "secrets"), ("configMapKeyRef", "configmaps"))
 _Calls = list[tuple[Object, Object]]  # pods, and Services that they name
 
 
@@ -66,7 +68,9 @@ class Witness:
         since_s, calls = self.now_s - RECENT_S, self._calls(pods)
         callees = [it for it in self.pods if any(selects(service, it) for _, service in calls)]
         quotes = list(self._quotes(self._of_failing(pods), printed))
-        around = self._lately([*callees, *self._callers(pods)], 1)
+        down = [it for it in callees if not pod_rules.is_well(it) and meta.name_of(it) not in printed]
+        last_words = (log_lines.telling(self.log(own[:1])[-1:], []) for own in _by_workload(down))
+        around = self._lately([*filter(pod_rules.is_well, callees), *self._callers(pods)], 1)
         errors = (it for it in around if it.weight and it.line.at_s > self.now_s - _MEANWHILE_S)
         return _shortened(
             self._restarts([] if "restarted" in printed else pods, since_s),
@@ -74,7 +78,9 @@ class Witness:
             islice(self._routes(pods, calls, " ".join(quotes), printed), _MAX_QUOTES),
             self._edits([*pods, *callees], self._words_of(pods) | {meta.name_of(it) for _, it in calls}),
             self._newlines([*pods, *callees] if "newline" not in printed else []),
-            self._quotes(errors, printed, _OF_A_KIND),
+            islice(self._unset(pods), 1),
+            self._restarts(down, since_s),
+            self._quotes(chain(*last_words, errors), printed, _OF_A_KIND),
             self._events(pods, since_s, printed),
             self._connections([*pods, *callees]),
         )
@@ -199,6 +205,25 @@ class Witness:
             if re.fullmatch(r"\S+\r?\n", value)
         )
         return islice(found, 1)
+
+    def _unset(self, pods: Sequence[Object]) -> Iterator[str]:
+        """Name the variables that are left out without an event, since their optional key is missing."""
+        variables = [
+            it
+            for own in _by_workload(pods)
+            for each in own[0]["spec"]["containers"]
+            for it in each.get("env") or ()
+        ]
+        for variable, (field, resource) in product(variables, _KEY_REFERENCES):
+            wanted = meta.nested(variable, "valueFrom", field, default={})
+            if wanted.get("optional") and (found := self._listed(resource)) is not None:
+                keys = [
+                    key for it in found if meta.name_of(it) == wanted["name"] for key in it.get("data") or ()
+                ]
+                if keys and wanted["key"] not in keys:
+                    source = f"{resource[:-1]}/{wanted['name']}"
+                    asked = f"the variable {variable['name']} is to come from the key {wanted['key']}"
+                    yield f"{asked}, but {source} has only {some(keys, _MAX_QUOTES)}"
 
     def _quotes(self, quotes: Iterable[Quote], printed: str = "", most: int = _MAX_QUOTES) -> Iterator[str]:
         shown = log_lines.shape(printed)

@@ -26,6 +26,8 @@ _NO_ERRORS = re.compile(
 _LEVEL = re.compile(
     r"(?i)\b(?:(trace|debug|info|note|notice)|warn|warning|err|error|fatal|crit|critical)\b|^(I)\d{4} "
 )
+# Servers log these as errors, though a TCP probe or a client's wrong path has caused them.
+_OF_A_CLIENT = re.compile(r"handshake error from .*\bEOF\b|No such file or directory\), client: ")
 _ROUTINE_FIELD = re.compile(
     r'"?\b(ts|time|timestamp|\w+_time|caller|source|logger)("\s*:\s*|=)("[^"]*"|[^\s,{}]+)[, ]*'
 )
@@ -109,4 +111,4 @@ def _weight(text: str) -> int:
     if not _ERROR.search(_NO_ERRORS.sub("", text)):
         return int(bool(_BAD_STATUS.search(text)))
     level = _LEVEL.search(text)
-    return 1 if level and any(level.groups()) else 2
+    return 1 if (level and any(level.groups())) or _OF_A_CLIENT.search(text) else 2

@@ -36,7 +36,7 @@ def _of_call(world: World, pod: Object, service: Object) -> Iterator[str]:
     if not found.healthy:
         yield "; ".join((f"{named} {found.says}", *found.facts[:1]))
     elif blocked := policies.against(world, pod, ports):
-        yield f"{named} leads to port {ports[0][1]}, which {blocked[1]} closes to that pod"
+        yield f"{blocked[1]} keeps pod/{meta.name_of(pod)} from port {ports[0][1]} of the pods of {found.about}"
     elif len(owners := sorted(set(map(workload, servers)))) > 1:
         yield f"{named} leads to the pods of several workloads: {some(owners, _MAX_NAMED)}"
 

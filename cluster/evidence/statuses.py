@@ -74,7 +74,8 @@ def connections(pod: Object, sockets: Sequence[TcpSocket], names: Mapping[str, s
         peers = Counter(f"{names.get(each.peer, each.peer)}:{each.peer_port}" for each in calls)
         if named := [f"{peer} ({count} times)" if count > 1 else peer for peer, count in peers.most_common()]:
             parts.append(f"{verb} {some(named, _MAX_NAMED)}")
-    return f"pod/{meta.name_of(pod)} {', and '.join(parts)}" if parts else ""
+    is_as_expected = len(parts) == len(places) == 1 and meta.condition_is_true(pod, "Ready")
+    return f"pod/{meta.name_of(pod)} {', and '.join(parts)}" if parts and not is_as_expected else ""
 
 
 def workload(pod: Object) -> str:

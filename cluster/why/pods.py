@@ -339,14 +339,11 @@ def _explain_failing_probes(world: World, pod: Object) -> Iterator[Cause]:
             says = f"is not ready: the {kind} probe of {name} cannot be run"
             yield Cause(_pod_reference(pod), says, (message,), do=(f"correct the {kind} probe",))
             continue
-        result, facts = ("fails", (message,)) if message else ("has not succeeded yet", ())
-        step = (
-            f"look for the reason in the log: kubectl -n {meta.namespace_of(pod)} logs "
-            f"{meta.name_of(pod)} -c {name}"
-        )
-        yield Cause(
-            _pod_reference(pod), f"is not ready: the {kind} probe of {name} {result}", facts, do=(step,)
-        )
+        facts = [f"{message} it printed nothing" if message.endswith(":") else message] if message else []
+        if killer := Failing(world, pod, container).killing_probe:
+            facts.append(f"its last run was killed because its {killer} probe failed")
+        says = f"is not ready: the {kind} probe of {name} {'fails' if message else 'has not succeeded yet'}"
+        yield Cause(_pod_reference(pod), says, tuple(facts), do=(_log_step(pod, name, {}),))
 
 
 def _starting_or_ready(world: World, pod: Object) -> Cause:

@@ -175,6 +175,7 @@ def test_an_edit_of_rights_matters_only_to_a_pod_that_is_refused():
         ("ERROR no answer", range(90, 30, -3), True),
         ("ERROR no answer", range(9, 0, -1), True),
         ("INFO cache entry not found", range(40, 0, -3), True),
+        ("TLS handshake error from 10.0.0.1:5: EOF", range(40, 0, -3), True),
         ("done, errors=0", range(40, 0, -3), True),
         ('"GET /favicon.ico" 404', range(40, 0, -3), True),
     ],
@@ -250,3 +251,23 @@ def test_a_line_with_a_status_is_recognised_inside_a_longer_text():
     line = "probe failed with statuscode: 503"
     assert log_lines.shape(line) in log_lines.shape(f"{line}\nnext: look")
     assert log_lines.shape(line) != log_lines.shape(line.replace("503", "404"))
+
+
+def test_a_crashing_server_that_a_pod_names_is_shown_with_its_last_words(shop):
+    web = shop.add(pod("web", spec=USES))
+    shop.add(
+        pod("db-0", labels={"app": "db"}, status=CRASHING), (8, "WARNING: this may fail"), (7, "bad file")
+    )
+    shop.objects["services"] = [obj("db", spec={"selector": {"app": "db"}})]
+    restarts, last_words = shop.witness().of_failure([web])
+    assert ("pod/db-0 was restarted" in restarts, last_words.endswith("bad file")) == (True, True)
+
+
+def test_an_optional_key_that_is_missing_is_named(shop):
+    source = {"secretKeyRef": {"name": "login", "key": "pw", "optional": True}}
+    web = shop.add(
+        pod("web", spec={"containers": [{"name": "c", "env": [{"name": "A", "valueFrom": source}]}]})
+    )
+    assert shop.witness().of_failure([web]) == [
+        "the variable A is to come from the key pw, but secret/login has only password"
+    ]

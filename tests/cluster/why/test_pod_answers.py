@@ -251,15 +251,15 @@ FINE = {"name": "a", "state": RUNS, "ready": True}
             {},
             (
                 "pod/p is not ready: the startup probe of c has not succeeded yet "
-                "→ look for the reason in the log: kubectl -n default logs p -c c"
+                "→ kubectl -n default logs p -c c"
             ),
         ),
         "not ready": (
             {"status": containers({"state": RUNS}), "spec": PROBED},
             events(("Unhealthy", "Liveness probe failed: 404"), ("Unhealthy", "Readiness probe failed: 500")),
             (
-                "pod/p is not ready: the readiness probe of c fails; Readiness probe failed: 500 → look for the "
-                "reason in the log: kubectl -n default logs p -c c"
+                "pod/p is not ready: the readiness probe of c fails; Readiness probe failed: 500 → "
+                "kubectl -n default logs p -c c"
             ),
         ),
         "no probe": (
