@@ -19,6 +19,8 @@ def permits(constraints: x509.NameConstraints, certificate: x509.Certificate) ->
     if not all(isinstance(each, _KNOWN) for each in (*permitted, *excluded)):
         return False
     for name in names_of(certificate):
+        if isinstance(name, x509.DNSName) and name.value.endswith("."):
+            return False  # as in Go; it would match no excluded subtree
         allowed = [each for each in permitted if type(each) is type(name)]
         if allowed and not any(_covers(each, name) for each in allowed):
             return False

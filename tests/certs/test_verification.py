@@ -12,6 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from cryptography.x509.oid import NameOID
 
 from certs.errors import Untrusted
+from certs.name_constraints import permits
 from certs.verification import MAX_SIGNATURES, ClientAuthorities
 from tests.certs.hierarchy import CLIENT, SERVER, Issued, issue
 
@@ -210,3 +211,16 @@ def test_names_that_an_authority_may_vouch_for(
 def test_an_empty_subject_is_no_name() -> None:
     limited = issue("limited", ROOT, ca=True, extensions=((x509.NameConstraints([TENANT], None), True),))
     assert verify(ROOT, issue("", limited, sans=(x509.DNSName("a.example"),)), limited)
+
+
+@pytest.mark.parametrize(
+    ("name", "is_permitted"),
+    [
+        (x509.DNSName("a.corp.example."), False),
+        (x509.DNSName("a.example"), True),
+        (x509.UniformResourceIdentifier("https://a.example/."), True),
+    ],
+)
+def test_a_final_dot_does_not_escape_an_excluded_name(name, is_permitted):
+    excluding = x509.NameConstraints(None, [x509.DNSName("corp.example")])
+    assert permits(excluding, issue("ann", sans=(name,)).certificate) is is_permitted
