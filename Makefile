@@ -12,12 +12,18 @@ PYTHON ?= $(shell exec 2>/dev/null; for each in python3.15 python3.14 python3.13
 BIN := .venv/bin
 WORKERS ?= $(shell cores=$$(nproc 2>/dev/null || echo 1); [ $$cores -lt 4 ] && echo $$cores || echo 4)
 ARGS ?=
+# The versions of the dependencies: those of the lock file, or for a new .venv `lowest` or `newest`.
+VERSIONS ?= locked
+LOCK := requirements.lock
+PINS = $(if $(filter newest,$(VERSIONS)),/dev/null,$(if $(filter lowest,$(VERSIONS)),.venv/lowest.lock,$(LOCK)))
+RESOLVE = $(BIN)/python -m pip install --quiet --disable-pip-version-check uv && \
+	$(BIN)/uv pip compile --quiet --no-annotate --custom-compile-command 'make lock' pyproject.toml
 
 # Where this is set, as in many containers, each command would compile a thousand files again.
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help up down status check test coverage guards test-integration test-e2e test-changed test-upgrade test-all test-peers test-machines
-.PHONY: sim sim-cluster sim-membership sim-edits chaos interruptions shortages soak gallery gallery-chaos gallery-servers fuzz mutants docs pictures kubernetes-api format bench clean
+.PHONY: sim sim-cluster sim-membership sim-edits chaos interruptions shortages soak gallery gallery-chaos gallery-servers fuzz mutants docs pictures kubernetes-api lock format bench clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-17s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -28,7 +34,8 @@ SHOW := awk -v moves="$$(test -t 2 && echo 1)" ' \
 	{ said[NR] = $$0 } \
 	moves && /^ *(Collecting|Downloading|Building|Installing|Preparing)/ { printf "\r\033[K  %.70s", $$0; fflush() } \
 	END { if (moves) printf "\r\033[K"; if (status) for (i = NR - 20; i < NR; i++) print said[i]; exit status }'
-INSTALL = { $(BIN)/python -m pip install --disable-pip-version-check --progress-bar off $(2) --editable $(1) 2>&1; \
+INSTALL = { PIP_CONSTRAINT=$(PINS) PIP_BUILD_CONSTRAINT=$(PINS) \
+	$(BIN)/python -m pip install --disable-pip-version-check --progress-bar off $(2) --editable $(1) 2>&1; \
 	echo "exit $$?"; } | $(SHOW)
 
 # Debian and Ubuntu have ensurepip and the headers in packages of their own, one for each version of Python.
@@ -44,7 +51,7 @@ WITHOUT_EXTENSION = set -- control_plane/api/native/*.so; test -e "$$1" || \
 $(shell test -e .venv/.unfinished || test ! -e .venv/.run || grep -qsF "$$(pwd -P)/.venv/" .venv/bin/balsa \
 	|| touch .venv/.unfinished; test ! -e .venv/.unfinished || rm -f .venv/.run .venv/.dev)
 
-.venv/.run: pyproject.toml $(wildcard control_plane/api/native/*.[ch])
+.venv/.run: pyproject.toml $(wildcard $(LOCK) control_plane/api/native/*.[ch])
 	@test -n "$(PYTHON)" || { printf '%s\n' "Balsa needs Python 3.11 to 3.15, and none is on the PATH. uv fetches one; type:" \
 		$(if $(shell command -v uv),,'  curl -LsSf https://astral.sh/uv/install.sh | sh && export PATH="$$HOME/.local/bin:$$PATH"') \
 		'  uv python install 3.13 && make $(MAKECMDGOALS) PYTHON="$$(uv python find 3.13)"' >&2; exit 1; }
@@ -53,6 +60,7 @@ $(shell test -e .venv/.unfinished || test ! -e .venv/.run || grep -qsF "$$(pwd -
 		rm -rf .venv && mkdir .venv && touch .venv/.unfinished && $(PYTHON) -m venv .venv >/dev/null || $(WITHOUT_VENV); fi
 	@touch .venv/.unfinished
 	@$(BIN)/python -m pip uninstall --yes balsa >/dev/null 2>&1; rm -rf balsa.egg-info  # how it was called before
+	@$(if $(filter lowest,$(VERSIONS)),$(RESOLVE) --resolution lowest-direct --no-deps --output-file $(PINS))
 	@$(call INSTALL,.)
 	@$(WITHOUT_EXTENSION)
 	@rm .venv/.unfinished && touch $@
@@ -181,6 +189,11 @@ pictures: .venv/.dev ## take the pictures of the docs again; needs Chromium and 
 
 kubernetes-api: .venv/.dev ## derive the protobuf table with Go, or list what a later Kubernetes adds (ARGS=1.38.0)
 	@$(BIN)/python -m tests.kubernetes_api $(ARGS)
+
+# It needs no installation, which an outdated lock file would prevent. The build of a checkout needs `editables`.
+lock: ## write requirements.lock for every supported Python (with newer versions: ARGS=--upgrade)
+	@test -e $(BIN)/python || $(PYTHON) -m venv .venv
+	@echo editables | { $(RESOLVE) - --all-extras --universal --python-version 3.11 --output-file $(LOCK) $(ARGS); }
 
 format: .venv/.dev ## format the code
 	@$(BIN)/ruff format .
