@@ -78,11 +78,13 @@ def _of_process(process: Path) -> Sample:
     title = (process / "cmdline").read_text().partition("\0")[0].strip()
     name = title.removeprefix("balsa: ") if title.startswith("balsa") else status["Name"].strip()
     whose = f"{name} {process.name}"
+    # Clients move between the API servers, so only the sum of their connections can stay level.
+    holder = "all API servers" if name.startswith("apiserver") else whose
     return {
         # Forks share most of what is resident in them, beside which a leak would look small.
         f"{whose}: KiB": sum(int(status[each].split()[0]) for each in ("Pss_Anon", "Pss_Shmem", "SwapPss")),
         f"{whose}: resident KiB": int(status["RssAnon"].split()[0]),
-        f"{whose}: descriptors": len(list((process / "fd").iterdir())),
+        f"{holder}: descriptors": len(list((process / "fd").iterdir())),
         f"{whose}: threads": int(status["Threads"]),
     }
 
