@@ -315,13 +315,10 @@ def _listed(drivers: Figures, parts: Mapping[str, Callable[[Figures], Iterator[C
 
 
 def _start(figures: Figures) -> Iterator[Cells]:
-    up, idle, before = figures["balsa up (s)"], figures["idle"], figures["idle baseline"]
-    beside = f"{_cost(up['today / baseline'])} × the {up['baseline']:.1f} s of {BASELINE}"
-    yield "`balsa up` until three nodes are ready", f"{up['today']:.1f} s, {beside}"
+    up, idle = figures["balsa up (s)"], figures["idle"]
+    yield "`balsa up` until three nodes are ready", f"{up['today']:.1f} s"
     yield "Memory of all processes together, idle", f"{idle['memory before and after (PSS, MiB)'][0]:.0f} MiB"
-    used, used_before = idle["CPU time (ms per s)"], before["CPU time (ms per s)"]
-    beside = f"{_cost(used / used_before)} × the {used_before:.0f} ms of {BASELINE}"
-    yield "CPU time of all processes together, idle", f"{used:.0f} ms per s, {beside}"
+    yield "CPU time of all processes together, idle", f"{idle['CPU time (ms per s)']:.0f} ms per s"
 
 
 def _commands(figures: Figures) -> Iterator[Cells]:
