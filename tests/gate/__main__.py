@@ -10,6 +10,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Sequence
+from pathlib import Path
 
 from tests import kubectl
 from tests.gate import jobs, lanes, report
@@ -29,6 +30,9 @@ def main() -> int:
     )
     parser.add_argument("--only", metavar="JOB,…", help="run only the jobs whose names begin so")
     parser.add_argument("--list", action="store_true", help="print the names of the jobs, and run none")
+    parser.add_argument(
+        "--resume", action="store_true", help="leave out the jobs that this commit has passed"
+    )
     args = parser.parse_intermixed_args()
     cores = min(len(os.sched_getaffinity(0)), _MOST_CORES)
     if args.what == "changed":
@@ -45,22 +49,36 @@ def main() -> int:
         chosen := [each for each in chosen if each.name.startswith(tuple(args.only.split(",")))]
     ):
         parser.error(f"no job is called {args.only}; --list names them")
+    passed = _record_of(args.what) if args.resume else None
+    if passed and passed.exists():
+        chosen = [each for each in chosen if each.name not in passed.read_text().split()]
     if args.list:
         print(*(each.name for each in chosen), sep="\n")
         return 0
     if args.what == "full":
         os.environ[kubectl.EVERY_VERSION] = "1"
-    return _run(chosen, cores)
+    return _run(chosen, cores, passed)
 
 
-def _run(chosen: Sequence[Job], cores: int) -> int:
+def _record_of(what: str) -> Path:
+    """Return the file that names the jobs which have passed on this commit."""
+    if _git("status", "--porcelain"):
+        sys.exit("--resume records results by commit, so commit your changes first")
+    return REPORTS / f"passed-{what}-{_git('rev-parse', 'HEAD')[0]}.txt"
+
+
+def _run(chosen: Sequence[Job], cores: int, passed: Path | None = None) -> int:
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
-    shutil.rmtree(REPORTS, ignore_errors=True)
-    REPORTS.mkdir(parents=True)
+    if not passed or not passed.exists():
+        shutil.rmtree(REPORTS, ignore_errors=True)
+    REPORTS.mkdir(parents=True, exist_ok=True)
     began_s, results = time.monotonic(), []
     for result in lanes.run(chosen, cores):
         results.append(result)
+        if passed and not result.status:
+            with passed.open("a") as file:
+                print(result.job.name, file=file)
         print(report.line(result), flush=True)
     report.write_durations(results)
     print(report.ending(results, time.monotonic() - began_s))

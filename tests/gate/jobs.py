@@ -55,13 +55,16 @@ def gate(cores: int) -> list[Job]:
 
 def full(cores: int) -> list[Job]:
     """Return every group with its long tests, the quick tier with its coverage, the README in each kind of
-    container, the galleries, and all mutants."""
+    container, other versions of the dependencies, the manual, the soak, the galleries, and all mutants."""
     guards = [each for each in table.PACKAGES if any(file.startswith(each) for file in table.GUARDS)]
     return [
         *_first(cores, "coverage"),
         *(job for group in sorted(groups.GROUPS, key=_has_no_cluster) for job in _jobs_of(group)),
         *(_first_steps(kind) for kind in container.KINDS),
         *(_from_archive(kind, cores) for kind in container.KINDS),
+        *(_with_versions(each, cores) for each in ("lowest", "newest")),
+        Job("docs", ["make", "docs"]),
+        Job("soak", [sys.executable, "-m", "tests.soak"], has_cluster=True),
         *(_gallery(each, cores) for each in ("applications", "servers")),
         *(_guards(f"guards-{each}", [each]) for each in guards),
     ]
@@ -131,6 +134,19 @@ def _from_archive(kind: str, cores: int) -> Job:
     options = shlex.join(_options(name, Path.cwd()))
     make = ["make", "up", "test", "down", f"PYTEST_ADDOPTS={options}"]
     command = [*container.prefix(kind, "--archive", "--bare", "--online"), *make]
+    return Job(name, command, has_cluster=True, processes=cores)
+
+
+def _with_versions(versions: str, cores: int) -> Job:
+    """Return the job that types `make test` in a new copy, with the lowest or the newest dependencies."""
+    name = f"versions-{versions}"
+    make = [
+        "make",
+        "test",
+        f"VERSIONS={versions}",
+        f"PYTEST_ADDOPTS={shlex.join(_options(name, Path.cwd()))}",
+    ]
+    command = [*container.prefix("root", "--archive", "--online"), *make]
     return Job(name, command, has_cluster=True, processes=cores)
 
 

@@ -1,0 +1,28 @@
+"""A resumed run repeats what has not passed on this commit."""
+
+import pytest
+
+from tests.gate import __main__ as gate
+from tests.gate.jobs import Job
+
+
+def test_only_jobs_that_passed_on_the_same_clean_commit_are_left_out(tmp_path, monkeypatch):
+    git = {"status": [], "rev-parse": ["one"]}
+    jobs = [Job(each, ["sh", "-c", f"echo {each} >>ran; {each}"]) for each in ("true", "false")]
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("sys.argv", ["gate", "gate", "--resume"])
+    monkeypatch.setattr(gate, "_git", lambda verb, *_: git[verb])
+    monkeypatch.setattr(gate.jobs, "gate", lambda _: jobs)
+    monkeypatch.setattr(gate.signal, "signal", lambda *_: None)
+
+    def ran():
+        (tmp_path / "ran").write_text("")
+        assert gate.main() == 1
+        return sorted((tmp_path / "ran").read_text().split())
+
+    assert [ran(), ran()] == [["false", "true"], ["false"]]
+    git["rev-parse"] = ["two"]
+    assert ran() == ["false", "true"]
+    git["status"] = ["M a.py"]
+    with pytest.raises(SystemExit, match="commit your changes"):
+        gate.main()
