@@ -39,6 +39,10 @@ class Placement:
 def of_traffic(before: Placement, traffic: Traffic, is_graceful: bool) -> Iterator[str]:
     """Yield the weaknesses by which single pods have failed their requests, each with its remedy."""
     spec = before.workload["spec"]["template"]["spec"]
+    if traffic.ignoring_readiness and (traffic.early or traffic.late):
+        service = traffic.ignoring_readiness
+        yield f"{service} has publishNotReadyAddresses, so pods get traffic while they start and stop."
+        return
     if traffic.early and not any(each.get("readinessProbe") for each in spec["containers"]):
         yield "pods get traffic before they can serve it. Add a readinessProbe."
     elif traffic.early:

@@ -43,6 +43,7 @@ class Traffic:
     late: set[str] = field(default_factory=set)  # pods that took no more connections before they left
     served: set[str] = field(default_factory=set)  # pods that have answered well
     speaks_http: bool | None = None  # whether any Service does, once that is known; rounds do not change it
+    ignoring_readiness: str = ""  # a requested Service with publishNotReadyAddresses
 
     def silence(self, names: Iterable[str]) -> None:
         """Note that a fault is about to make these pods or nodes unreachable, so that requests avoid them."""

@@ -29,6 +29,8 @@ async def opened(
     """Yield the probe of a Service's check. Raises BadPlan if the Service lacks the port, and TimeoutError."""
     port_name, family = _port_name(check, service), (service["spec"].get("ipFamilies") or ["IPv4"])[0]
     informers, router = InformerFactory(client), Router(traffic)
+    if service["spec"].get("publishNotReadyAddresses"):
+        traffic.ignoring_readiness = f"service/{meta.name_of(service)}"
     selector = f"kubernetes.io/service-name={meta.name_of(service)}"
     slices = informers.informer(ENDPOINT_SLICES, meta.namespace_of(service), label_selector=selector)
 
