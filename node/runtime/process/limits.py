@@ -228,7 +228,7 @@ def sweep(owner: Path) -> None:
             for each in [*group.glob("pod*/*/"), *group.glob("*/"), group]:
                 # The empty cgroups inside a running container are its own.
                 with contextlib.suppress(OSError):
-                    if not any(procs.read_text() for procs in each.rglob("cgroup.procs")):
+                    if each.exists() and not any(procs.read_text() for procs in each.rglob("cgroup.procs")):
                         cgroups.remove_unused(str(each))
 
 
