@@ -18,6 +18,8 @@ LOCK := requirements.lock
 PINS = $(if $(filter newest,$(VERSIONS)),/dev/null,$(if $(filter lowest,$(VERSIONS)),.venv/lowest.lock,$(LOCK)))
 RESOLVE = $(BIN)/python -m pip install --quiet --disable-pip-version-check uv && \
 	$(BIN)/uv pip compile --quiet --no-annotate --custom-compile-command 'make lock' pyproject.toml
+# The tests' aetcd takes no older grpcio.
+PIN_LOWEST = echo 'grpcio>1.66.0' | { $(RESOLVE) - --resolution lowest-direct --no-deps --output-file $(PINS); }
 
 # Where this is set, as in many containers, each command would compile a thousand files again.
 unexport PYTHONDONTWRITEBYTECODE
@@ -60,7 +62,7 @@ $(shell test -e .venv/.unfinished || test ! -e .venv/.run || grep -qsF "$$(pwd -
 		rm -rf .venv && mkdir .venv && touch .venv/.unfinished && $(PYTHON) -m venv .venv >/dev/null || $(WITHOUT_VENV); fi
 	@touch .venv/.unfinished
 	@$(BIN)/python -m pip uninstall --yes balsa >/dev/null 2>&1; rm -rf balsa.egg-info  # how it was called before
-	@$(if $(filter lowest,$(VERSIONS)),$(RESOLVE) --resolution lowest-direct --no-deps --output-file $(PINS))
+	@$(if $(filter lowest,$(VERSIONS)),$(PIN_LOWEST))
 	@$(call INSTALL,.)
 	@$(WITHOUT_EXTENSION)
 	@rm .venv/.unfinished && touch $@
