@@ -18,7 +18,7 @@ from tests.waiting import stretched, until
 
 ROOT = Path(__file__).parents[2]
 # make may run these tests itself
-UNSET = ("BALSA_HOME", "PYTHONPATH", "MAKELEVEL", "MAKEFLAGS", "MFLAGS", "ARGS")
+UNSET = ("BALSA_HOME", "PYTHONPATH", "MAKELEVEL", "MAKEFLAGS", "MFLAGS", "ARGS", "VERSIONS")
 TIMEOUT_S = 60.0
 PYTHON = """#!/bin/sh
 echo "$*" >> {log}
