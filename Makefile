@@ -19,7 +19,7 @@ PINS = $(if $(filter newest,$(VERSIONS)),/dev/null,$(if $(filter lowest,$(VERSIO
 RESOLVE = $(BIN)/python -m pip install --quiet --disable-pip-version-check uv && \
 	$(BIN)/uv pip compile --quiet --no-annotate --custom-compile-command 'make lock' pyproject.toml
 # The tests' aetcd takes no older grpcio.
-PIN_LOWEST = echo 'grpcio>1.66.0' | { $(RESOLVE) - --resolution lowest-direct --no-deps --output-file $(PINS); }
+PIN_LOWEST = echo 'grpcio>=1.66.2' | { $(RESOLVE) - --resolution lowest-direct --no-deps --output-file $(PINS); }
 
 # Where this is set, as in many containers, each command would compile a thousand files again.
 unexport PYTHONDONTWRITEBYTECODE
