@@ -74,9 +74,8 @@ def _print_cause(args: Namespace, cause: Cause, complaints: Sequence[str]) -> in
         notes = cause.facts if cause.about == "the cluster" else ()
         shown = replace(cause, facts=()) if notes else cause
         lines = as_typed(render.text(shown, complaints, notes)).split("\n")
-        lines += (
-            ["note: values of Secrets, and passwords, are shown as ***"] if "***" in "".join(lines) else []
-        )
+        if "***" in "".join(lines):
+            lines.append("note: values of Secrets, and passwords, are shown as ***")
         lines += [f"not judged: {left_open}"] if left_open else []
         print(*map(history_text.printable, lines), sep="\n")
     return 0 if cause.healthy else 1

@@ -66,7 +66,7 @@ class Witness:
     def of_failure(self, pods: Sequence[Object], printed: str = "") -> list[str]:
         """Word the evidence about pods that do not do their job, except for what the text `printed` has."""
         since_s, calls = self.now_s - RECENT_S, self._calls(pods)
-        callees = [it for it in self.pods if any(selects(service, it) for _, service in calls)]
+        callees = self._callees(calls)
         quotes = list(self._quotes(self._of_failing(pods), printed))
         down = [it for it in callees if not pod_rules.is_well(it) and meta.name_of(it) not in printed]
         last_words = (log_lines.telling(self.log(own[:1])[-1:], []) for own in _by_workload(down))
@@ -296,11 +296,7 @@ class Witness:
             value for it in self._used("configmaps", firsts) for value in (it.get("data") or {}).values()
         ]
         texts += [line.text for each in firsts for line in self.log([each])]
-        own = (
-            meta.name_of(it)
-            for it in self._listed("services") or ()
-            if any(selects(it, pod) for pod in firsts)
-        )
+        own = self._service_names(firsts)
         return {*re.findall(r"[a-z][a-z0-9-]*", " ".join(texts).lower()), *map(workload, firsts), *own}
 
     def _used(self, resource: str, pods: Sequence[Object]) -> list[Object]:
@@ -316,14 +312,22 @@ class Witness:
             words = [(own[0], self._words_of(own)) for own in _by_workload(pods)]
             new = [(pod, it) for pod, own in words for it in left if meta.name_of(it) in own][:_MAX_WORKLOADS]
             calls += new
-            pods = [it for it in self.pods if any(selects(service, it) for _, service in new)]
+            pods = self._callees(new)
             left = [it for it in left if not any(selects(it, pod) for pod in pods)]
         return calls
 
+    def _callees(self, calls: _Calls) -> list[Object]:
+        """List the pods behind the Services of these calls."""
+        return [it for it in self.pods if any(selects(service, it) for _, service in calls)]
+
+    def _service_names(self, pods: Sequence[Object]) -> set[str]:
+        """Return the names of the Services that select any of these pods."""
+        services = self._listed("services") or ()
+        return {meta.name_of(it) for it in services if any(selects(it, pod) for pod in pods)}
+
     def _callers(self, pods: Sequence[Object]) -> list[Object]:
         """List the pods of other workloads that name a Service of these."""
-        services = self._listed("services") or ()
-        names = {meta.name_of(it) for it in services if any(selects(it, pod) for pod in pods)}
+        names = self._service_names(pods)
         own = set(map(workload, pods))
         others = _by_workload(it for it in self.pods if workload(it) not in own) if names else []
         return [pod for each in others if names & self._words_of(each) for pod in each]

@@ -334,13 +334,16 @@ def _explain_failing_probes(world: World, pod: Object) -> Iterator[Cause]:
         kind = "startup" if container.get("started") is False else "readiness"
         if f"{kind}Probe" not in failing.spec_of(pod, name):
             continue
-        message = Failing(world, pod, container).probe_message(kind, state["running"].get("startedAt"))
+        examined = Failing(world, pod, container)
+        message = examined.probe_message(kind, state["running"].get("startedAt"))
         if probes.ERRORED in message:
             says = f"is not ready: the {kind} probe of {name} cannot be run"
             yield Cause(_pod_reference(pod), says, (message,), do=(f"correct the {kind} probe",))
             continue
-        facts = [f"{message} it printed nothing" if message.endswith(":") else message] if message else []
-        if killer := Failing(world, pod, container).killing_probe:
+        if message.endswith(":"):
+            message += " it printed nothing"
+        facts = [message] if message else []
+        if killer := examined.killing_probe:
             facts.append(f"its last run was killed because its {killer} probe failed")
         says = f"is not ready: the {kind} probe of {name} {'fails' if message else 'has not succeeded yet'}"
         yield Cause(_pod_reference(pod), says, tuple(facts), do=(_log_step(pod, name, {}),))
