@@ -101,3 +101,12 @@ def test_each_version_has_its_own_files(version: int, events: str, usage: str, f
     plan = limiter.plan("c", Resources(memory_limit_bytes=5))
     assert (plan["oom"], plan["bounds"]) == (f"/g/c/{events}", [["", 5, f"/g/c/{usage}", "/g/c/memory.stat"]])
     assert limiter.of_pod("uid", PodResources())[0][0] == Path("/g", first)
+
+
+def test_a_sweep_leaves_a_running_container_its_empty_cgroups(tmp_path, monkeypatch):
+    for name in ("running/docker", "ended/docker/inner"):
+        (tmp_path / name).mkdir(parents=True)
+    (tmp_path / "running/cgroup.procs").write_text("7")
+    monkeypatch.setattr(limits, "_cgroup_paths", lambda _: [tmp_path])
+    limits.sweep(tmp_path)
+    assert sorted(each.name for each in tmp_path.rglob("*")) == ["cgroup.procs", "docker", "running"]
