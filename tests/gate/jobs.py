@@ -66,7 +66,7 @@ def full(cores: int) -> list[Job]:
         Job("docs", ["make", "docs"]),
         Job("soak", [sys.executable, "-m", "tests.soak"], has_cluster=True),
         *(_gallery(each, cores) for each in ("applications", "servers")),
-        *(_guards(f"guards-{each}", [each]) for each in guards),
+        *(_guards(f"guards-{each}", ["--swept", each]) for each in guards),
     ]
 
 
@@ -155,8 +155,8 @@ def _gallery(name: str, cores: int) -> Job:
     return Job(f"gallery-{name}", command, has_cluster=True, processes=cores)
 
 
-def _guards(name: str, paths: Sequence[str]) -> Job:
-    return Job(name, [sys.executable, "-m", "tests.guards", *paths])
+def _guards(name: str, arguments: Sequence[str]) -> Job:
+    return Job(name, [sys.executable, "-m", "tests.guards", *arguments])
 
 
 def _options(name: str, checkout: Path = Path()) -> list[str]:

@@ -60,8 +60,8 @@ def main() -> int:
         statuses = [
             _in_a_fork(group, tests or table.tests_beginning(own), args) for own, group in by_tests.items()
         ]
-        return max(_verdict(files), *statuses)
-    return _verdict(files)
+        return max(_verdict(files, args.swept), *statuses)
+    return _verdict(files, args.swept)
 
 
 def _arguments() -> argparse.Namespace:
@@ -74,6 +74,9 @@ def _arguments() -> argparse.Namespace:
         "paths", nargs="*", metavar="PATH", help="source, and tests in place of the listed ones"
     )
     parser.add_argument("--again", action="store_true", help="leave out the mutants that the last run killed")
+    parser.add_argument(
+        "--swept", action="store_true", help="leave out the drops in unswept guards, which fail no run"
+    )
     parser.add_argument("--report", action="store_true", help="run nothing, and print the last run's verdict")
     parser.add_argument(
         "--budget", type=float, default=math.inf, metavar="SECONDS", help="of tests for each mutant"
@@ -113,6 +116,7 @@ def _try(files: Sequence[str], tests: Sequence[str], args: argparse.Namespace) -
     with _switches_in(files) as (mutants, switches):
         wanted = [each for each in mutants if each.name not in equivalent]
         wanted = [each for each in wanted if not (args.again and last.get(each.name))]
+        wanted = [each for each in wanted if not (args.swept and _is_unswept(each))]
         if not wanted:
             return 0
         print(f"{len(wanted)} mutants of {' '.join(sorted({each.file for each in wanted}))}", flush=True)
@@ -150,16 +154,22 @@ def _last_killers(file: str) -> dict[str, str]:
         return {}
 
 
-def _verdict(files: Sequence[str]) -> int:
+def _is_unswept(mutant: Mutant) -> bool:
+    return mutant.is_drop and not table.is_swept(mutant.file)
+
+
+def _verdict(files: Sequence[str], only_swept: bool) -> int:
     equivalent, killed, listed, survived, unswept = table.equivalent(), 0, 0, 0, 0
     for file in files:
         killers = _last_killers(file)
         for mutant in clauses.mutants_of(file, Path(file).read_text()):
+            if only_swept and _is_unswept(mutant):
+                continue
             if mutant.name in equivalent:
                 listed += 1
             elif killers.get(mutant.name):
                 killed += 1
-            elif mutant.is_drop and not table.is_swept(file):
+            elif _is_unswept(mutant):
                 unswept += 1
                 print(f"unswept  {mutant.line:>4}  {mutant.name}")
             else:
