@@ -29,7 +29,7 @@ _PAGES = (ROOT / "docs" / "performance.md", ROOT / "README.md")
 _MEASURED_FILES = ("--", ".", ":!*.md", ":!bench/page/tables.py")
 # part → the driver that measures it, and that driver's variables
 _DRIVERS: dict[str, tuple[str, dict[str, str]]] = {
-    "start": ("start", {"BENCH_BASELINE": tables.BASELINE}),
+    "start": ("start", {}),
     "cores": ("cores", {}),
     "commands": ("commands", {}),
     "real-pods": ("pods", {}),
