@@ -16,14 +16,14 @@ import uvloop
 
 from bench.cluster import sides
 from bench.cluster.sides import Cluster
-from bench.failover import table
-from bench.failover.balsa import Balsa
 from bench.versions import alone
 from cluster.bench import owner, plan, targets
 from cluster.bench.cluster_load.phases import ClusterLoad
 from cluster.bench.connection import Server
 from cluster.bench.namespace import Namespace, pages
 from cluster.home import Home
+from tests.failover import trials
+from tests.failover.balsa import Balsa
 
 PODS_PER_NODE = 30
 LARGEST_PODS = int(os.environ.get("BENCH_PODS", 150_000))
@@ -58,7 +58,7 @@ def run_largest() -> dict[str, Any]:
         with sides.balsa(code, LARGEST_PODS // PODS_PER_NODE, LARGEST_QUOTA) as cluster:
             found = _measure(cluster, LARGEST_PODS, (plan.CREATE, plan.REST))
             faults = Balsa(cluster.home)
-            rows = asyncio.run(table.measure(faults.api, {}, {KILL: faults.faults()[KILL]}, 1))
+            rows = asyncio.run(trials.measure(faults.api, {}, {KILL: faults.faults()[KILL]}, 1))
     return {**found, KILL: rows[KILL].figures()}
 
 

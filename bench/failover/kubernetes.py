@@ -15,13 +15,13 @@ import orjson
 
 from bench.cluster.home import fresh_home, start
 from bench.cluster.kubernetes import apiserver_command
-from bench.failover.balsa import KILLED_S, PAUSED_S, Begins, Fault, until
-from bench.failover.clients import Server
 from cluster import client as http
 from cluster import stop
 from cluster.client import ClusterClient
 from cluster.home import Home
 from cluster.state import spec_file
+from tests.failover.balsa import KILLED_S, PAUSED_S, Begins, Fault, until
+from tests.failover.clients import Server
 
 
 @contextmanager

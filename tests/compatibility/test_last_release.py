@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from bench.versions import Code
 from cluster.home import Home
 from tests import kubectl as kubectls
 from tests.compatibility import contents, state
@@ -14,6 +13,7 @@ from tests.compatibility.release import LAST, is_known, unpack
 from tests.compatibility.test_opens import check_workloads, lost
 from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl
+from tests.versions import Code
 
 
 @pytest.mark.core

@@ -10,9 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from bench.failover import clients, table
-from bench.failover.balsa import Balsa
-from bench.versions import PACKAGES, ROOT, Code
 from cluster import control
 from cluster.errors import NotRunning
 from cluster.home import Home
@@ -20,6 +17,9 @@ from cluster.supervisor import process_table
 from node.network.namespaces import HolderClient
 from tests import leftovers
 from tests.e2e.conftest import Cluster
+from tests.failover import clients, trials
+from tests.failover.balsa import Balsa
+from tests.versions import PACKAGES, ROOT, Code
 from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(600)
@@ -53,7 +53,7 @@ class Checkout(Cluster):
 
     def felt(self, fault) -> dict:
         """Return what has failed for the clients."""
-        [row] = asyncio.run(table.measure(self.faults.api, self.web, {"": fault}, 1)).values()
+        [row] = asyncio.run(trials.measure(self.faults.api, self.web, {"": fault}, 1)).values()
         return {**row.failed, **row.broken, **({"events": row.wrong_events} if row.wrong_events else {})}
 
 

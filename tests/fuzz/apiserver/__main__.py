@@ -20,7 +20,6 @@ from urllib.parse import urlsplit
 import orjson
 import uvloop
 
-from bench.cluster.home import fresh_home, start
 from certs.kubeconfig import KubeConfig
 from cluster import control
 from cluster.home import Home
@@ -28,6 +27,7 @@ from cluster.supervisor import process_table
 from control_plane.api.errors import StatusError
 from control_plane.client.client import Client
 from control_plane.client.gvr import CONFIGMAPS, GVR, NAMESPACES, PODS, SERVICE_ACCOUNTS
+from tests.fuzz import small_cluster
 from tests.fuzz.apiserver.mutations import ANONYMOUS, ANONYMOUS_SHARE, COMMON, COSTLY, COSTLY_SHARE
 from tests.fuzz.apiserver.requests import COLLECTIONS, KEPT, NAMESPACE, Mutant
 from tests.fuzz.apiserver.sender import Address, Sender
@@ -161,8 +161,7 @@ def main(argv: list[str]) -> int:
     parser.add_argument("--requests", type=int, default=100_000)
     parser.add_argument("--seed", type=int, default=1)
     args = parser.parse_args(argv)
-    with fresh_home() as home:
-        start(home, stores=1, apiservers=1, nodes=1, schedulers=1, controller_managers=1)
+    with small_cluster.running(nodes=1) as home:
         return 0 if uvloop.run(_fuzz(home, args.requests, args.seed)) else 1
 
 

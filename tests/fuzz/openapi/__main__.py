@@ -19,10 +19,10 @@ from typing import Any
 
 import orjson
 
-from bench.cluster.home import fresh_home, start
 from certs.kubeconfig import KubeConfig
 from cluster.home import Home
 from control_plane.client.client import Client
+from tests.fuzz import small_cluster
 
 CHECKS = (
     "not_a_server_error,response_schema_conformance,content_type_conformance,response_headers_conformance"
@@ -101,8 +101,7 @@ def main(argv: list[str]) -> int:
     args = parser.parse_args(argv)
     if shutil.which(args.program) is None:
         parser.error(f"no {args.program}: pip install schemathesis, or say where it is with --program")
-    with fresh_home() as home:
-        start(home, stores=1, apiservers=1, nodes=0, schedulers=1, controller_managers=1)
+    with small_cluster.running(nodes=0) as home:
         fuzz = Fuzz(home, args.program, args.examples, args.seed)
         fuzz.run(args.groups)
     print(f"{fuzz.requests} requests; {', '.join(fuzz.failed) or 'nothing'} failed")

@@ -18,7 +18,6 @@ from pathlib import Path
 from typing import Any, TypeVar
 from unittest import mock
 
-from bench.failover.clients import Server
 from certs import ca
 from certs.kubeconfig import KubeConfig
 from cluster import client as http
@@ -30,6 +29,7 @@ from cluster.home import Home
 from cluster.state import spec_file
 from control_plane.api import load_balancers
 from node.proxy import host_ports
+from tests.failover.clients import Server
 
 KILLED_S, PAUSED_S = 1.0, 3.0  # how long a fault lasts
 TIMEOUT_S = 120.0
