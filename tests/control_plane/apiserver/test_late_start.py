@@ -6,8 +6,7 @@ import pytest
 
 from control_plane.apiserver.watch_cache import feed, replay
 from tests.control_plane.apiserver.local import Local
-
-pytestmark = pytest.mark.slow
+from tests.tiers import later_cases_slow
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 
@@ -35,7 +34,7 @@ def events(api, watch):
     return [json.loads(line) for line in api.request("GET", watch).raw.splitlines()]
 
 
-@pytest.mark.parametrize("tells_progress", [True, False])
+@pytest.mark.parametrize("tells_progress", later_cases_slow([True, False], quick=1))
 def test_a_watch_from_before_the_history_misses_nothing(api, monkeypatch, tells_progress):
     before = events(api, watch := changes_before_a_restart(api))
     monkeypatch.setattr(feed, "honest_progress", lambda _: tells_progress)
@@ -45,6 +44,7 @@ def test_a_watch_from_before_the_history_misses_nothing(api, monkeypatch, tells_
     assert events(api, watch.replace("configmaps", "pods")) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("obstacle", ["compaction", "size"])
 def test_what_cannot_be_read_again_has_expired(api, monkeypatch, obstacle):
     watch = changes_before_a_restart(api)
@@ -56,6 +56,7 @@ def test_what_cannot_be_read_again_has_expired(api, monkeypatch, obstacle):
     assert [(each["type"], each["object"]["code"]) for each in events(api, watch)] == [("ERROR", 410)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("creates", "status"), [("true", 200), ("false", 404)])
 def test_only_a_server_that_is_to_create_defaults_brings_deleted_ones_back(api, creates, status):
     defaults = ("storage.k8s.io/v1/storageclasses/standard", "rbac.authorization.k8s.io/v1/clusterroles/view")
