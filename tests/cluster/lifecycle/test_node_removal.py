@@ -185,7 +185,14 @@ def test_files_that_nobody_has_given_up_are_kept(cluster, content, is_asked, kep
 
 def test_a_folder_that_cannot_be_read_is_kept(cluster, monkeypatch):
     (cluster.home.nodes / "node-2/host").mkdir(parents=True)
-    monkeypatch.setattr(os, "walk", lambda _, onerror: onerror(PermissionError()) or ())
+    scandir = os.scandir
+
+    def refusing(path):
+        if str(path).endswith("node-2/host"):
+            raise PermissionError
+        return scandir(path)
+
+    monkeypatch.setattr(os, "scandir", refusing)
     cluster.remove()
     assert (cluster.home.nodes / "node-removed/node-2/host").is_dir()
 
