@@ -32,6 +32,7 @@ from cluster.log_view.sources import Wanted
 from cluster.past.history_text import printable
 from cluster.state import spec_file
 from cluster.wording import counted
+from component_base.program import threads
 from node import forks, linux
 from node.images import store
 from node.images.reference import normalise
@@ -73,6 +74,7 @@ class _Watch:
     def run(self) -> None:
         changed: list[Path] = []
         saved_s = time.monotonic()
+        threads.await_rest()
         forks.flush()
         self._logs_pid = forks.start(lambda: _show_logs(self.home, self._file))
         while True:

@@ -12,6 +12,7 @@ from cluster.cluster_spec import ClusterSpec
 from cluster.home import Home
 from cluster.stop import stop as stop_cluster
 from cluster.supervisor import main, titles
+from component_base.program import threads
 from component_base.program.waiting import Polls
 from node import forks
 
@@ -26,6 +27,7 @@ def fork_supervisor(home: Home, spec: ClusterSpec, lock: int, exec_: bool) -> in
 def fork_detached(home: Home, lock: int, supervise: Callable[[], int]) -> int:
     """Fork a child that runs `supervise` in a session of its own, holds the state directory's lock and
     outlives this command. Return its PID."""
+    threads.await_rest()
     forks.flush()
     return forks.start(lambda: _become_supervisor(home, lock, supervise))
 

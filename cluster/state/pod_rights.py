@@ -11,6 +11,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from cluster.errors import ClusterError
+from component_base.program import threads
 from node import forks, linux, subordinate_ids
 
 T = TypeVar("T")
@@ -26,7 +27,8 @@ def enter() -> None:
 
 def call(work: Callable[[], T]) -> T:
     """Run `work` in a child process that can access the files that pods wrote as other users, and return its
-    result or raise its error. The calling process must have one thread."""
+    result or raise its error."""
+    threads.await_rest()
     forks.flush()
     reader, writer = os.pipe()
     pid = forks.start(lambda: _run_work_in_child(work, writer))

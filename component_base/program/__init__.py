@@ -3,6 +3,6 @@
 the process      process, flags, logs, redaction, output (`-o`), exits, shortage, watchdog, faults, waiting (polls)
 its files        user_directories, durability (syncing to disk), manual (its paths in messages)
 health, metrics  health, series, histogram
-the event loop   blocking, eager, tasks, deadlines, timeouts, overload, ticks, time_slices
+the event loop   blocking, threads (before a fork), eager, tasks, deadlines, timeouts, overload, ticks, time_slices
 memory           collector, trimming, scratch (files), memory (a cache)
 """
