@@ -195,7 +195,8 @@ def _obstacle(client: ClusterClient, offer: Offer) -> str:
 
 def _describe_probe_outcome(key: Key | None, outcome: Outcome, doubt: str = "") -> str:
     if key is None and (urls.fails(outcome) or outcome.status == _NOT_FOUND):
-        return f"port {outcome.endpoint.port} is published, but no application answers there yet"
+        tried = outcome.endpoint
+        return f"port {tried.port} is published, but no application answers there for {tried.host} yet"
     return f"{key.name if key else 'the cluster'} {urls.described(outcome, doubt).says}"
 
 

@@ -150,8 +150,8 @@ def _make_portable(key: bytes, obj: Object) -> Object | None:
 def images(values: Values) -> set[str]:
     """Collect the names of images in pods, in their templates and in custom resources."""
     having = (decoded(key, value) for key, value in values.items() if b'"image"' in value)
-    specs = (each.get("spec") or each.get("template") for each in having if not coredns.is_stand_in(each))
-    return {name for each in specs for name in _find_image_names(each)}
+    specs = (each.get("spec") or each.get("template") for each in having)
+    return {name for each in specs for name in _find_image_names(each)} - {coredns.NO_IMAGE}
 
 
 def _find_image_names(value: Any) -> Iterator[str]:

@@ -43,9 +43,7 @@ _STAND_IN_NOTE = (
     "This Deployment runs nothing: every node answers DNS itself, by the ConfigMap coredns. It exists for scripts "
     "that restart CoreDNS or wait for it, and may be deleted or replaced."
 )
-_NO_IMAGE = (
-    "balsa.invalid/nodes-answer-dns:none"  # a pod that became ready would take DNS over from the nodes
-)
+NO_IMAGE = "balsa.invalid/nodes-answer-dns:none"  # a pod that became ready would take DNS over from the nodes
 
 
 def config_map() -> Object:
@@ -58,7 +56,7 @@ def deployment() -> Object:
     """Return a Deployment `coredns` without pods. It has kubeadm's selector, and looks as if kubectl had applied it,
     so that `kubectl apply` of a real one leaves nothing of it behind, not even `replicas: 0`."""
     labels, annotations = {"k8s-app": "kube-dns"}, {_DESCRIPTION: _STAND_IN_NOTE}
-    template = {"metadata": {"labels": labels}, "spec": {"containers": [{"name": NAME, "image": _NO_IMAGE}]}}
+    template = {"metadata": {"labels": labels}, "spec": {"containers": [{"name": NAME, "image": NO_IMAGE}]}}
     made = {
         "apiVersion": "apps/v1",
         "kind": "Deployment",
@@ -76,4 +74,4 @@ def is_stand_in(obj: Object) -> bool:
     if meta.annotations(obj).get(_DESCRIPTION) == _NOTE:
         return obj.get("data") == {KEY: USUAL}
     containers = meta.nested(obj, "spec", "template", "spec", "containers", default=())
-    return [each.get("image") for each in containers] == [_NO_IMAGE]
+    return [each.get("image") for each in containers] == [NO_IMAGE]

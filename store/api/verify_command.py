@@ -9,7 +9,7 @@ from pathlib import Path
 from component_base.program import manual
 from store.api import recovery
 from store.mvcc.snapshot import Damaged
-from store.raft.errors import StorageError
+from store.raft.errors import DataDirLocked, StorageError
 
 _TEXT = "Check the data directory of a stopped member, and print what it contains."
 
@@ -20,6 +20,9 @@ def main(argv: list[str]) -> int:
     args = parser.parse_args(argv)
     try:
         machine, status, tail = recovery.verify(args.directory)
+    except DataDirLocked as error:
+        print(f"error: {error}; stop the member first", file=sys.stderr)
+        return 1
     except (StorageError, Damaged, OSError) as error:
         print(f"error: {error}\n{manual.located(recovery.advice(args.directory))}", file=sys.stderr)
         return 1

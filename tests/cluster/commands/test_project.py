@@ -303,7 +303,7 @@ def test_a_published_port_without_an_application_gets_no_url(sim, shop, monkeypa
     monkeypatch.setattr(application, "refusal", lambda _, port, __: errno.EADDRINUSE if port == 20080 else 0)
     printed = shop(f"up {SMALL} --ports 80:80")
     assert "until it is free there is only 10080" in printed
-    assert printed.endswith("port 20080 is published, but no application answers there yet\n")
+    assert printed.endswith("port 20080 is published, but no application answers there for localhost yet\n")
 
 
 def test_the_urls_of_an_ingress(sim):

@@ -61,6 +61,7 @@ def test_images_are_found_in_templates_volumes_and_custom_resources():
         b"/registry/podtemplates/a/t": stored(template={"spec": {"containers": [{"image": "d"}]}}),
         b"/registry/configmaps/a/c": stored(data={"image": "no"}),
         b"/registry/deployments/kube-system/coredns": stored(**coredns.deployment()),
+        b"/registry/replicasets/kube-system/coredns-1": stored(spec=coredns.deployment()["spec"]),
         b"/registry/secrets/a/s": b"k8s:enc:",
     }
     assert objects.images(values) == {"a", "b", "c", "d"}

@@ -94,7 +94,9 @@ async def test_a_lost_quorum_with_one_directory_left(
         async with old.client(old.members[2].url) as its:
             await its.range(b"k")
         assert run("verify", str(directory)) == 1  # it is in use
-        assert "another process uses" in capsys.readouterr().err
+        assert re.fullmatch(
+            "error: another process uses .*; stop the member first\n", capsys.readouterr().err
+        )
     assert run("verify", str(directory)) == 0
     output = capsys.readouterr().out
     assert re.fullmatch(
