@@ -309,3 +309,24 @@ def test_the_root_has_the_kubelets_directories_and_the_users_mounts(places: Plac
     ]
     assert all(Path(each.host_path).is_dir() for each in found)
     assert places.registry.is_dir()
+
+
+def test_another_file_system_below_a_system_path_is_not_of_the_nodes_root(
+    places: Places, monkeypatch
+) -> None:
+    monkeypatch.setattr(node_paths, "SYSTEM", ("/dev",))
+    assert NodePaths(places).find("/dev/pts").node_path == ""
+
+
+@pytest.mark.parametrize(
+    ("is_system", "exists", "is_hidden"), [(True, True, True), (True, False, False), (False, True, False)]
+)
+def test_the_machines_system_path_hides_the_nodes_own_in_its_root(
+    places: Places, tmp_path: Path, monkeypatch, is_system: bool, exists: bool, is_hidden: bool
+) -> None:
+    path = tmp_path / "cni"
+    if exists:
+        path.mkdir()
+    monkeypatch.setattr(node_paths, "_OF_NODE_SOFTWARE", (str(path),))
+    monkeypatch.setattr(node_paths, "SYSTEM", (str(tmp_path),) if is_system else ())
+    assert NodePaths(places).find(str(path)).node_path == ("" if is_hidden else str(path))

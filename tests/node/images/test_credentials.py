@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 from pathlib import Path
 from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 
@@ -103,3 +105,55 @@ def test_a_helpers_failure_is_told_but_never_its_answer(
         credentials.troubles(credentials.of_user("a.test", True, {"DOCKER_CONFIG": str(tmp_path)}))
         == reported
     )
+
+
+@pytest.fixture
+def helper(tmp_path: Path, monkeypatch):
+    """Return the place on the PATH of the user's credential helper, and a function that lists its troubles."""
+    (tmp_path / "config.json").write_text('{"credsStore": "pass"}')
+    monkeypatch.setenv("PATH", str(tmp_path))
+    environment = {"DOCKER_CONFIG": str(tmp_path), "HOME": str(tmp_path)}
+    return SimpleNamespace(
+        program=tmp_path / "docker-credential-pass",
+        troubles=lambda: credentials.troubles(credentials.of_user("a.test", True, environment)),
+    )
+
+
+@pytest.mark.parametrize(
+    ("exists", "error", "trouble"),
+    [
+        (True, PermissionError(13, "Permission denied"), "cannot be run (Permission denied)"),
+        (False, PermissionError(13, "Permission denied"), "cannot be run (No such file or directory)"),
+        (True, subprocess.CalledProcessError(1, "", b"", b"locked"), "has failed: 'locked'"),
+    ],
+)
+def test_why_a_helper_gives_no_answer(helper, monkeypatch, exists, error, trouble) -> None:
+    if exists:
+        helper.program.touch()
+    monkeypatch.setattr(subprocess, "run", mock.Mock(side_effect=error))
+    assert helper.troubles() == [f"docker-credential-pass {trouble}"]
+
+
+@pytest.mark.parametrize(
+    ("ids", "euid", "owner_of_root", "mode", "runs_as"),
+    [
+        ("1 100000 65536\n0 1000 1", 0, 65534, 0o755, ["1000", "1000"]),
+        ("0 0 4294967295", 0, 65534, 0o755, []),
+        ("0 1000 1", 0, 0, 0o755, []),
+        ("0 1000 1", 7, 65534, 0o755, []),
+        ("0 1000 1", 0, 65534, 0o644, []),
+    ],
+    ids=["rootless", "real root", "a container's root", "no root", "no program"],
+)
+def test_a_helper_runs_as_the_user(helper, monkeypatch, ids, euid, owner_of_root, mode, runs_as) -> None:
+    helper.program.touch(mode)
+    system = SimpleNamespace(read_text=lambda: ids, stat=lambda: SimpleNamespace(st_uid=owner_of_root))
+    path = mock.Mock(
+        wraps=Path, side_effect=lambda *it: system if it[0] in ("/", "/proc/self") else Path(*it)
+    )
+    with monkeypatch.context() as patch:
+        patch.setattr(credentials, "Path", path)
+        patch.setattr(os, "geteuid", lambda: euid)
+        patch.setattr(subprocess, "run", run := mock.Mock(return_value=SimpleNamespace(stdout=b"{}")))
+        helper.troubles()
+    assert run.call_args.args[0][-4:] == [*runs_as, "docker-credential-pass", "get"]
