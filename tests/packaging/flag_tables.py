@@ -19,7 +19,7 @@ _HEAD = """\
 <!-- Do not edit: `python -m tests.packaging.flag_tables` writes this page from the parsers. -->
 
 This page lists all commands, and the flags of the larger ones. `balsa COMMAND --help` shows the flags of any
-command or [component](configuration.md#flags-of-components).
+command or [component](configuration.md#flags-of-components), such as `balsa store`.
 The exit status is 0 after success, 1 after an error, 2 after wrong usage and 130 after an interruption."""
 
 
