@@ -120,18 +120,18 @@ def helper(tmp_path: Path, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("exists", "error", "trouble"),
+    ("exists", "error", "problem"),
     [
         (True, PermissionError(13, "Permission denied"), "cannot be run (Permission denied)"),
         (False, PermissionError(13, "Permission denied"), "cannot be run (No such file or directory)"),
         (True, subprocess.CalledProcessError(1, "", b"", b"locked"), "has failed: 'locked'"),
     ],
 )
-def test_why_a_helper_gives_no_answer(helper, monkeypatch, exists, error, trouble) -> None:
+def test_why_a_helper_gives_no_answer(helper, monkeypatch, exists, error, problem) -> None:
     if exists:
         helper.program.touch()
     monkeypatch.setattr(subprocess, "run", mock.Mock(side_effect=error))
-    assert helper.troubles() == [f"docker-credential-pass {trouble}"]
+    assert helper.troubles() == [f"docker-credential-pass {problem}"]
 
 
 @pytest.mark.parametrize(
