@@ -7,13 +7,14 @@ import re
 import statistics
 import subprocess
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
 MOST_GROWTH = 0.05
 _DISK_SLACK_KIB = 256  # a few files more or less, in a folder that is almost empty
+_THREAD_SLACK = 1  # asyncio's pool, which is bounded, adds a thread when calls first overlap
 _LISTINGS = {"links": "ip -oneline link", "routes": "ip route show table all", "rules": "nft list ruleset"}
 
 Sample = Mapping[str, int]  # by "WHOSE: WHAT"
@@ -27,21 +28,27 @@ class Trend(NamedTuple):
     @property
     def has_grown(self) -> bool:
         slack = _DISK_SLACK_KIB if self.name.startswith("disk") else 0
+        slack = _THREAD_SLACK if self.name.endswith("threads") else slack
         return self.after > self.before * (1 + MOST_GROWTH) + slack
 
 
 def trends(samples: Sequence[Sample]) -> list[Trend]:
-    """Compare the beginning with the end, for all that every sample has: a restarted process has another name.
+    """Compare the beginning with the end, for all that every sample has: a restarted process has another name."""
+    names = sorted(set.intersection(*map(set, samples)))
+    return [_trend(name, [each[name] for each in samples]) for name in names]
 
-    That is the medians of the first and the last quarter. Files are rotated, so for the disk it is the peaks of
-    the two halves."""
-    found = []
-    for name in sorted(set.intersection(*map(set, samples))):
-        typical, parts = (max, 2) if name.startswith("disk") else (statistics.median, 4)
-        length = max(1, len(samples) // parts)
-        values = [each[name] for each in samples]
-        found.append(Trend(name, typical(values[:length]), typical(values[-length:])))
-    return found
+
+def _trend(name: str, values: Sequence[int]) -> Trend:
+    def compared(typical: Callable[[Sequence[int]], float], parts: int) -> Trend:
+        length = max(1, len(values) // parts)
+        return Trend(name, typical(values[:length]), typical(values[-length:]))
+
+    if name.startswith("disk"):  # files are rotated
+        return compared(max, 2)
+    # Pools fill and drain, and clients follow the leader. So these swing in a band; a leak lifts both edges.
+    if name.endswith("descriptors"):
+        return min(compared(min, 2), compared(max, 2), key=lambda each: each.has_grown)
+    return compared(statistics.median, 4)
 
 
 def measure(home: Path) -> Sample:

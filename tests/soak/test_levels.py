@@ -4,6 +4,12 @@ import pytest
 
 from tests.soak import levels
 
+# A member's descriptors after each round, while the leader changes. Each fault comes in every ninth round.
+OF_A_MEMBER = [
+    28, 28, 27, 27, 27, 27, 27, 30, 31, 31, 27, 29, 27, 28, 29, 29, 33, 33,
+    33, 32, 27, 27, 28, 28, 28, 28, 28, 28, 27, 31, 31, 32, 33, 33, 29,
+]  # fmt: skip
+
 
 @pytest.mark.parametrize(
     ("name", "values", "has_grown"),
@@ -11,6 +17,10 @@ from tests.soak import levels
         ("node 7: KiB", [100, 100, 101, 102, 103, 104, 105, 105], False),
         ("node 7: KiB", [100, 100, 101, 102, 103, 104, 106, 106], True),
         ("node 7: descriptors", [20] * 10 + [40, 20], False),
+        ("store 7: descriptors", OF_A_MEMBER, False),
+        ("store 7: descriptors", [each + at // 9 for at, each in enumerate(OF_A_MEMBER)], True),
+        ("node 7: threads", [2] * 4 + [3] * 4, False),
+        ("node 7: threads", [2, 2, 2, 3, 3, 3, 4, 4], True),
         ("disk: KiB in store", [1000, 9000] * 4, False),
         ("disk: KiB in store", [1000, 9000] * 3 + [1000, 10_000], True),
     ],
