@@ -272,7 +272,8 @@ def image(today: Function, self: Any, reference: str, rootfs: str, config: dict[
 
 
 def mounts_of(config: ContainerConfig, pod_uid: str, hidden: Sequence[str]) -> list[dict[str, Any]]:
-    return mounts.mounts_of(config, on_host_files("", {}, True), {}, pod_uid, hidden)
+    found = mounts.mounts_of(config, on_host_files("", {}, True), {}, pod_uid, hidden)
+    return [{key: value for key, value in each.items() if key != "is_host_path"} for each in found]
 
 
 def make_read_only(today: Function, path: str, recursive: bool = True) -> None:
