@@ -218,8 +218,11 @@ def add_servers_behind_a_list(machine, kubectl):
     version = json.loads(kubectl("get", "--raw", MAPS))["metadata"]["resourceVersion"]
     with machine.client() as client:
         client.call("POST", MAPS, config_map("brief", {"brief": "yes"}))
-        for number in range(1100):
-            client.call("POST", MAPS, config_map(f"filler-{number}", {}))
+    for first in range(0, 1100, 50):
+        with machine.client() as client:  # on a slow machine, one certificate would expire before the end
+            for number in range(first, first + 50):
+                client.call("POST", MAPS, config_map(f"filler-{number}", {}))
+    with machine.client() as client:
         client.call("DELETE", f"{MAPS}/brief")
     machine.load_for(4)
     query = f"?watch=1&timeoutSeconds=2&labelSelector=brief&resourceVersion={version}"
