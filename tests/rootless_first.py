@@ -8,7 +8,6 @@ pytest.
 from __future__ import annotations
 
 import compileall
-import subprocess
 import sys
 import tempfile
 from collections import defaultdict
@@ -16,7 +15,7 @@ from collections.abc import Iterable, Sequence
 from functools import cache
 from pathlib import Path
 
-from tests import failures, isolation, ordinary_user, privileges
+from tests import failures, foreground, isolation, ordinary_user, privileges
 from tests.ordinary_user import ROOT
 
 # The files of tests/e2e that share one cluster stay with root: some need cgroups, and a second cluster takes time.
@@ -50,7 +49,7 @@ def main(arguments: Sequence[str]) -> int:
     if user not in (None, *USERS):
         sys.exit(f"--as takes {' or '.join(USERS)}")
     if not privileges.may_make_namespaces() or user == ROOT_USER:
-        return subprocess.call([*PYTEST, *arguments])
+        return foreground.call([*PYTEST, *arguments])
     if user == ROOTLESS_USER:
         return _run_rootless(arguments)
     rootless, others = divide(arguments)
@@ -59,7 +58,7 @@ def main(arguments: Sequence[str]) -> int:
     statuses = [_run_rootless([*options, *batch]) for batch in files.values()]
     if others is not None:
         print("As root:", flush=True)
-        statuses.append(subprocess.call([*PYTEST, *others]))
+        statuses.append(foreground.call([*PYTEST, *others]))
     return max((each for each in statuses if each != NO_TESTS), key=abs, default=NO_TESTS)
 
 
@@ -68,7 +67,7 @@ def _run_rootless(arguments: Sequence[str]) -> int:
         (directory := Path(name)).chmod(0o755)
         if why := _obstacle():
             print(f"Nothing runs rootless: {why}", flush=True)
-            return subprocess.call([*PYTEST, *arguments]) or int("--fail-on-skip" in arguments)
+            return foreground.call([*PYTEST, *arguments]) or int("--fail-on-skip" in arguments)
         isolation.enter_own_network()
         print(f"As the user {ordinary_user.USER}:", flush=True)
         variables = (
@@ -76,7 +75,7 @@ def _run_rootless(arguments: Sequence[str]) -> int:
             f"{failures.REPEAT_WITH}=.venv/bin/python -m tests.rootless_first --as={ROOTLESS_USER}",
         )
         user = [*ordinary_user.becoming(directory), *variables]
-        return subprocess.call([*user, *PYTEST, "-p", "no:cacheprovider", *arguments])
+        return foreground.call([*user, *PYTEST, "-p", "no:cacheprovider", *arguments])
 
 
 @cache

@@ -2,6 +2,11 @@
 
 from __future__ import annotations
 
+import os
+import signal
+import subprocess
+import sys
+
 import pytest
 
 from tests.ordinary_user import ROOT
@@ -30,3 +35,15 @@ def test_a_run_that_would_have_no_test_is_left_out() -> None:
     assert divide(["tests/e2e/kubectl"])[1] is None
     assert divide(["tests/conformance", f"--ignore={RESIZE}"])[1] is None
     assert divide([f"--ignore={each}" for each in ROOTLESS])[0] is None
+
+
+@pytest.mark.slow
+def test_after_ctrl_c_pytest_has_time_to_stop_its_clusters() -> None:
+    slow = "trap 'sleep 1; echo stopped; exit' INT; echo running; read line"
+    main = f"from tests import rootless_first as it; it.PYTEST = 'sh', '-c', {slow!r}; it.main(['--as=root'])"
+    command = ["env", "--default-signal=INT", sys.executable, "-c", main]
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with subprocess.Popen(command, cwd=ROOT, process_group=0, **pipes) as wrapper:
+        assert wrapper.stdout.readline() == b"running\n"
+        os.killpg(wrapper.pid, signal.SIGINT)
+        assert wrapper.stdout.read() == b"stopped\n"

@@ -9,11 +9,11 @@ what they reach of each file.
 from __future__ import annotations
 
 import os
-import subprocess
 import sys
 import tempfile
 from pathlib import Path
 
+from tests import foreground
 from tests.guards import table
 from tests.reach import calls, measurement, verdict
 
@@ -50,7 +50,7 @@ def _nearest_tests(file: str) -> str:
 def _run_tests(arguments: list[str], results: str, named: list[str]) -> int:
     environment = os.environ | {calls.RESULTS: results, measurement.NAMED: " ".join(named)}
     command = [sys.executable, "-m", "pytest", "-p", "tests.reach.plugin", "--tier=quick", *arguments]
-    return subprocess.run(command, env=environment, check=False).returncode
+    return foreground.call(command, environment)
 
 
 def _report(reached: list[verdict.Reach], is_whole: bool) -> int:
