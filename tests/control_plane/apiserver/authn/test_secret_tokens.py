@@ -96,6 +96,19 @@ async def test_a_bootstrap_token_has_the_groups_of_its_secret() -> None:
     assert (await user_of(BOOTSTRAP, bootstrap())).groups == ("system:bootstrappers",)
 
 
+@pytest.mark.parametrize("is_cached", [True, False])
+async def test_only_an_unknown_bootstrap_token_waits_for_the_cache(is_cached: bool) -> None:
+    reader, waits = bootstrap() if is_cached else FakeReader(), []
+
+    async def catch_up() -> None:
+        waits.append(None)
+        reader.get = bootstrap().get
+
+    reader.catch_up = catch_up
+    assert (await user_of(BOOTSTRAP, reader)).name == "system:bootstrap:mmmmmm"
+    assert len(waits) == (0 if is_cached else 1)
+
+
 @pytest.mark.parametrize("token", [BOOTSTRAP + "0", BOOTSTRAP.upper(), "zzzzzz" + BOOTSTRAP[6:]])
 async def test_what_is_no_known_bootstrap_token_is_left_to_others(token: str) -> None:
     assert await user_of(token, bootstrap()) is None

@@ -181,6 +181,7 @@ BAD: list[tuple[Object, str]] = [
         for each in ("", 1)
     ),
     # values of the wrong type
+    (configuration((["secrets"], [aesgcm(name=1)])), "keys[0].name: Required value"),
     ({**configuration(), "resources": "secrets"}, "resources: Required value: at least one resources is"),
     ({**configuration(), "resources": ["secrets"]}, "resources[0]: must be an object"),
     (configuration(("pod", [IDENTITY])), "resources[0].resources: Required"),
