@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import json
+from unittest.mock import Mock
 
 import pytest
 
 from cluster.errors import ClusterError
 from cluster.lifecycle import objects
 from tests.cluster.application.conftest import Killed
-from tests.cluster.application.test_converge import OTHERS, claim, job, settings, stateful_set
+from tests.cluster.application.test_converge import OTHERS, claim, definition, job, settings, stateful_set
 
 IMMUTABLE = json.dumps({"details": {"causes": [{"field": "data", "message": "field is immutable"}]}}).encode()
 
@@ -97,3 +98,17 @@ def test_the_user_is_told_that_a_replaced_stateful_set_keeps_its_claims(project)
     project.up(stateful_set(project, "whenScaled"))
     _, warning = project.up(stateful_set(project, "whenScaled", serviceName="other"))
     assert warning == "! claims that statefulset/db still has keep their size and class"
+
+
+def test_nothing_is_promised_about_the_claims_of_a_replaced_custom_resource(project):
+    crd, project.agrees = project.by_hand(definition(project)), True
+    project.api.wait(1)
+    spec = {"volumeClaimTemplates": [{"metadata": {"name": "data"}}]}
+    project.up(database := project.make("Db", "a", f"{crd['spec']['group']}/v1", size=1, spec=spec))
+    assert project.up(database | {"size": 2}) == ["db/a replaced"]
+
+
+def test_traefik_is_not_recommended_for_a_refusal_that_it_would_not_cure(project, monkeypatch):
+    monkeypatch.setattr(project.objects, "apply", Mock(side_effect=objects.Refusal(403, "forbidden")))
+    with pytest.raises(ClusterError, match=r"forbidden$"):
+        project.up(project.make("Middleware", "a", "traefik.io/v1alpha1"))

@@ -7,7 +7,9 @@ import pytest
 from cluster.application import converge, helm
 from cluster.errors import ClusterError
 from cluster.lifecycle import objects
+from control_plane.api import meta
 from tests.cluster.application.test_converge import OTHERS, claim, settings
+from tests.cluster.application.test_waiting import fail, service, workload
 
 
 def forgotten(project) -> bool:
@@ -78,3 +80,51 @@ def test_a_release_that_is_in_the_way_and_has_to_stay_is_named_once(project, is_
         True,
         True,
     )
+
+
+def test_a_controller_saves_only_a_replica_set_and_does_so_even_if_that_is_in_the_way(project):
+    controlled = {"ownerReferences": [meta.controller_reference(project.by_hand(workload(project)))]}
+    pods = workload(project, "web-1", kind="ReplicaSet", port=8080)
+    pods["metadata"] |= controlled
+    project.up(pods, settings(project, metadata=controlled))
+    assert project.up(workload(project, "new", port=8080)) == ["configmap/a deleted"]
+
+
+def test_a_workload_is_not_made_while_another_still_has_its_port(project, monkeypatch):
+    monkeypatch.setattr(objects, "_GONE_TIMEOUT_S", -1)
+    old, new = (workload(project, name, port=8080) for name in "ab")
+    old["metadata"]["finalizers"] = ["a.io/b"]
+    project.up(old)
+    with pytest.raises(ClusterError, match="is still being deleted"):
+        project.up(new)
+    assert not project.uid(new)
+
+
+def test_a_chart_adopts_nothing_that_it_does_not_have(project):
+    project.up(old := settings(project))
+    project.works = lambda _: False
+    project.up(project.chart(settings(project, "b")))
+    assert helm.release_of(project.objects.find(old)) == ""
+
+
+@pytest.fixture
+def db_needs_the_cluster(monkeypatch):
+    """Give the chart `db` no preview, so that it adopts nothing."""
+    render = converge._try_render_chart
+    monkeypatch.setattr(converge, "_try_render_chart", lambda it: None if it.release == "db" else render(it))
+
+
+@pytest.mark.usefixtures("db_needs_the_cluster")
+def test_a_service_that_helm_would_not_adopt_is_made_again(project):
+    project.up(moved := service(project, "a"), project.chart(settings(project)))
+    assert project.up(project.chart(settings(project), moved)) == ["service/a deleted", "chart db"]
+
+
+@pytest.mark.usefixtures("db_needs_the_cluster")
+def test_what_moves_into_a_later_chart_stays_if_an_earlier_one_fails(project):
+    role = project.make("ClusterRole", project.namespace, "rbac.authorization.k8s.io/v1")
+    project.up(role, project.chart(settings(project)))
+    project.helm.before_applying = fail
+    with pytest.raises(ClusterError, match="not ready"):
+        project.up(project.chart(settings(project, data={})), project.chart(role, name="later"))
+    assert project.uid(role)

@@ -206,3 +206,27 @@ def test_a_hook_that_is_a_claim_is_made_again_with_a_yes(project):
             project.up(project.chart(settings(project, data={"a": name}), hooks=(claim(project),)))
             == UPGRADED
         )
+
+
+def test_an_object_that_a_chart_gets_back_is_left_as_helm_and_its_hooks_have_made_it(project, monkeypatch):
+    def upgrade_with_a_hook(*given):
+        upgrade(*given)
+        project.objects.apply(settings(project, data={"a": "migrated"}), "hook")
+
+    upgrade, project.works = helm.upgrade, lambda _: False
+    project.up(first := project.chart(settings(project)))
+    project.up(project.chart(settings(project, "b")))
+    monkeypatch.setattr(helm, "upgrade", upgrade_with_a_hook)
+    project.up(first)
+    live = project.objects.find(settings(project))
+    assert live["data"] == {"a": "migrated"}
+    assert "balsa-adopt" not in [each["manager"] for each in live["metadata"]["managedFields"]]
+
+
+def test_a_new_release_asks_nothing_about_an_object_that_it_may_not_adopt(project):
+    project.by_hand(project.make("Secret", "a", data={"key": "MQ=="}))
+    project.up(placeholder := project.make("Secret", "a", data={"key": ""}))
+    project.helm.before_applying = Mock(side_effect=ClusterError("invalid ownership metadata"))
+    with pytest.raises(ClusterError, match="invalid ownership metadata"):
+        project.up(project.chart(placeholder))
+    assert project.asked == []

@@ -122,6 +122,15 @@ def test_pods_that_cannot_run_twice_go_first(project, given):
     assert [b"Foreground" in each for each in project.deletions] == [True]
 
 
+@pytest.mark.parametrize(("file", "port"), [(None, 0), ("balsa.yaml", 8080)], ids=["piped", "a host port"])
+def test_pods_that_could_not_be_pruned_later_go_with_their_deployment(project, file, port):
+    project.up(made := workload(project, port=port), file=file)
+    replica_set(project, made)
+    project.works = lambda _: False
+    assert project.up(relabelled(made), file=file) == ["deployment/web replaced"]
+    assert [b"Foreground" in each for each in project.deletions] == [True]
+
+
 def test_a_renamed_claim_template_says_where_the_data_is(project):
     kept = {"persistentVolumeClaimRetentionPolicy": {}}
     project.up(stateful_set(project, "", **kept))

@@ -149,3 +149,9 @@ def test_only_roots_unit_is_the_systems(tmp_path, monkeypatch, uid, folder, flag
     (unit,) = (tmp_path / folder).iterdir()
     assert unit.read_text().endswith(f"WantedBy={target}.target\n")
     assert run.call_args.args == (["systemctl", *flags, "enable", unit.name],)
+
+
+def test_a_unit_that_cannot_be_written_is_explained(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(scope, "SYSTEMD_BOOTED", tmp_path)
+    monkeypatch.setattr(autostart, "_unit_file_path", lambda _: tmp_path)
+    assert f"Is a directory: '{tmp_path}'" in autostart.enable(Home(Path("/a")))

@@ -94,6 +94,29 @@ def test_a_start_replaces_the_weekly_certificate_of_an_earlier_release(home, mon
     assert written_by_a_start(home) == ["client.crt", "client.key", "client.kubeconfig"]
 
 
+def test_a_certificate_with_half_the_life_of_an_authority_stays(home, monkeypatch):
+    (home.pki / "client.crt").unlink()
+    with monkeypatch.context() as earlier:
+        earlier.setattr(pki, "CA_LIFETIME", ca.CA_LIFETIME / 2 - ca.CLOCK_SKEW)
+        pki.ensure(home, SPEC)
+    assert written_by_a_start(home) == []
+
+
+def test_the_lasting_certificates_are_not_the_stores_or_the_administrators(home, monkeypatch):
+    monkeypatch.setattr(pki, "leaves", lambda _: [*LEAVES, Leaf("admin", "ca", "admin")])
+    monkeypatch.setattr(pki, "CA_LIFETIME", 2 * LEAF_LIFETIME)
+    (home.pki / "client.crt").unlink()
+    pki.ensure(home, SPEC)
+    admin, client = (Validity.of((home.pki / each).read_bytes()) for each in ("admin.crt", "client.crt"))
+    assert (admin.not_after - admin.not_before).days == LEAF_LIFETIME.days
+    assert pki.validity_of_lasting(home, SPEC).not_after == client.not_after
+
+
+def test_a_certificate_that_lacks_a_name_is_renewed(home, monkeypatch):
+    monkeypatch.setattr(pki, "leaves", lambda _: [Leaf("peer", "store-ca", "peer", sans=("peer", "new"))])
+    assert written_by_a_start(home) == ["peer.crt", "peer.key"]
+
+
 def test_only_a_certificate_with_names_is_good_for_a_server(home):
     def usages(name: str) -> list:
         certificate = x509.load_pem_x509_certificate((home.pki / name).read_bytes())
@@ -105,12 +128,12 @@ def test_only_a_certificate_with_names_is_good_for_a_server(home):
 @pytest.mark.parametrize("has_key", [True, False])
 def test_an_interrupted_renewal_leaves_a_certificate_only_with_its_key(home, monkeypatch, has_key):
     if not has_key:
-        (home.pki / "client.key").unlink()
+        (home.pki / "peer.key").unlink()
     monkeypatch.setattr(pki, "_now", lambda: NOW + LEAF_LIFETIME)
     monkeypatch.setattr(ca.KeyPair, "write", Mock(side_effect=OSError("full")))
     with pytest.raises(OSError, match="full"):
         pki.ensure(home, SPEC)
-    assert (home.pki / "client.crt").exists() == has_key
+    assert (home.pki / "peer.crt").exists() == has_key
 
 
 @pytest.mark.parametrize("name", ["ca.crt", "store-ca.crt", "sa.key"])

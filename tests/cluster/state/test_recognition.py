@@ -59,6 +59,13 @@ def test_whether_up_takes_a_directory_and_whether_down_deletes_it(
     assert (refusal in found, bool(found), layout.is_removable(home)) == (True, bool(refusal), is_removable)
 
 
+def test_the_data_of_a_joined_machine_are_no_remains(tmp_path):
+    home = having(tmp_path / "c", "lock pki/ca.crt nodes/node-joined/data")
+    assert "the remains of a cluster" in outcome(WrongDirectory, layout.check_usable, home)
+    home.membership.touch()
+    layout.check_usable(home)
+
+
 def test_a_path_that_is_no_text_is_refused(tmp_path):
     with pytest.raises(WrongDirectory, match="is not UTF-8"):
         layout.check_usable(Home(tmp_path / os.fsdecode(b"\xff")))

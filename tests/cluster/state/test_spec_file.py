@@ -147,6 +147,27 @@ def test_a_joined_machine_has_a_cluster_only_if_it_runs_the_control_plane(home):
     assert spec_file.existing()[1] == spec
 
 
+def test_clients_get_what_is_stored_if_it_has_the_ports_of_the_store(home):
+    spec_file.write(home, spec := replace(FIRST_RELEASE, ports={"apiserver": 1, "store-1/client": 2}))
+    assert spec_file.existing(for_clients=True)[1] == spec
+    assert spec_file.existing()[1].ports.keys() > spec.ports.keys()
+
+
+@pytest.mark.parametrize(("stores", "members"), [(1, 1), (None, 3)], ids=["no port", "no count"])
+def test_clients_get_the_members_that_the_file_leaves_out(home, stores, members):
+    spec_file.write(home, FIRST_RELEASE)
+    edit(home.spec, stores=stores)
+    assert len(spec_file.existing(for_clients=True)[1].store_endpoints()) == members
+
+
+def test_only_a_copy_with_another_token_shows_that_the_file_is_another_clusters(home):
+    spec_file.write(home, replace(FIRST_RELEASE, token="a"))
+    spec_file.check_own(home)
+    spec_file.keep_copy(home, replace(FIRST_RELEASE, token="b"))
+    with pytest.raises(StateDamaged, match="is of another cluster"):
+        spec_file.check_own(home)
+
+
 def test_the_copy_of_the_components_follows_their_file(tmp_path, monkeypatch):
     home, spec = Home(tmp_path), spec_file.create()
     spec_file.write(home, spec)
