@@ -93,6 +93,7 @@ async def test_a_lost_quorum_with_one_directory_left(
         written = await write(client, 35)
         async with old.client(old.members[2].url) as its:
             await its.range(b"k")
+        capsys.readouterr()  # what the members have logged
         assert run("verify", str(directory)) == 1  # it is in use
         assert re.fullmatch(
             "error: another process uses .*; stop the member first\n", capsys.readouterr().err
