@@ -15,6 +15,7 @@ from bench.cluster.home import running
 from bench.cluster.kubernetes import is_installed
 from bench.failover import kubernetes
 from tests.failover.balsa import Balsa, Fault
+from tests.failover.trials import REST_S as REST_S
 from tests.failover.trials import Row, failures, measure, pauses
 
 TRIES = int(os.environ.get("BENCH_TRIES", "20"))

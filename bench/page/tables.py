@@ -13,6 +13,7 @@ from typing import Any
 from bench.loads import medians
 from bench.loads.medians import OURS, Row
 
+BASELINE = "9714a298"  # no table uses it, but it was released
 MISSING = "This has not been measured at this commit."
 _UNMEASURED = "an unmeasured number of times"
 _DELETES_NAMESPACES = re.compile(r"delete .*namespace")  # Kubernetes waits 5 s before it empties one

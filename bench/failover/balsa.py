@@ -1,0 +1,3 @@
+"""The released name of `tests.failover.balsa`."""
+
+from tests.failover.balsa import *  # noqa: F403

@@ -1,0 +1,3 @@
+"""The released name of `tests.failover.clients`."""
+
+from tests.failover.clients import *  # noqa: F403
