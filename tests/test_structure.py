@@ -43,8 +43,8 @@ def test_no_modules_import_one_another_in_a_circle() -> None:
 def test_of_all_tests_only_those_of_the_benchmarks_import_them() -> None:
     """The benchmarks use the tests' harnesses, so the other direction would close a circle."""
     imports = re.compile(r"^\s*(from|import) (tests\.)?bench\b", re.MULTILINE)
-    files = (each for each in (ROOT / "tests").rglob("*.py") if "bench" in each.read_text())
-    assert {each.parent for each in files if imports.search(each.read_text())} == {ROOT / "tests/bench"}
+    files = (each for each in (ROOT / "tests").rglob("*.py") if imports.search(each.read_text()))
+    assert {each.parent for each in files} == {ROOT / "tests/bench"}
 
 
 def test_every_package_says_what_it_is() -> None:

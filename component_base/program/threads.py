@@ -28,7 +28,6 @@ def await_rest() -> bool:
 
 
 def _states_of_others() -> Iterator[str]:
-
     with suppress(OSError):  # there is no /proc
         own = Path("/proc/thread-self").readlink().name
         for task in (each for each in Path("/proc/self/task").iterdir() if each.name != own):
