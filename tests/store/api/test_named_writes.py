@@ -185,6 +185,13 @@ async def test_a_follower_ends_no_session(virtual_time):
     assert len(member.machine.sessions) == 1
 
 
+async def test_a_leader_without_idle_sessions_proposes_nothing(virtual_time):
+    index = (member := Member()).engine.index
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(named_writes.expire_sessions(member.service, idle_s=1), 5)
+    assert member.engine.index == index
+
+
 def table_with(*numbers):
     (table := sessions.SessionTable()).open(7)
     for each in numbers:

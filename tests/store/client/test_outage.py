@@ -19,11 +19,12 @@ class Store:
     """Its members answer after `answer_s`, or say that they have no leader if that is None."""
 
     def __init__(self, answer_s):
-        self.answer_s = answer_s
+        self.answer_s, self.attempts = answer_s, 0
         self.failover = Failover(Endpoints([f"http://127.0.0.1:{port}" for port in (1, 2, 3)], None), 5, 25)
         self.failover.outage = Outage()
 
     async def attempt(self, endpoint, number, sent, limit):
+        self.attempts += 1
         if self.answer_s is None:
             raise Unavailable("etcdserver: no leader", 14)
         await asyncio.sleep(min(answer_s := self.answer_s, limit - sent))
@@ -90,3 +91,19 @@ async def test_a_store_that_comes_back_slow_ends_the_outage():
     assert type(await store.call("read")) is NoMajority
     await asyncio.sleep(4.5)
     assert await store.call("write") is None
+
+
+@pytest.mark.parametrize(
+    ("kind", "is_closed", "repeated"),
+    [("read", False, 1), ("read", True, 0), ("write", False, 0)],
+    ids=["one read of several", "nothing after close", "no write"],
+)
+async def test_which_calls_go_on_after_an_outage_has_ended_them(kind, is_closed, repeated):
+    store = Store(None)
+    errors = [await store.call(kind) for _ in range(4)]
+    assert [type(each) for each in errors[-2:]] == [NoMajority] * 2
+    if is_closed:
+        await store.failover.close()
+    store.answer_s, store.attempts = 0, 0
+    await asyncio.sleep(1)
+    assert store.attempts == repeated

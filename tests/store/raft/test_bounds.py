@@ -92,6 +92,15 @@ def test_a_silent_leader_is_asked_again_under_a_new_number() -> None:
     assert [reads.ask(now) for now in (0.5, 2.25, 2.5, 4.25, 5.0)] == [8, None, 9, None, 10]
 
 
+def test_a_repeated_request_holds_up_no_read_once_the_first_is_answered() -> None:
+    reads = Reads(retry_s=2.0, first_number=7)
+    reads.submit(99.0, ignore)
+    assert [reads.ask(0.0), reads.ask(2.0)] == [8, 9]
+    reads.confirm(8, 5)
+    reads.submit(99.0, ignore)
+    assert reads.ask(2.5) == 10
+
+
 @pytest.mark.parametrize(("quorum", "confirmed"), [(1, 4), (2, 4), (3, 3), (4, 2), (5, 1), (6, 0)])
 def test_a_round_is_confirmed_when_a_quorum_has_returned_its_number(quorum: int, confirmed: int) -> None:
     rounds, indexes = Rounds(), []

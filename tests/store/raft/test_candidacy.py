@@ -10,6 +10,7 @@ import pytest
 
 from store.raft.election import Candidacy, Electorate
 from store.raft.prevote import Elections
+from tests.store.raft.scripted import Scripted, to
 from tests.store.raft.simulated import SimulatedCluster
 
 NOW, TIMEOUT_S, TERM = 100.0, 2.0, 7
@@ -232,3 +233,61 @@ def test_a_member_gives_way_only_to_a_candidate_that_it_has_agreed_to(
     at = member.elections.ask_at
     assert ("later" if at > planned else "sooner" if at < planned else "as planned") == asks
     assert [each.what for each in member.candidacy._events.recent] == [event]
+
+
+@pytest.mark.parametrize(("end", "wins"), [(END, True), ((5, 21), False)])
+def test_of_two_pre_votes_that_cross_the_longer_log_goes_first(end: tuple[int, int], wins: bool) -> None:
+    member = Member()
+    ballot = member.elections.ask(NOW)
+    member.candidacy.on_pre_vote(3, asking(TERM + 1, end))
+    assert wins_pre_vote(member, ballot) is wins
+
+
+def test_a_pre_vote_ends_when_the_election_before_it_is_won() -> None:
+    member = Member()
+    ballot = member.elections.ask(NOW)
+    member.core.is_leader = True
+    assert not wins_pre_vote(member, ballot)
+
+
+def wins_pre_vote(member: Member, ballot: int) -> bool:
+    """Let a quorum grant a pre-vote, and tell whether that counts."""
+    for peer in (4, 5):
+        member.candidacy.on_pre_vote_reply(peer, {"granted": True, "term": TERM + 1, "ballot": ballot})
+    return member.elections.won(member.electorate.quorum, member.electorate.voters)
+
+
+def next_grant(member: Scripted) -> dict[str, Any]:
+    """Let the member time out, and return the answer that grants its latest pre-vote."""
+    asked = [message for _, message in member.run(2.5) if message["type"] == "pre_vote"][-1]
+    return {"granted": True, "term": asked["term"], "ballot": asked["ballot"]}
+
+
+def test_a_pre_vote_that_was_granted_for_an_earlier_term_starts_no_election() -> None:
+    member = Scripted()
+    earlier = next_grant(member)
+    member.hear("C", "pre_vote_reply", **earlier | {"granted": False, "term": TERM})
+    current = next_grant(member)
+    assert to(member.hear("B", "pre_vote_reply", **earlier), "request_vote") == ""
+    assert to(member.hear("B", "pre_vote_reply", **current), "request_vote") == "BC"
+
+
+@pytest.mark.parametrize(("vote_s", "leads"), [(0.25, False), (0.5, True)])
+def test_only_a_slow_vote_lets_a_new_leader_wait_longer_for_answers(vote_s: float, leads: bool) -> None:
+    member = Scripted()
+    member.hear("B", "pre_vote_reply", **next_grant(member))
+    member.run(vote_s)
+    member.hear("B", "response_vote")
+    assert member.core.is_leader
+    member.run(1.125)
+    assert member.core.is_leader is leads
+
+
+def test_a_member_that_knows_no_voters_waits_for_them() -> None:
+    member, nobody, sent = Scripted(), Electorate(1, frozenset()), []
+    elections = Elections(1, TIMEOUT_S, random.Random(1))
+    candidacy = Candidacy(
+        member.core, elections, nobody, TIMEOUT_S, lambda: NOW, lambda *each: sent.append(each)
+    )
+    candidacy.act(member.now + 9)
+    assert sent == []

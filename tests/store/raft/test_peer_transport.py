@@ -251,6 +251,17 @@ async def test_a_delayed_message_arrives_when_the_fault_ends(pair) -> None:
     assert len(pair.high.heard) == len(before) + 1
 
 
+async def test_no_message_overtakes_a_delayed_one_when_the_fault_ends(pair) -> None:
+    await pair.start()
+    faults.now = faults.Faults(delay_s=60)
+    pair.low.transport.send(2000, stale(1))
+    await asyncio.sleep(faults.CUT_INTERVAL_S / 5)
+    faults.now = faults.Faults()
+    pair.low.transport.send(2000, stale(2))
+    await asyncio.sleep(1)
+    assert pair.high.heard[1:] == [1, 2]
+
+
 async def test_too_many_delayed_messages_end_the_connection(pair, monkeypatch) -> None:
     monkeypatch.setattr(late, "MAX_WAITING", 2)
     await pair.start()

@@ -1,5 +1,6 @@
 """What the fault `power-loss` leaves of a member's files."""
 
+import asyncio
 import os
 import signal
 from contextlib import closing
@@ -65,6 +66,25 @@ def test_an_overwritten_file_goes_back_to_its_last_sync(disk, tmp_path):
     assert (tmp_path / "mark").read_bytes() == b"one"
 
 
+def test_a_sync_that_flushes_nothing_does_not_save_an_overwritten_file(disk, tmp_path, monkeypatch):
+    (path := tmp_path / "mark").write_bytes(b"one")
+    monkeypatch.setattr(durability, "sync_data", lambda _: None)
+    with closing(disk.overwrite(path)) as file:
+        file.write(b"two")
+        file.sync()
+    lose_power(disk)
+    assert path.read_bytes() == b"one"
+
+
+def test_a_file_with_nothing_to_drop_is_not_touched(disk, tmp_path):
+    with closing(disk.create(path := tmp_path / "segment", 8192)) as file:
+        file.write(b"synced")
+        file.sync()
+    os.utime(path, (1, 1))
+    lose_power(disk)
+    assert path.stat().st_mtime == 1
+
+
 @pytest.mark.parametrize("replace", ["remove", "rename", "truncate"])
 def test_a_file_that_has_taken_the_name_of_an_unsynced_one_is_left_alone(disk, tmp_path, replace):
     path, other = tmp_path / "file", tmp_path / "other"
@@ -89,3 +109,13 @@ def test_a_sync_that_ends_after_the_drop_does_not_return(disk, tmp_path, monkeyp
     monkeypatch.setattr(durability, "sync_data", lambda _: lose_power(disk))
     with closing(disk.create(tmp_path / "file")) as file, pytest.raises(Killed):
         file.sync()
+
+
+async def test_an_idle_member_loses_its_power_when_it_is_told_to(disk, monkeypatch, virtual_time):
+    signals = []
+    monkeypatch.setattr(power_loss.os, "kill", lambda _, number: signals.append(number))
+    with power_loss.obeyed(disk):
+        for is_told, expected in ((False, []), (True, [signal.SIGKILL])):
+            faults.obey(faults.Faults(power_loss=is_told))
+            await asyncio.sleep(2 * power_loss.IDLE_S)
+            assert signals == expected

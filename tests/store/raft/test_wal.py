@@ -119,7 +119,7 @@ def test_truncation_and_reset_are_replayed_in_order() -> None:
     wal.truncate(5, 1)
     wal.append(entry(5, term=2))
     wal.sync()
-    assert reopen(disk).entries[-1] == entry(5, term=2)
+    assert reopen(disk).entries == [FIRST, entry(2), entry(3), entry(4), entry(5, term=2)]
     wal.reset(40, 9)
     wal.append(entry(41, term=9))
     wal.sync()
