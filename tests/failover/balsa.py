@@ -120,24 +120,30 @@ class Balsa:
     def _change_settings(self, begins: Begins) -> None:
         self._verbosity = 3 - self._verbosity
         running = {row["component"] for row in self._status()["processes"]}
-        self._restart(begins, *(f"--flag={each}=--v={self._verbosity}" for each in running))
+        before = self._pids()
+        self._up(begins, *(f"--flag={each}=--v={self._verbosity}" for each in running))
+        assert not before & self._pids(), "not all were restarted"
 
     def _renew(self, begins: Begins) -> None:
-        """One certificate that is about to expire makes all processes restart, but for the store's members."""
+        """Let the administrator's certificate become due, which `balsa up` renews without a restart."""
         pki = self._home.pki
         with mock.patch.object(ca, "LEAF_LIFETIME", datetime.timedelta(days=3)):
             authority = ca.CertificateAuthority.load(pki / "ca.crt", pki / "ca.key")
             soon = authority.issue_client("kubernetes-admin", ("system:masters",))
         soon.write(pki / "admin.crt", pki / "admin.key")
-        self._restart(begins)
+        before, due = self._pids(), (pki / "admin.crt").read_bytes()
+        self._up(begins)
+        assert (pki / "admin.crt").read_bytes() != due, "it was not renewed"
+        assert before <= self._pids(), "a process was restarted"
 
-    def _restart(self, begins: Begins, *flags: str) -> None:
-        before = {row["pid"] for row in self._status()["processes"] if flags or row["component"] != "store"}
+    def _up(self, begins: Begins, *flags: str) -> None:
         begins()
         environment = {**os.environ, "BALSA_HOME": str(self._home.root)}
         command = [sys.executable, "-m", "cluster.cli", "up", *flags]
         subprocess.run(command, env=environment, check=True, stdout=subprocess.DEVNULL)
-        assert not before & {row["pid"] for row in self._status()["processes"]}, "not all were restarted"
+
+    def _pids(self) -> set[int]:
+        return {row["pid"] for row in self._status()["processes"]}
 
     def _status(self) -> dict[str, Any]:
         return control.call(self._home, {"op": "status"})

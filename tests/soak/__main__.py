@@ -26,7 +26,7 @@ _FLAGS = (
     "node=--ended-logs-max-age=2m",
 )
 _ROUND_S = 30.0
-_RENEWAL_ROUNDS = (2, 4, 6)  # these restart processes, and so come early
+_RENEWAL_ROUNDS = (2, 4, 6)
 _BOUNDED = (
     "disk: KiB in logs"  # it grows until each log has 16 MiB, and is shown but not held against the run
 )

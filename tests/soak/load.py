@@ -79,7 +79,7 @@ class Load:
         self._renew_members()
 
     def renew_everything(self) -> None:
-        """Let a certificate become due, for which the supervisor restarts every process but the store's."""
+        """Let the administrator's certificate become due, and have `balsa up` renew it."""
         folder = self._home.pki
         authority = CertificateAuthority.load(folder / "ca.crt", folder / "ca.key")
         due = authority.issue_client("kubernetes-admin", ["system:masters"], datetime.timedelta(days=1))
