@@ -101,7 +101,7 @@ async def test_an_image_volume_waits_for_its_image_by_its_own_policy(world: Worl
     await eventually(lambda: world.phase(pod) == "Running")
 
 
-async def test_a_pod_goes_on_within_a_second_after_its_image_came(world: World) -> None:
+async def test_a_pod_goes_on_at_the_first_poll_after_its_image_came(world: World) -> None:
     world.runtime.bad_images["busybox"] = "ErrImagePull"
     pod = make_pod()
     worker, clock = world.run(pod), VirtualClock()
@@ -109,9 +109,10 @@ async def test_a_pod_goes_on_within_a_second_after_its_image_came(world: World) 
     task = asyncio.create_task(image_pulls.follow(world.runtime, clock, lambda: [worker]))
     try:
         await clock.advance(5)
-        assert not world.runtime.containers
+        assert worker.missing_images
         world.runtime.bad_images.clear()
-        await clock.advance(1.01)
+        await clock.advance(image_pulls.POLL_INTERVAL_S)
+        assert not worker.missing_images
         await eventually(lambda: world.phase(pod) == "Running")
     finally:
         task.cancel()
