@@ -7,6 +7,7 @@ started has to end with it, or else with the lasting fixture that the test uses;
 from __future__ import annotations
 
 import gc
+import logging
 import os
 import signal
 from collections import defaultdict
@@ -17,6 +18,7 @@ from pathlib import Path
 import pytest
 from _pytest.unraisableexception import collect_unraisable
 
+from component_base.program import logs
 from tests import audit, isolation
 from tests.waiting import until
 
@@ -80,8 +82,15 @@ def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> 
             _held[holders[0]] |= _unowned()  # such as a component that was restarted
         else:
             _await_end(_unowned, "this test")
+    _drop_log_handlers()
     _collect_garbage(item, is_last_of_its_file=nextitem is None or nextitem.path != item.path)
     return result
+
+
+def _drop_log_handlers() -> None:
+    """Remove the handler that a program's `main` has installed, whose stream is this test's captured stderr."""
+    for each in [it for it in logging.root.handlers if type(it).__module__ == logs.__name__]:
+        logging.root.removeHandler(each)
 
 
 def _collect_garbage(item: pytest.Item, is_last_of_its_file: bool) -> None:
