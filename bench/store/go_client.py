@@ -29,8 +29,10 @@ _KEYS, _VALUE_BYTES = 500_000, 1024
 _VALUES = ("random", "pods")  # text that hardly compresses, and JSON as Kubernetes has it
 _SETTLE_S = 20.0  # for the snapshots and the garbage collection after a load
 _REQUESTS = {
-    **{f"puts, {each} clients": ("--work=put", f"--clients={each}") for each in (1, 64, 256)},
-    **{f"linearizable reads, {each} clients": ("--work=get", f"--clients={each}") for each in (1, 64)},
+    "puts, 1 client": ("--work=put", "--clients=1"),
+    **{f"puts, {each} clients": ("--work=put", f"--clients={each}") for each in (64, 256)},
+    "linearizable reads, 1 client": ("--work=get", "--clients=1"),
+    "linearizable reads, 64 clients": ("--work=get", "--clients=64"),
     "puts, 1 client, 10,000 watches of other prefixes": ("--work=put", "--idle-watches=10000"),
     "watch events, 100 watchers": ("--work=watch", "--clients=16", "--watchers=100"),
 }
