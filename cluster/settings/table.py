@@ -407,7 +407,9 @@ def by_key() -> dict[str, Setting]:
 
 def _process_count_setting(count: Count) -> Processes:
     text = count.help or f"number of {count.setting.replace('_', ' ')}"
-    text += ", or two bounds such as 2..4 between which it follows the load" if count.by_load else ""
+    if count.by_load:
+        text += ", or two bounds such as 2..4 between which it follows the load"
+        text += "; if it is not set, it may grow to half the cores"
     name = count.setting.replace("_", "-")
     group = _COUNT_GROUPS.get(name, Group.CONTROL_PLANE)
     return Processes(
