@@ -108,7 +108,14 @@ async def cost_beside(world: World, make, numbers: range, namespace_of) -> Count
 
 @pytest.mark.parametrize(
     ("make", "spaces"),
-    [*((each, 1) for each in (deployment, stateful_set, daemon_set, job, anti_affinity)), (deployment, 1000)],
+    [
+        (deployment, 1),
+        pytest.param(deployment, 1000, marks=pytest.mark.slow),
+        *(
+            pytest.param(it, 1, marks=pytest.mark.slow)
+            for it in (stateful_set, daemon_set, job, anti_affinity)
+        ),
+    ],
 )
 async def test_one_more_application_costs_no_more_in_a_larger_cluster(make, spaces: int) -> None:
     def namespace_of(number: int) -> str:

@@ -115,6 +115,7 @@ def test_a_volume_is_attached_and_detached(api: Harness) -> None:
         )
 
 
+@pytest.mark.long
 def test_dead_nodes_are_marked_at_the_rate_of_their_zone(api: Harness) -> None:
     impatient = [
         {

@@ -23,6 +23,7 @@ def test_seeds(first: int) -> None:
         assert_holds(seed)
 
 
+@pytest.mark.long
 def test_seeds_with_the_api_servers_client() -> None:
     for seed in SEEDS[:SEEDS_PER_TEST]:
         assert_holds(seed, "client")

@@ -116,6 +116,7 @@ async def test_a_damaged_log_is_refused_and_the_directory_let_go(cluster: Cluste
 
 
 @pytest.mark.parametrize("members", [1, 3])
+@pytest.mark.long
 async def test_disks_that_are_all_slower_than_an_election_still_commit(
     cluster: Cluster, members: int
 ) -> None:

@@ -49,6 +49,7 @@ async def test_same_output(both: tuple[Etcdctl, Etcdctl], name: str) -> None:
     assert await transcript(mine, SCRIPTS[name]) == await transcript(theirs, SCRIPTS[name])
 
 
+@pytest.mark.long
 async def test_same_output_with_authentication(tls: TlsFiles, tmp_path: Path) -> None:
     """On stores of their own, since these scripts lock the others out."""
     for name in ("balsa", "etcd"):
