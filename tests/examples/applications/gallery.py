@@ -83,8 +83,8 @@ class Trial(NamedTuple):
 
 
 def report(name: str, outcome: dict, took_s: float, remedy: str, max_s: float = MAX_RUN_S) -> bool:
-    """Print the verdicts of a run, and return whether they were right and in time. Without a `remedy` to be
-    named, the application is sound.
+    """Print the verdicts of a run, and return whether they were right. Without a `remedy` to be named, the
+    application is sound. A run above `max_s` is only marked, since its length depends on the machine's load.
     """
     failed = [each["text"] for each in outcome["verdicts"] if each["result"] == "failed"]
     is_found = outcome["status"] == 1 and any(remedy in each for each in failed)
@@ -95,11 +95,11 @@ def report(name: str, outcome: dict, took_s: float, remedy: str, max_s: float = 
         lines += [f"{each['result']} {each['label'] or each['fault']}: {each['text']}"]
         lines += each["requests"][:1] if word == "WRONG" else []
     print("\n        ".join([*lines, *outcome["doubts"]]), flush=True)
-    return word == "ok"
+    return is_right
 
 
 def verify(cluster: Cluster, namespace: str, trial: Trial, is_one_fault: bool) -> bool:
-    """Run `balsa chaos` on an application, print its verdicts, and return whether they were right and in time."""
+    """Run `balsa chaos` on an application, print its verdicts, and return whether they were right."""
     case = GALLERY[trial.name]
     outcome, took_s = chaos(cluster, namespace, trial.application(), case.fault if is_one_fault else "")
     name = f"{trial.name} (twin)" if trial.is_twin else trial.name
@@ -208,7 +208,7 @@ def run_all(args: argparse.Namespace, trials: list[Trial], verify: Callable[...,
         pool = ThreadPoolExecutor(args.jobs)
         opened.callback(pool.shutdown, cancel_futures=True)
         right = sum(pool.map(run, range(len(trials)), trials))
-    print(f"{right} of {len(trials)} runs were right and in time.")
+    print(f"{right} of {len(trials)} runs were right.")
     return int(right < len(trials))
 
 

@@ -68,7 +68,7 @@ GALLERY = {
 
 
 def verify(cluster: Cluster, name: str, trial: Trial, _: bool) -> bool:
-    """Run `balsa chaos` on an application, print its verdicts, and return whether they were right and in time."""
+    """Run `balsa chaos` on an application, print its verdicts, and return whether they were right."""
     case, namespace = GALLERY[trial.name], cluster.namespace(name)
     cluster.balsa("image", "set", "nginx", "--", "/usr/sbin/nginx", "-g", "daemon off;")  # for Helm's chart
     for group in case.objects(trial.is_twin):
