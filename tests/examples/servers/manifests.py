@@ -19,14 +19,15 @@ PATH=$PATH:$(ls -d /usr/lib/postgresql/*/bin | tail -1)
 [ -e $PGDATA/PG_VERSION ] || { initdb -N -A trust -U shop && echo host all all all trust >> $PGDATA/pg_hba.conf; }
 exec postgres -h '*' -k /tmp -c shared_buffers=16MB
 """
-# The leader of etcd 3.4 asks its peers for their versions without a timeout. If one has lost its node meanwhile, that
-# request holds up the leader's shutdown until TCP gives up. So the container waits only 10 s for it.
+# The leader of etcd 3.4 asks its peers for their versions without a timeout. If one has lost its node meanwhile,
+# that request holds up the leader's shutdown until TCP gives up. So the container waits only 10 s for it.
 ETCD = """
 trap 'kill $!; timeout 10 tail --pid=$! -s 0.1 -f /dev/null; exit 0' TERM
-etcd --name=$HOSTNAME --data-dir=/data/etcd --election-timeout=3000 --heartbeat-interval=300 \\
+{ exec etcd --name=$HOSTNAME --data-dir=/data/etcd --election-timeout=3000 --heartbeat-interval=300 \\
   --listen-client-urls=http://0.0.0.0:2379 --advertise-client-urls=http://$HOSTNAME.peers:2379 \\
   --listen-peer-urls=http://0.0.0.0:2380 --initial-advertise-peer-urls=http://$HOSTNAME.peers:2380 \\
-  --initial-cluster=etcd-0=http://etcd-0.peers:2380,etcd-1=http://etcd-1.peers:2380,etcd-2=http://etcd-2.peers:2380 &
+  --initial-cluster=etcd-0=http://etcd-0.peers:2380,etcd-1=http://etcd-1.peers:2380,etcd-2=http://etcd-2.peers:2380
+} &
 wait $!
 """
 NGINX = """daemon off; pid /tmp/pid; error_log stderr; user root; events {}
