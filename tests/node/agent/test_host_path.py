@@ -248,7 +248,7 @@ def test_a_mount_shows_a_path_of_the_machine_under_another_name(
     assert paths.find("/files/../absent").path == places.host / "absent"
 
 
-@pytest.mark.parametrize("path", ["/", "/run", "/dev", "/proc/sys", "/etc", "/usr/bin", "/var/lib"])
+@pytest.mark.parametrize("path", ["/", "/run", "/dev", "/proc/sys", "/etc", "/usr/share", "/var/lib"])
 async def test_a_system_path_is_of_the_nodes_root(cluster: Cluster, path: str) -> None:
     found = await mounts(cluster, {"hostPath": {"path": path}}, mountPropagation="HostToContainer")
     assert [(it.host_path, it.node_path, it.of_node, it.propagation) for it in found.values()] == [
@@ -294,8 +294,8 @@ def test_what_the_machine_has_installed_is_not_in_the_way(
 
 
 def test_a_project_below_usr_stays_the_machines(places: Places, monkeypatch) -> None:
-    monkeypatch.setattr(node_paths, "_SOURCE_CODE", ["/usr/bin"])
-    assert NodePaths(places).find("/usr/bin") == Volume(Path("/usr/bin"))
+    monkeypatch.setattr(node_paths, "_SOURCE_CODE", ["/usr/share"])
+    assert NodePaths(places).find("/usr/share") == Volume(Path("/usr/share"))
 
 
 def test_the_root_has_the_kubelets_directories_and_the_users_mounts(places: Places, tmp_path: Path) -> None:
