@@ -16,6 +16,10 @@ OF_A_MEMBER = [
     [
         ("node 7: KiB", [100, 100, 101, 102, 103, 104, 105, 105], False),
         ("node 7: KiB", [100, 100, 101, 102, 103, 104, 106, 106], True),
+        ("node 7: KiB", [34_000] * 4 + [37_000] * 4, False),
+        ("node 7: KiB", [34_000] * 4 + [39_000] * 4, True),
+        ("node 7: KiB", [34_000] * 3 + [36_000] * 2 + [38_000] * 3, True),
+        ("node 7: KiB", list(range(34_000, 36_400, 50)), True),
         ("node 7: descriptors", [20] * 10 + [40, 20], False),
         ("store 7: descriptors", OF_A_MEMBER, False),
         ("store 7: descriptors", [each + at // 9 for at, each in enumerate(OF_A_MEMBER)], True),
@@ -32,3 +36,12 @@ def test_growth(name, values, has_grown):
 
 def test_a_process_that_was_restarted_is_left_out():
     assert levels.trends([{"node 7: KiB": 1}, {"node 8: KiB": 9}]) == []
+
+
+def test_only_a_fourth_segment_of_a_wal_is_growth(tmp_path):
+    (wal := tmp_path / "store/store-1/member/wal").mkdir(parents=True)
+    samples = []
+    for number in range(4):
+        (wal / f"{number}.wal").write_bytes(b"entry")
+        samples.append(levels.disk(tmp_path))
+    assert [levels.trends([samples[0], each])[0].has_grown for each in samples] == [False, False, False, True]
