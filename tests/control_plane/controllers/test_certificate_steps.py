@@ -128,6 +128,25 @@ async def test_only_an_approved_request_is_signed(
         assert world.writes == (["PUT certificatesigningrequests r status"] if is_signed else [])
 
 
+@pytest.mark.parametrize(
+    ("signer", "usages", "writes", "is_signed"),
+    [
+        pytest.param(KUBELET_CLIENT, CLIENT_USAGES, 1, True, id="signed"),
+        pytest.param(KUBELET_CLIENT, SERVER_USAGES, 1, False, id="refused"),
+        pytest.param("example.com/mine", CLIENT_USAGES, 0, False, id="of another signer"),
+    ],
+)
+async def test_a_request_is_answered_at_most_once(signer, usages, writes, is_signed) -> None:
+    async with Stepper(CertificateSigner, signing_authority=AUTHORITY) as world:
+        world.add(REQUESTS, request(signer, OF_NODE, usages, "Approved"))
+        assert await world.woken() == ["r"]
+        await world.step("r")
+        assert len(world.writes) == writes
+        assert ("certificate" in world.get(REQUESTS, "r")["status"]) == is_signed
+        await world.step("r")
+        assert world.writes == []
+
+
 async def test_without_an_authority_the_signer_does_nothing() -> None:
     async with Stepper(CertificateSigner) as world:
         world.add(REQUESTS, request(KUBELET_CLIENT, OF_NODE, CLIENT_USAGES, "Approved"))
