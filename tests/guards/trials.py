@@ -85,9 +85,11 @@ class Trials:
 
     def _survey(self, items: Sequence[pytest.Item]) -> None:
         for item, following in zip(items, [*items[1:], None], strict=False):
-            began = time.monotonic()
+            began, began_cpu = time.monotonic(), time.process_time()
             item.ihook.pytest_runtest_protocol(item=item, nextitem=following)
-            self._seconds[item] = (time.monotonic() - began) / overload.slowdown()
+            # The load average overstates the slowdown of a process that gets more than its share.
+            unloaded_s = (time.monotonic() - began) / overload.slowdown()
+            self._seconds[item] = max(unloaded_s, time.process_time() - began_cpu)
             differences = self._take_differences()
             if item.nodeid in self._failed:
                 continue
@@ -120,6 +122,8 @@ class Trials:
         """Say whether the test passes in a fork without a mutant. Otherwise it would seem to kill them all."""
         if test not in self._passes_alone:
             self._passes_alone[test] = self._first_failure([test]) is None
+            if not self._passes_alone[test]:
+                print(f"left out, since it fails without a mutant: {test.nodeid}", flush=True)
         return self._passes_alone[test]
 
     def _ranked(self, mutant: Mutant) -> list[pytest.Item]:
