@@ -24,31 +24,39 @@ def checking_leader(
     """Yield a function that raises NoLeader once the member has been without a leader for too long; `wake` is set
     at that moment. Raises NoLeader at once if there is no leader now. Nothing is checked unless `is_wanted`.
     """
-    loop = asyncio.get_running_loop()
-    timer: asyncio.TimerHandle | None = None
-    leaderless_since: float | None = None
-    has_failed = False
-
-    def poll() -> None:
-        nonlocal timer, leaderless_since, has_failed
-        timer = loop.call_later(until_tick(LEADER_CHECK_S, loop.time()), poll)
-        if service.has_leader:
-            leaderless_since = None
-        elif leaderless_since is None:
-            leaderless_since = loop.time()
-        elif loop.time() - leaderless_since > LEADERLESS_S - LEADER_CHECK_S / 2:  # checks are not exact
-            has_failed = True
-            wake.set()
-
-    def check() -> None:
-        if has_failed:
-            raise NoLeader
-
+    poller = _Poller(service, wake)
     if is_wanted:
         service.require_leader()
-        poll()
+        poller.poll()
     try:
-        yield check
+        yield poller.check
     finally:
-        if timer is not None:
-            timer.cancel()
+        poller.stop()
+
+
+# A closure that schedules itself would be a cycle, which a member never collects (see `tend_collector`).
+class _Poller:
+    def __init__(self, service: StoreService, wake: asyncio.Event) -> None:
+        self._service, self._wake = service, wake
+        self._timer: asyncio.TimerHandle | None = None
+        self._leaderless_since: float | None = None
+        self._has_failed = False
+
+    def poll(self) -> None:
+        loop = asyncio.get_running_loop()
+        self._timer = loop.call_later(until_tick(LEADER_CHECK_S, loop.time()), self.poll)
+        if self._service.has_leader:
+            self._leaderless_since = None
+        elif self._leaderless_since is None:
+            self._leaderless_since = loop.time()
+        elif loop.time() - self._leaderless_since > LEADERLESS_S - LEADER_CHECK_S / 2:  # checks are not exact
+            self._has_failed = True
+            self._wake.set()
+
+    def check(self) -> None:
+        if self._has_failed:
+            raise NoLeader
+
+    def stop(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
