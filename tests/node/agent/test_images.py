@@ -109,6 +109,7 @@ async def test_a_pod_goes_on_at_the_first_poll_after_its_image_came(world: World
     task = asyncio.create_task(image_pulls.follow(world.runtime, clock, lambda: [worker]))
     try:
         await clock.advance(5)
+        assert not world.runtime.containers
         assert worker.missing_images
         world.runtime.bad_images.clear()
         await clock.advance(image_pulls.POLL_INTERVAL_S)
