@@ -11,9 +11,10 @@ import time
 from pathlib import Path
 
 from balsa_cluster import Cluster
+from cluster.home import Home
 from tests import isolation, privileges
 from tests.node.images.registry import in_a_thread
-from tests.soak import levels, load
+from tests.soak import levels, load, writer
 from tests.soak.levels import Sample
 
 # What takes hours or days by default happens every few minutes.
@@ -56,13 +57,14 @@ def _soak(cluster: Cluster, work: load.Load, length_s: float, file: Path) -> lis
     """Return the samples of the second half, each taken between two rounds."""
     work.begin()
     began, number, samples = time.monotonic(), 0, []
-    with file.open("w") as out:
+    home = Path(cluster.environment["BALSA_HOME"])
+    with file.open("w") as out, writer.writing(Home(home)):
         while (due_s := time.monotonic() + _ROUND_S) < began + length_s:
             if (number := number + 1) in _RENEWAL_ROUNDS:
                 work.renew_everything()
             work.round(number)
             time.sleep(max(3.0, due_s - time.monotonic()))  # the pace, and a rest for what ends by itself
-            sample, at_s = levels.measure(Path(cluster.environment["BALSA_HOME"])), time.monotonic() - began
+            sample, at_s = levels.measure(home), time.monotonic() - began
             print(json.dumps({"seconds": round(at_s), **sample}), file=out, flush=True)
             print(f"round {number} ended after {at_s / 60:.1f} minutes", flush=True)
             if at_s > length_s / 2:
