@@ -18,23 +18,31 @@ from control_plane.api.validation.registry import (
 )
 
 _COMPLETE, _FAILED, _TARGET, _MET = "Complete", "Failed", "FailureTarget", "SuccessCriteriaMet"
-_EXCLUSIVE = ((_COMPLETE, _FAILED), (_COMPLETE, _TARGET), (_MET, _FAILED), (_MET, _TARGET))
 
 
 @on_status("jobs.batch")
 def _validate_status_update(new: Object, old: Object) -> Errors:
-    if not feature_gates.is_switched_on("JobManagedBy"):
-        return  # these rules came with controllers other than Kubernetes' own
-    yield from newly_wrong(_validate_status, new, old)
-    status, before, spec = new.get("status") or {}, old.get("status") or {}, spec_of(new)
-    now, then = _true_conditions(status), _true_conditions(before)
-    for type_ in (_FAILED, _COMPLETE, _TARGET, _MET):
-        if type_ in then - now:
-            yield _conditions_error(
-                f"cannot disable the {'' if type_ == _MET else 'terminal '}{type_}=True condition"
-            )
+    # The stricter rules came with controllers other than Kubernetes' own.
+    is_strict = feature_gates.is_switched_on("JobManagedBy")
+    yield from newly_wrong(_validate_counts, new, old)
+    if is_strict:
+        yield from newly_wrong(_validate_status, new, old)
+    yield from newly_wrong(_validate_success, new, old)
+    if is_strict:
+        yield from _validate_transition(new, old)
+    now, then = (_true_conditions(each.get("status") or {}) for each in (new, old))
+    if _MET in then - now:
+        yield _conditions_error(f"cannot disable the {_MET}=True condition")
     if _COMPLETE in then and _MET in now - then:
         yield _conditions_error(f"cannot set {_MET}=True for Job already has Complete=true conditions")
+
+
+def _validate_transition(new: Object, old: Object) -> Errors:
+    status, before, spec = new.get("status") or {}, old.get("status") or {}, spec_of(new)
+    now, then = _true_conditions(status), _true_conditions(before)
+    for type_ in (_FAILED, _COMPLETE, _TARGET):
+        if type_ in then - now:
+            yield _conditions_error(f"cannot disable the terminal {type_}=True condition")
     is_elastic = spec.get("completionMode") == "Indexed" and spec.get("completions") == spec.get(
         "parallelism"
     )
@@ -52,14 +60,18 @@ def _validate_status_update(new: Object, old: Object) -> Errors:
         yield errors.invalid_value("status.startTime", status.get("startTime"), why)
 
 
-def _validate_status(job: Object) -> Errors:
-    status, spec = job.get("status") or {}, spec_of(job)
+def _validate_counts(job: Object) -> Errors:
+    status = job.get("status") or {}
     for key in ("active", "succeeded", "failed", "ready", "terminating"):
         yield from not_negative(f"status.{key}", status.get(key))
+    yield from _validate_uncounted(status.get("uncountedTerminatedPods") or {})
+
+
+def _validate_status(job: Object) -> Errors:
+    status, spec = job.get("status") or {}, spec_of(job)
     if "ready" in status and status["ready"] > status.get("active", 0):
         yield errors.invalid_value("status.ready", status["ready"], "cannot set more ready pods than active")
-    yield from _validate_uncounted(status.get("uncountedTerminatedPods") or {})
-    yield from _validate_conditions(_true_conditions(status), spec)
+    yield from _validate_conditions(_true_conditions(status))
     yield from _validate_finish(status, spec)
     yield from _validate_indexes(status, spec)
 
@@ -85,14 +97,23 @@ def _validate_uncounted(pods: Object) -> Errors:
             seen.add(uid)
 
 
-def _validate_conditions(true: set[str], spec: Object) -> Errors:
-    for one, other in _EXCLUSIVE:
+def _validate_no_failure_beside(one: str, true: set[str]) -> Errors:
+    for other in (_FAILED, _TARGET):
         if {one, other} <= true:
             yield _conditions_error(f"cannot set {one}=True and {other}=true conditions")
+
+
+def _validate_conditions(true: set[str]) -> Errors:
+    yield from _validate_no_failure_beside(_COMPLETE, true)
     for last, first in ((_FAILED, _TARGET), (_COMPLETE, _MET)):
         if last in true and first not in true:
             yield _conditions_error(f"cannot set {last}=True condition without the {first}=true condition")
-    if "successPolicy" in spec and _COMPLETE in true and _MET not in true:
+
+
+def _validate_success(job: Object) -> Errors:
+    true = _true_conditions(job.get("status") or {})
+    yield from _validate_no_failure_beside(_MET, true)
+    if "successPolicy" in spec_of(job) and _COMPLETE in true and _MET not in true:
         yield _conditions_error(f"cannot set Complete=True for Job with SuccessPolicy unless {_MET}=True")
 
 

@@ -80,6 +80,32 @@ def test_statuses_warnings_and_subresources_follow_the_release(gates, minor, is_
     assert ("resize" in registry.find("", "pods").subresources) == is_new
 
 
+def _conditions(*types):
+    return {"conditions": [{"type": each, "status": "True"} for each in types]}
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "is_refused_in_1_31"),
+    [
+        ({}, {"active": -1}, True),
+        ({}, {"uncountedTerminatedPods": {"succeeded": ["u"], "failed": ["u"]}}, True),
+        ({}, _conditions("SuccessCriteriaMet", "FailureTarget"), True),
+        (_conditions("SuccessCriteriaMet"), {}, True),
+        (_conditions("Complete"), _conditions("Complete", "SuccessCriteriaMet"), True),
+        ({}, {"ready": 1}, False),
+        ({}, _conditions("Complete", "Failed"), False),
+        (_conditions("Failed"), {}, False),
+        ({"failed": 2}, {"failed": 1}, False),
+    ],
+)
+def test_only_some_rules_of_a_jobs_status_came_with_managed_by(gates, before, after, is_refused_in_1_31):
+    kind, job = stored("jobs.batch", samples.job())
+    for minor, is_refused in ((31, is_refused_in_1_31), (32, True)):
+        gates("", minor)
+        found = validate_update(kind, job | {"status": after}, job | {"status": before}, "status")
+        assert bool(found) == is_refused
+
+
 def policy(expression):
     rules = [{"apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods"], "operations": ["CREATE"]}]
     spec = {"matchConstraints": {"resourceRules": rules}, "validations": [{"expression": expression}]}
