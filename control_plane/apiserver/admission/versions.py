@@ -66,7 +66,7 @@ class Versions:
         policy saw. Raises DecodeError or StatusError."""
         target, resource = request.object, view.resource
         assert target is not None
-        changed = _decoded(changed, view)
+        changed = _decoded(_with_type(changed, view), view)
         if resource is not None and target.get("kind") == resource.kind:
             if request.subresource == "scale":
                 changed = _with_scale_applied(resource, target, changed)
@@ -96,6 +96,13 @@ def _scale_of(resource: Resource, obj: Object) -> Object:
 def _with_scale_applied(resource: Resource, obj: Object, scale: Object) -> Object:
     custom = resource.custom_kind
     return from_scale(resource, obj, scale) if custom is None else custom.scaled(obj, scale)
+
+
+def _with_type(obj: Object, view: View) -> Object:
+    """Return a mutated object with its apiVersion and kind, even if a patch has removed them."""
+    group, version, kind = view.gvk
+    own = {"apiVersion": f"{group}/{version}" if group else version, "kind": kind}
+    return obj | {key: obj.get(key) or value for key, value in own.items()}
 
 
 def _decoded(obj: Object, view: View) -> Object:

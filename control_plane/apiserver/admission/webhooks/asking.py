@@ -32,11 +32,7 @@ class Asking:
         answer = await measured(
             webhook.name, request, mutating, self._call_webhook(invocation, request, mutating)
         )
-        for key, value in answer.annotations.items():
-            request.annotations[f"{webhook.name}/{key}"] = value
-        for warning in answer.warnings:
-            if warning not in request.warnings:
-                request.warnings.append(warning)
+        _record(webhook.name, answer, request)
         if not answer.allowed:
             raise denied(webhook.name, answer.result)
         return answer
@@ -59,6 +55,16 @@ class Asking:
         except Unreachable as error:
             raise CallFailed(webhook.name, f"failed to call webhook: {error}") from error
         except review.BadPatch as error:
+            _record(webhook.name, error.rest, request)
             raise CallFailed(webhook.name, str(error)) from error
         except review.BadAnswer as error:
             raise CallFailed(webhook.name, f"received invalid webhook response: {error}") from error
+
+
+def _record(webhook: str, answer: review.Answer, request: AdmissionRequest) -> None:
+    """Add a webhook's audit annotations and warnings to the request."""
+    for key, value in answer.annotations.items():
+        request.annotations[f"{webhook}/{key}"] = value
+    for warning in answer.warnings:
+        if warning not in request.warnings:
+            request.warnings.append(warning)

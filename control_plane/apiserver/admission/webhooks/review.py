@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import codecs
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import msgspec
@@ -37,6 +37,10 @@ class Answer:
 class BadPatch(BadAnswer):
     """The webhook's response is valid, but its patch is not."""
 
+    def __init__(self, *args: object, rest: Answer | None = None) -> None:
+        super().__init__(*args)
+        self.rest = rest or Answer(allowed=True)  # its warnings and annotations still count
+
 
 # Go's types. A value of another type fails the call, so that the failurePolicy decides; null is the zero value.
 class _Cause(msgspec.Struct, omit_defaults=True):
@@ -66,7 +70,7 @@ class _Response(msgspec.Struct, rename="camel"):
     uid: str | None = None
     allowed: bool | None = None
     status: Status | None = None
-    patch: str | list[int] | None = None
+    patch: str | list[int | None] | None = None
     patch_type: str | None = None
     audit_annotations: dict[str, str | None] | None = None
     warnings: list[str | None] | None = None
@@ -142,13 +146,15 @@ def read_answer(body: bytes, version: str, uid: str, mutating: bool) -> Answer:
         _verify_response(response, patch, uid, mutating)
     if problem := wrong_kind(review, f"{GROUP}/{version}", "AdmissionReview"):
         raise BadAnswer(problem)
-    return Answer(
+    answer = Answer(
         allowed=bool(response.allowed),
         result=msgspec.to_builtins(response.status),
-        patch=_decode_patch(patch) if mutating and patch and response.allowed else (),
         warnings=[each for each in response.warnings or () if each and each.isprintable()],
         annotations={key: value or "" for key, value in (response.audit_annotations or {}).items()},
     )
+    if not (mutating and patch and response.allowed):
+        return answer
+    return _with_patch(answer, patch, response.patch_type if version == "v1" else JSON_PATCH)
 
 
 def wrong_kind(review: TypeMeta, api_version: str, kind: str) -> str:
@@ -177,26 +183,28 @@ def _verify_response(response: _Response, patch: bytes, uid: str, mutating: bool
         raise BadAnswer("webhook returned response.patch but not response.patchType")
     if patch_type is not None and not patch:
         raise BadAnswer("webhook returned response.patchType but not response.patch")
-    if patch_type == "" or (
-        patch_type not in (None, JSON_PATCH) and response.allowed and _decode_patch(patch)
-    ):
+    if patch_type == "":
         raise BadAnswer(f"unsupported patch type {quote(patch_type)}")
 
 
-def _bytes_of(patch: str | list[int]) -> bytes:
+def _bytes_of(patch: str | list[int | None]) -> bytes:
     """Decode the `patch` of a webhook's response as Go does: from base64, skipping line breaks, or
     from a list of numbers."""
     try:
         if isinstance(patch, list):
-            return bytes(patch)
+            return bytes(each or 0 for each in patch)
         return base64.b64decode(patch.replace("\r", "").replace("\n", ""), validate=True)
     except ValueError as error:
         raise BadAnswer(f"illegal base64 data in response.patch: {error}") from error
 
 
-def _decode_patch(patch: bytes) -> Sequence[Any]:
+def _with_patch(answer: Answer, patch: bytes, patch_type: str | None) -> Answer:
+    """Decode a webhook's patch, and add it to the rest of its response. Raises BadPatch."""
     try:
         # Go writes null for a slice without elements.
-        return msgspec.convert(orjson.loads(patch), list[dict[str, Any] | None] | None) or ()
+        operations = msgspec.convert(orjson.loads(patch), list[dict[str, Any] | None] | None) or ()
     except (orjson.JSONDecodeError, msgspec.ValidationError) as error:
-        raise BadPatch(f"received undecodable patch in webhook response: {error}") from error
+        raise BadPatch(f"received undecodable patch in webhook response: {error}", rest=answer) from error
+    if operations and patch_type != JSON_PATCH:
+        raise BadPatch(f"unsupported patch type {quote(patch_type or '')}", rest=answer)
+    return replace(answer, patch=operations)

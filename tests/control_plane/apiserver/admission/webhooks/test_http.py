@@ -130,6 +130,26 @@ def test_changes(api: Harness, namespace: str, server: WebhookServer, configure:
     assert patched["data"] == {"x": "y", "p": "q", "added": "yes"}
 
 
+@pytest.mark.parametrize("key", ["apiVersion", "kind"])
+def test_an_object_keeps_the_type_that_a_patch_removes(api, namespace, server, configure, key):
+    server.answer = lambda request: patch({"op": "move", "from": f"/{key}", "path": "/data/moved"})
+    configure("mutating", {"clientConfig": server.client()})
+    until(lambda: "moved" in create(api, namespace, config_map("a"), "?dryRun=All").body["data"])
+    create(api, namespace, config_map("a"))
+    kept = api.request("GET", f"/api/v1/namespaces/{namespace}/configmaps/a").body
+    assert kept.get(key) == kept["data"]["moved"]
+
+
+@pytest.mark.parametrize("wrong", [{"patch": "e30="}, {"patchType": "Merge"}], ids=["patch", "type"])
+def test_warnings_arrive_beside_a_patch_that_is_ignored(api, namespace, server, configure, wrong):
+    sound = patch({"op": "remove", "path": "/data"})
+    server.answer = lambda request: {**sound, **wrong, "warnings": ["careful"]}
+    configure("mutating", {"clientConfig": server.client(), "failurePolicy": "Ignore"})
+    until(lambda: create(api, namespace, config_map("a"), "?dryRun=All") and server.reviews)
+    answer = create(api, namespace, config_map("a"))
+    assert (answer.body["data"], answer.warnings) == ({"k": "v"}, ['299 - "careful"'])
+
+
 def test_deletion(api: Harness, namespace: str, server: WebhookServer, configure: Any) -> None:
     create(api, namespace, config_map("a"))
     server.answer = lambda request: {"allowed": False}
