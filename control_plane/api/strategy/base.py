@@ -142,11 +142,16 @@ class Strategy:
         self._keep_server_metadata(new, old)
         if self.resource.has_status:
             _reset_to_old(new, old, "status")
-        gates.drop_disabled(self.resource.group_resource, new, old)
+        # Kubernetes counts a generation of a ResourceSlice even for a field that it then drops.
+        drops_last = self.resource.group_resource == "resourceslices.resource.k8s.io"
+        if not drops_last:
+            gates.drop_disabled(self.resource.group_resource, new, old)
         if self.hooks.update:
             self.hooks.update(new, old)
         if self.counts_generation or self.resource.custom:
             self._bump_generation(new, old)
+        if drops_last:
+            gates.drop_disabled(self.resource.group_resource, new, old)
 
     @property
     def kept_by_status(self) -> tuple[str, ...]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from control_plane.api import errors, names
+from control_plane.api import errors, feature_gates, names
 from control_plane.api.meta import Object
 from control_plane.api.validation import claims, device_parts, device_slices, resources
 from control_plane.api.validation.registry import (
@@ -103,6 +103,9 @@ def _validate_claim(path: str, devices: Object) -> Errors:
 def _validate_constraint(known: set[str], path: str, constraint: Object) -> Errors:
     yield from device_parts.requests(known, path, constraint)
     key = next((each for each in ("matchAttribute", "distinctAttribute") if each in constraint), None)
+    if key is None and not feature_gates.is_switched_on("DRAConsumableCapacity"):
+        yield errors.required(f"{path}.matchAttribute")
+        return
     if key is None:
         why = (
             'exactly one of "matchAttribute" or "distinctAttribute" is required, but multiple fields are set'

@@ -80,6 +80,25 @@ def test_statuses_warnings_and_subresources_follow_the_release(gates, minor, is_
     assert ("resize" in registry.find("", "pods").subresources) == is_new
 
 
+@pytest.mark.parametrize(("minor", "end"), [(34, ".matchAttribute"), (36, "")])
+def test_an_empty_constraint_lacks_what_its_release_offers(gates, minor, end):
+    gates("", minor)
+    claim = {"metadata": {"name": "c"}, "spec": {"devices": {"constraints": [{}]}}}
+    found = validate_create(*stored("resourceclaims.resource.k8s.io", claim))
+    assert [each.field for each in found] == [f"spec.devices.constraints[0]{end}"]
+
+
+@pytest.mark.parametrize(("added", "generation"), [({}, 1), ({"bindingConditions": ["a"]}, 2)])
+def test_a_slice_counts_a_generation_for_a_field_that_it_drops(gates, added, generation):
+    gates("", 34)
+    given = samples.named("s") | {"spec": {"devices": [{"name": "a"}]}}
+    kind, old = stored("resourceslices.resource.k8s.io", given)
+    new = deepcopy(old)
+    new["spec"]["devices"][0] |= added
+    strategy_for(kind).prepare_for_update(new, old)
+    assert (new["spec"], new["metadata"]["generation"]) == (old["spec"], generation)
+
+
 def _conditions(*types):
     return {"conditions": [{"type": each, "status": "True"} for each in types]}
 

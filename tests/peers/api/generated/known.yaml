@@ -14,6 +14,8 @@ harmless:
 
 # Between kube-apiserver 1.34 and Kubernetes 1.36, with the file of 1.36 that shows it.
 version:
+  - why: 1.34 keeps a request's tolerations without the gate DRADeviceTaints; 1.36 drops them (pkg/api/resourceclaimspec/util.go)
+    line: '^ResourceClaim(Template)? \S+ object(\.spec)+\.devices\.requests\S+\.tolerations: .* ≠ absent$'
   - why: before 1.36, Kubernetes only warns of an IP address that programs read in different ways; Balsa always refuses it
     line: '(must not be an IPv4-mapped IPv6 address|must not have leading 0s|must not have bits set beyond the prefix length)(.*: absent ≠ seen)?$'
   - why: an older release refuses a later CEL library in the compiler's words, and at the path of its internal type
