@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from control_plane.api import defaults
 from control_plane.api.decode import decode
-from control_plane.api.meta import Object
+from control_plane.api.meta import Object, api_version
 from control_plane.api.registry import Registry, Resource
 from control_plane.api.schema import lookup
 from control_plane.api.strategy import from_scale, to_scale
@@ -101,7 +101,7 @@ def _with_scale_applied(resource: Resource, obj: Object, scale: Object) -> Objec
 def _with_type(obj: Object, view: View) -> Object:
     """Return a mutated object with its apiVersion and kind, even if a patch has removed them."""
     group, version, kind = view.gvk
-    own = {"apiVersion": f"{group}/{version}" if group else version, "kind": kind}
+    own = {"apiVersion": api_version(group, version), "kind": kind}
     return obj | {key: obj.get(key) or value for key, value in own.items()}
 
 
