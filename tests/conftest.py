@@ -34,7 +34,7 @@ settings.register_profile(
 settings.load_profile("untimed")
 
 # .ci/run installs kubectl and Helm there. So the command that repeats a failed test finds them too.
-os.environ["PATH"] += f":/usr/sbin:{sys.prefix}/tools/bin"
+os.environ["PATH"] = f"{sys.prefix}/tools/first:{os.environ['PATH']}:/usr/sbin:{sys.prefix}/tools/bin"
 
 pytest_plugins = [
     f"tests.{each}"

@@ -1,0 +1,49 @@
+"""`.ci/run` gives the tests programs that are recent enough, whatever the machine has."""
+
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+_SCRIPT = Path(__file__).parents[2] / ".ci/run"
+_RECENT = {
+    "buildah": "buildah version 1.33.0 (image-spec 1.1.0, runtime-spec 1.1.0)",
+    "go": "go version go1.26.8 linux/amd64",
+    "helm": "v3.19.0",
+    "kubectl": "Client Version: v1.33.4",
+    "runc": "runc version 1.1.5",
+}
+_DEBIANS = {
+    "buildah": "buildah version 1.28.2 (image-spec 1.1.0-rc2, runtime-spec 1.0.2-dev)",
+    "go": "go version go1.19.8 linux/amd64",
+    "kubectl": 'Client Version: version.Info{Major:"1", Minor:"20", GitVersion:"v1.20.2"}',
+}
+# Like the real one, it also brings programs that were not asked for.
+_MICROMAMBA = "echo installing; cp -r conda .venv/tools"
+
+
+def _write(file, script):
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_text(f"#!/bin/sh\n{script}\n")
+    file.chmod(0o755)
+
+
+@pytest.mark.parametrize("old", [None, *_DEBIANS])
+def test_only_an_outdated_program_is_replaced_and_only_once(tmp_path, old):
+    for name, version in _RECENT.items():
+        _write(tmp_path / "conda/bin" / name, f"echo '{version}'")
+        _write(tmp_path / "bin" / name, f"echo '{_DEBIANS[name] if name == old else version}'")
+    for name, script in {"apt-get": "", "make": "", "micromamba": _MICROMAMBA}.items():
+        _write(tmp_path / "bin" / name, script)
+    _write(tmp_path / ".venv/bin/python", "\n".join(f"command -v {each}" for each in _RECENT))
+    shutil.copytree(_SCRIPT.parent, tmp_path / ".ci")
+
+    for installs in (bool(old), False):
+        lines = subprocess.check_output(
+            [tmp_path / ".ci/run", "full"], env={"PATH": f"{tmp_path}/bin:/usr/bin:/bin"}, text=True
+        ).splitlines()
+        assert ("installing" in lines) == installs
+        assert [Path(each).resolve() for each in lines[-len(_RECENT) :]] == [
+            tmp_path / (".venv/tools/bin" if each == old else "bin") / each for each in _RECENT
+        ]
