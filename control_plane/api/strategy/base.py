@@ -44,6 +44,8 @@ _GENERATION = {
 
 _FROM_GENERATION_0 = {"csidrivers.storage.k8s.io"}
 _STAYS_AT_GENERATION_1 = {"priorityclasses.scheduling.k8s.io"}
+# Kubernetes raises their generation before it drops the fields of disabled feature gates.
+_DROPPED_FIELDS_COUNT = {"endpointslices.discovery.k8s.io", "resourceslices.resource.k8s.io"}
 _METADATA_COUNTS = {  # a change here raises the generation, since a controller copies or selects by it
     "deployments.apps": "annotations",
     "endpointslices.discovery.k8s.io": "labels",
@@ -142,8 +144,7 @@ class Strategy:
         self._keep_server_metadata(new, old)
         if self.resource.has_status:
             _reset_to_old(new, old, "status")
-        # Kubernetes counts a generation of a ResourceSlice even for a field that it then drops.
-        drops_last = self.resource.group_resource == "resourceslices.resource.k8s.io"
+        drops_last = self.resource.group_resource in _DROPPED_FIELDS_COUNT
         if not drops_last:
             gates.drop_disabled(self.resource.group_resource, new, old)
         if self.hooks.update:

@@ -99,6 +99,17 @@ def test_a_slice_counts_a_generation_for_a_field_that_it_drops(gates, added, gen
     assert (new["spec"], new["metadata"]["generation"]) == (old["spec"], generation)
 
 
+@pytest.mark.parametrize(("added", "generation"), [({}, 1), ({"forNodes": [{"name": "n"}]}, 2)])
+def test_an_endpoint_slice_counts_a_generation_for_a_hint_that_it_drops(gates, added, generation):
+    gates("", 33)
+    endpoint = {"addresses": ["192.0.2.1"], "hints": {"forZones": [{"name": "z"}]}}
+    kind, old = stored("endpointslices.discovery.k8s.io", samples.named("s") | {"endpoints": [endpoint]})
+    new = deepcopy(old)
+    new["endpoints"][0]["hints"] |= added
+    strategy_for(kind).prepare_for_update(new, old)
+    assert (new["endpoints"], new["metadata"]["generation"]) == (old["endpoints"], generation)
+
+
 def _conditions(*types):
     return {"conditions": [{"type": each, "status": "True"} for each in types]}
 
