@@ -32,9 +32,10 @@ def are_harmless(lines: Iterable[str]) -> bool:
     return all(any(each.search(line) for each in _HARMLESS) for line in lines)
 
 
-def unexplained(lines: Iterable[str]) -> list[str]:
+def unexplained(lines: Iterable[str], gates_are_off: bool = False) -> list[str]:
     """Return those of one request's differences that are not listed."""
-    reasons = {line: [entry for each, entry in _LISTED.items() if each.search(line)] for line in lines}
+    listed = {each: entry for each, entry in _LISTED.items() if gates_are_off or not entry.get("gated")}
+    reasons = {line: [entry for each, entry in listed.items() if each.search(line)] for line in lines}
     is_last = any(entry.get("last") for entries in reasons.values() for entry in entries)
     return [
         line

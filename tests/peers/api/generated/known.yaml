@@ -1,6 +1,7 @@
 # The differences that may stay. Each has its reason and a pattern for its lines, which `Pair.compare` writes:
 # `Kind verb[/subresource][+peculiarity] what`, where `what` ends with what Kubernetes has, `≠`, and what Balsa has.
 # With `last`, Kubernetes looks no further once it has found that cause, so Balsa may name more in the same refusal.
+# With `gated`, the difference may stay only in an emulated release, whose later feature gates are off.
 # edits.py explains the peculiarities, and ownership.py the notes behind a manager's name.
 
 # A walk goes on after these.
@@ -16,6 +17,7 @@ harmless:
 version:
   - why: 1.34 keeps a request's tolerations without the gate DRADeviceTaints; 1.36 drops them (pkg/api/resourceclaimspec/util.go)
     line: '^ResourceClaim(Template)? \S+ object(\.spec)+\.devices\.requests\S+\.tolerations: .* ≠ absent$'
+    gated: true
   - why: before 1.36, Kubernetes only warns of an IP address that programs read in different ways; Balsa always refuses it
     line: '(must not be an IPv4-mapped IPv6 address|must not have leading 0s|must not have bits set beyond the prefix length)(.*: absent ≠ seen)?$'
   - why: an older release refuses a later CEL library in the compiler's words, and at the path of its internal type

@@ -51,9 +51,18 @@ def test_each_use_of_a_gated_feature(servers: Sides) -> None:
 def test_a_walk_in_an_older_release(servers: Sides, seed: int, record_property) -> None:
     kind = walks.kind_of(seed)
     if kind == walks.CUSTOM or kind in life.served(servers.real):
-        test_walks.test_a_walk(servers, seed, record_property)
+        test_walks.check_walk(servers, seed, record_property, gates_are_off=True)
     else:
         assert kind not in life.served(servers.ours)
+
+
+def test_the_generation_of_an_endpoint_slice_with_a_gated_hint(servers: Sides) -> None:
+    path = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices"
+    for side in (servers.real, servers.ours):
+        endpoint = {"addresses": ["192.0.2.1"], "hints": {"forZones": [{"name": "z"}]}}
+        made = side.create(path, {"metadata": {"name": "s"}, "addressType": "IPv4", "endpoints": [endpoint]})
+        made["endpoints"][0]["hints"]["forNodes"] = [{"name": "n"}]
+        assert side.request("PUT", f"{path}/s", made).body["metadata"]["generation"] == 2
 
 
 def test_cel_libraries(servers: Sides) -> None:

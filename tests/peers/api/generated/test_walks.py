@@ -51,10 +51,14 @@ def test_the_recorded_answers_are_those_of_kubernetes(servers: Sides) -> None:
 
 @pytest.mark.parametrize("seed", seeds(range(len(walks.KINDS))))
 def test_a_walk(servers: Sides, seed: int, record_property) -> None:
+    check_walk(servers, seed, record_property, gates_are_off=False)
+
+
+def check_walk(servers: Sides, seed: int, record_property, gates_are_off: bool) -> None:
     reports: list[str] = []
 
     def report(request, outcome, stored) -> None:
-        if (lines := known.unexplained(outcome.lines)) and len(reports) < MAX_SHRUNK:
+        if (lines := known.unexplained(outcome.lines, gates_are_off)) and len(reports) < MAX_SHRUNK:
             before = [f"stored: {json.dumps(stored)}"] if stored else []
             reports.append("\n".join([*lines, *before, f"request: {pair.shrink(request, lines[0])}"]))
 
