@@ -7,7 +7,8 @@ have in common. Ranges are filed under those bytes, so a key costs one lookup fo
 from __future__ import annotations
 
 from collections import Counter
-from os.path import commonprefix
+from itertools import takewhile
+from operator import eq
 
 from store.mvcc.index import TO_THE_END
 from store.watch.stream import Spec
@@ -48,4 +49,4 @@ def _shared_prefix(spec: Spec) -> bytes:
     # The end is not in the range, so the keys from "a/1" to before "a0" all begin with "a/".
     if end[-1] and key.startswith(before_end := end[:-1] + bytes([end[-1] - 1])):
         return before_end
-    return commonprefix([key, end]) or b""  # noqa: RUF071 - these are keys, not paths
+    return key[: sum(takewhile(bool, map(eq, key, end)))]  # up to the first byte that differs
