@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import tempfile
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 
 from cryptography.exceptions import InvalidTag
@@ -55,7 +55,8 @@ class Seal:
 def _create_key(path: Path) -> None:
     """Create a random key file unless one exists. It appears atomically, so that a full disk
     leaves no empty key."""
-    with tempfile.NamedTemporaryFile(dir=path.parent, prefix=f".{path.name}-") as draft:
+    # Its own `with` does not remove a file whose last flush fails.
+    with closing(tempfile.NamedTemporaryFile(dir=path.parent, prefix=f".{path.name}-")) as draft:
         draft.write(os.urandom(KEY_BYTES))
         draft.flush()
         durability.sync(draft.fileno())

@@ -31,8 +31,9 @@ def test_a_key_that_could_not_be_written_is_made_the_next_time(tmp_path):
     limits = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (8, limits[1]))
     try:
-        with pytest.raises(NoKey, match="File too large"):
+        with pytest.raises(NoKey, match="File too large") as held:
             Seal.load(tmp_path / "a.key", create=True)
+        assert not list(tmp_path.iterdir()), held  # while the error lives, no finalizer removes the draft
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, limits)
     Seal.load(tmp_path / "a.key", create=True)
