@@ -32,12 +32,13 @@ NEVER = {
     "node.runtime.interface",
 }
 WITHOUT_REQUESTS = {*NEVER, "ssl", "hashlib", "socket", "cluster.components"}
+BY_ARGPARSE = {"dataclasses"} if sys.version_info >= (3, 14) else set()  # for its colours
 
 
 @pytest.mark.parametrize(
     ("words", "needed", "unwanted"),
     [
-        ("--help", "argparse", {*WITHOUT_REQUESTS, "dataclasses", "json", "msgspec"}),
+        ("--help", "argparse", {*WITHOUT_REQUESTS, "dataclasses", "json", "msgspec"} - BY_ARGPARSE),
         ("env", "cluster.store_access", WITHOUT_REQUESTS),
         ("status", "cluster.commands.status", NEVER),
     ],

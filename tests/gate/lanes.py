@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
+from node import linux
 from tests.gate.jobs import Job
 
 _MORE_THAN_CORES = 1
@@ -56,7 +57,7 @@ def run(jobs: Sequence[Job], cores: int) -> Iterator[Result]:
 
 
 def _first_to_end(pids: Collection[int]) -> int:
-    ends = {os.pidfd_open(pid): pid for pid in pids}
+    ends = {linux.pidfd_open(pid): pid for pid in pids}
     try:
         return ends[select.select(list(ends), [], [])[0][0]]
     finally:

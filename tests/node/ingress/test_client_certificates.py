@@ -77,7 +77,7 @@ class Gateways(World):
                 socket.create_connection((self.address, port), 10) as plain,
                 context.wrap_socket(plain, server_hostname=name, session=session) as connection,
             ):
-                self.session = connection.session
+                self.session, self.resumed = connection.session, connection.session_reused
                 connection.sendall(f"GET / HTTP/1.1\r\nHost: {host or name}\r\n\r\n".encode())
                 return connection.recv(12)[9:].decode() or "closed"
         except (ssl.SSLError, ConnectionResetError, BrokenPipeError):
@@ -151,7 +151,8 @@ async def test_an_open_name_at_the_same_port_does_not_lead_to_the_protected_one(
     for pair in (FOREIGN.issue_client("a"), None):
         client = world.client(pair, VERSIONS[0])
         assert await world.get(client, "b", host="a") == "421"
-        assert await world.get(client, "a", resume=True) == "closed"
+        # A resumed session of TLS 1.2 keeps its first server name.
+        assert await world.get(client, "a", resume=True) == ("421" if world.resumed else "closed")
 
 
 async def test_a_gateway_at_its_own_address_has_its_own_clients_and_routes(world: Gateways) -> None:

@@ -203,7 +203,9 @@ async def test_any_signal_can_be_sent(pods: Pods) -> None:
 
 
 async def test_what_daemonises_ends_with_its_pod(pods: Pods) -> None:
-    starts = "import os; print(os.posix_spawnp('sleep', ['sleep', '600'], {}, setsid=True))"
+    starts = (
+        "import subprocess; print(subprocess.Popen(['sleep', '600'], env={}, start_new_session=True).pid)"
+    )
     pid = int(await pods.output("", command=[sys.executable, "-S", "-c", starts]))
     await pods.runtime.stop_pod_sandbox(pods.sandboxes[0])
     await eventually(lambda: not is_alive(pid))
