@@ -16,6 +16,7 @@ from tests.guards import table
 from tests.imitation import container
 
 REPORTS = Path("build/reports")
+_NEWEST_PYTHON = "python3.14"  # for 3.15, Debian 12 would have to compile orjson
 _FIRST_STEPS = (
     "tests/e2e/test_first_session.py",
     "tests/e2e/test_tutorial.py::test_the_shop_needs_no_namespaces",
@@ -146,7 +147,8 @@ def _with_versions(versions: str, cores: int) -> Job:
         f"VERSIONS={versions}",
         f"PYTEST_ADDOPTS={shlex.join(_options(name, Path.cwd()))}",
     ]
-    command = [*container.prefix("root", "--archive", "--online"), *make]
+    python = ["env", f"PYTHON={_NEWEST_PYTHON}"] if versions == "newest" else []
+    command = [*container.prefix("root", "--archive", "--online"), *python, *make]
     return Job(name, command, has_cluster=True, processes=cores)
 
 

@@ -12,6 +12,7 @@ _RECENT = {
     "go": "go version go1.26.8 linux/amd64",
     "helm": "v3.19.0",
     "kubectl": "Client Version: v1.33.4",
+    "python3.14": "",
     "runc": "runc version 1.1.5",
 }
 _DEBIANS = {
