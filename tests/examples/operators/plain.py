@@ -8,6 +8,7 @@ import json
 import os
 import queue
 import ssl
+import tempfile
 import threading
 import time
 import traceback
@@ -48,11 +49,10 @@ def _credentials():
     context = ssl.create_default_context(
         cadata=base64.b64decode(cluster["certificate-authority-data"]).decode()
     )
-    pair = os.memfd_create("pair")
-    os.write(
-        pair, base64.b64decode(user["client-certificate-data"]) + base64.b64decode(user["client-key-data"])
-    )
-    context.load_cert_chain(f"/proc/self/fd/{pair}")
+    with tempfile.TemporaryFile() as pair:
+        pair.writelines(base64.b64decode(user[f"client-{each}-data"]) for each in ("certificate", "key"))
+        pair.flush()
+        context.load_cert_chain(f"/proc/self/fd/{pair.fileno()}")
     return urlsplit(cluster["server"]).netloc, context, {}
 
 
