@@ -39,7 +39,8 @@ def _trace(is_wanted: bool) -> None:
     global _is_tracing
     if is_wanted and not _is_tracing:
         _one_at_a_time(_tracer.start)()
-        threading.settrace(_one_at_a_time(threading.gettrace()))
+        if install := threading.gettrace():  # since Python 3.14, coverage.py uses sys.monitoring instead
+            threading.settrace(_one_at_a_time(install))
     elif _is_tracing and not is_wanted:
         _one_at_a_time(_tracer.stop)()
     _is_tracing = is_wanted

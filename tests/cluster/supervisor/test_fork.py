@@ -52,7 +52,8 @@ def says(function):
     ids=["returns", "exits", "exits with a text", "raises"],
 )
 def test_the_exit_status(child, function, status):
-    found, log = child(function)
+    # Like the real stderr; later Pythons do not flush after a traceback.
+    found, log = child(lambda: sys.stderr.reconfigure(line_buffering=True) or function())
     assert (found, "KeyError: 0" in log) == (status, status == 70)
 
 

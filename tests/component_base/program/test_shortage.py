@@ -14,13 +14,13 @@ from component_base.program.shortage import Shortage
 
 # It logs a line while the fault lasts, ends the fault, logs again, and fails as its first write did.
 COMPONENT = """
-import os, sys
+import io, os, sys
 from pathlib import Path
 from component_base.program import faults, logs, process
 from component_base.program.flags import Parser
 
 async def main(*_):
-    logs.get("test").info("x" * 20_000)
+    logs.get("test").info("x" * 3 * io.DEFAULT_BUFFER_SIZE)
     try:
         Path(sys.argv[1], "data").write_text("x")
     except OSError as error:
