@@ -170,6 +170,9 @@ class ProcessStatus(ProcessPlan):
     cut_off: NotRequired[bool]
     shortage: NotRequired[str]  # a value of `Shortage`, if that caused the last exit
     draining: NotRequired[bool]  # it takes no new connections, and ends with its last one
+    remaining_s: NotRequired[float]  # for so long it stays paused, held down or cut off, if an end is set
+    resumable: NotRequired[bool]  # `balsa resume` ends the faults that pause it or hold it down
+    objection: NotRequired[str]  # why the supervisor does not start it, with the remedy
 
 
 class Scaling(TypedDict):

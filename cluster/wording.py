@@ -1,5 +1,7 @@
 """Wording that several commands share. Pure."""
 
+from collections.abc import Sequence
+
 from component_base.program.redaction import redacted
 
 _MAX_LINE_CHARS = 400
@@ -46,3 +48,8 @@ def failed_checks(body: str) -> str:
 def mib(size_bytes: int) -> str:
     """Write a size in MiB, with one decimal."""
     return f"{size_bytes / 2**20:.1f} MiB"
+
+
+def join_with_and(names: Sequence[str]) -> str:
+    """Join one or more names, as in "a, b and c"."""
+    return " and ".join(filter(None, (", ".join(names[:-1]), names[-1])))

@@ -112,9 +112,21 @@ class Leases:
         return [str(lease.fault) for lease in self._leases_on(process)]
 
     def is_cut_off(self, process: str) -> bool:
-        return any(
-            each.fault.kind.endswith("partition") and not each.fault.peer for each in self._leases_on(process)
-        )
+        return any(_cuts_off(each.fault) for each in self._leases_on(process))
+
+    def away_until(self, child: Child) -> float:
+        """Return when the faults end that hold a process down, pause it or cut it off, or 0 if none does."""
+        leases = self._leases_on(child.process.name)
+        if not child.pid:
+            return max((each.ends_at for each in leases if KINDS[each.fault.kind].kills), default=0.0)
+        if child.state is State.PAUSED:
+            return max((each.ends_at for each in leases if KINDS[each.fault.kind].pauses), default=0.0)
+        return max((each.ends_at for each in leases if _cuts_off(each.fault)), default=0.0)
+
+    def is_resumable(self, process: str) -> bool:
+        """Tell whether a process has a timed kill or pause of its own, which `balsa resume` ends."""
+        own = (each for each in self._held.values() if each.processes == (process,))
+        return any(each.fault.kind in ("kill", "pause") for each in own)
 
     def ids(self) -> list[int]:
         return list(self._held)
@@ -293,6 +305,10 @@ class Leases:
         return self._cables.setdefault(
             node.name, Cable(self._home, _flag_value(node, "--node-name") or node.name)
         )
+
+
+def _cuts_off(fault: Fault) -> bool:
+    return fault.kind.endswith("partition") and not fault.peer
 
 
 def _identity(fault: Fault) -> tuple[object, ...]:

@@ -9,6 +9,7 @@ the members of the store say whether they have a leader.
 
 With `api=False` they ask only for the store.
 
+`absences` knows which processes are away, and for how long still.
 `machine_status` gathers the status of the control-plane machines, `store_damage` describes damaged members, and
 `shortages` finds out what the host has run out of.
 """
@@ -31,19 +32,25 @@ from certs.errors import CertsError
 from cluster import client, control
 from cluster.client import other_servers
 from cluster.errors import ClusterError, NotRunning, Unavailable
-from cluster.health import shortages
+from cluster.health import absences
+from cluster.health.absences import CUT_OFF as CUT_OFF
+from cluster.health.absences import DOWN as DOWN
+from cluster.health.absences import PAUSED as PAUSED
+from cluster.health.absences import RECOVERED_S as RECOVERED_S
+from cluster.health.absences import STOPPED as STOPPED
+from cluster.health.absences import absence as absence
+from cluster.health.absences import has_crashed as has_crashed
+from cluster.health.absences import remedy as remedy
 from cluster.home import Home
 from cluster.store_access import StoreAccess
+from cluster.wording import join_with_and
 from component_base.program.overload import Deadline
-from component_base.program.shortage import Shortage
 
 # What is over by the next poll, such as a restart or the pause of a restore, is not a problem.
 POLL_INTERVAL_S = 0.3
 ELECTION_S = 2.0  # for so long the store may be without a leader, and for longer on a busy machine
 ETCD_TIMEOUT_S = 1.2  # a member without a majority says so after a second
 STARTING_S = 10.0  # for this long after its start, a member may still be reading its log
-RECOVERED_S = 2.0  # a process in a crash loop counts as recovered when it has run this long
-PAUSED, STOPPED, CUT_OFF, DOWN = "paused", "stopped by a signal", "cut off", "down"
 
 Row = control.ProcessStatus
 T = TypeVar("T")
@@ -191,7 +198,7 @@ def _minority(home: Home, members: Mapping[str, str]) -> str:
     if skews:
         return f"The machines' clocks differ: {min(skews)}. Set the wrong clock, and type `balsa up` there."
     return (
-        f"The store has no majority: no answer from {_join_with_and(sorted(silent))}. "
+        f"The store has no majority: no answer from {join_with_and(sorted(silent))}. "
         "Start their machines with `balsa up`; if they are lost, see docs/guides/high-availability.md."
     )
 
@@ -223,34 +230,6 @@ def _why_etcd_unhealthy(etcd: StoreAccess, url: str) -> str:
 # ---- pure functions that draw conclusions from the evidence
 
 
-def absence(row: Row) -> str:
-    """Say why a process cannot answer, such as "paused", or return ""."""
-    if row["state"] in (PAUSED, STOPPED):
-        return row["state"]
-    if not row["pid"] or _is_between_crashes(row):
-        return DOWN
-    return CUT_OFF if _is_cut_off(row) else ""
-
-
-def _is_cut_off(row: Row) -> bool:
-    """Tell whether an injected fault has partitioned a process from the others. For supervisors of earlier
-    releases, this is derived from the descriptions of its faults."""
-    return row.get("cut_off", any(each.startswith("partition") for each in row.get("faults", ())))
-
-
-def _is_between_crashes(row: Row) -> bool:
-    """Tell whether a process is in a crash loop. Such a process has a PID for much of the time, but answers no
-    requests.
-    """
-    return row.get("restarts", 0) > 1 and has_crashed(row) and row["uptime_s"] < RECOVERED_S
-
-
-def has_crashed(row: Row) -> bool:
-    """Tell whether a process's last exit was a crash, and not a kill or a planned stop. For supervisors of
-    earlier releases, this is derived from the description of that exit."""
-    return row.get("crashed", row.get("last_exit", "").startswith("exit"))
-
-
 def diagnose(rows: Sequence[Row], *, api: bool = True) -> str:
     """Say what keeps a cluster with these processes from answering, or return ""."""
     members = store_rows(rows)
@@ -278,9 +257,7 @@ def leaderless(rows: Sequence[Row], statuses: Mapping[str, Mapping[str, Any]]) -
     others = sum(not absence(each) for each in members) - len(lost)
     if not lost or others > len(members) // 2:
         return ""
-    return (
-        f"The store has no leader: none is known to {_join_with_and(lost)}. `balsa logs store` may say why."
-    )
+    return f"The store has no leader: none is known to {join_with_and(lost)}. `balsa logs store` may say why."
 
 
 def store_leader(statuses: Iterable[tuple[str, Mapping[str, Any]]]) -> str:
@@ -297,26 +274,4 @@ def store_rows(rows: Sequence[Row]) -> list[Row]:
 
 
 def _absent(rows: Sequence[Row]) -> str:
-    """Return sentences that name the processes that are down, paused or cut off, each with the remedy."""
-    groups: dict[tuple[str, str], list[str]] = {}
-    for row in filter(absence, rows):
-        groups.setdefault((absence(row), remedy(row)), []).append(row["name"])
-    return " ".join(
-        f"{_join_with_and(names)} {'are' if len(names) > 1 else 'is'} {state}; {advice}."
-        for (state, advice), names in groups.items()
-    )
-
-
-def remedy(row: Row) -> str:
-    """Return advice for the user on how to bring back a process that is down, paused or under a fault."""
-    if row.get("faults"):
-        return "`balsa chaos heal` ends that"
-    if absence(row) == DOWN and row.get("shortage") in tuple(Shortage):
-        return shortages.describe(Shortage(row["shortage"]))
-    if absence(row) == DOWN:
-        return f"`balsa logs {row['component']}` may say why"
-    return f"`balsa resume {row['component']}` ends that"
-
-
-def _join_with_and(names: Sequence[str]) -> str:
-    return " and ".join(filter(None, (", ".join(names[:-1]), names[-1])))
+    return absences.describe(absences.find(rows))

@@ -84,7 +84,7 @@ class AnsweringSupervisor(ReplacingSupervisor):
 
     def _child_status(self, child: Child) -> control.ProcessStatus:
         process, leases = child.process, self.leases
-        return {
+        row: control.ProcessStatus = {
             **process.as_json(),
             "state": "stopping" if child.kill_at else child.state,
             "pid": child.pid,
@@ -98,6 +98,14 @@ class AnsweringSupervisor(ReplacingSupervisor):
             "shortage": child.shortage or "",
             "draining": child.is_draining,
         }
+        back_at = max(child.resume_at if child.pid else 0.0, leases.away_until(child) if leases else 0.0)
+        if not child.pid and (objection := self.objection(process)):
+            row["objection"] = objection
+        elif back_at:
+            row["remaining_s"] = round(max(0.0, back_at - time.monotonic()), 1)
+        if leases is not None and leases.is_resumable(process.name):
+            row["resumable"] = True
+        return row
 
     def _fault_leases(self) -> Leases:
         if self.leases is None:

@@ -131,7 +131,7 @@ def test_a_store_without_a_majority(sim):
         "store-2 has the fault kill; `balsa chaos heal` ends it\n"
         "supervisor: pid SELF, standby 6000000, 3.0 MiB; all: 9.0 MiB\n"
         "2> balsa: The store has no majority: 1 of 3 members run. store-1 is paused; `balsa resume "
-        "store` ends that. store-2 is down; `balsa chaos heal` ends that.\n"
+        "store` ends that. store-2 is held down for another 1 min; `balsa resume store` ends that.\n"
         "exit 1\n"
     )
     document, _, status = sim.balsa("status -o json").rpartition("}")

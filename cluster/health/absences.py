@@ -1,0 +1,125 @@
+"""Know which processes are away, why, and for how long still. Pure.
+
+    find(rows)          the absences among the rows of `health.processes`
+    describe(absences)  sentences that name them, each with its remedy
+
+A remedy that names a command works when it is typed, whatever else is away.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+from cluster.control import ProcessStatus as Row
+from cluster.faults.kinds import KINDS, Kind
+from cluster.health import shortages
+from cluster.wording import elapsed, join_with_and
+from component_base.program.shortage import Shortage
+
+RECOVERED_S = 2.0  # a process in a crash loop counts as recovered when it has run this long
+PAUSED, STOPPED, CUT_OFF, DOWN = "paused", "stopped by a signal", "cut off", "down"
+HELD_DOWN, REMOVED = "held down", "removed from the store"  # two ways of being down
+
+
+@dataclass(frozen=True, slots=True)
+class Absence:
+    """A process that cannot answer."""
+
+    name: str
+    component: str
+    state: str
+    remaining_s: float | None  # None if no end is set
+    remedy: str
+
+    @property
+    def condition(self) -> str:
+        """Return the state with the time left, such as "held down for another 40 s"."""
+        if self.remaining_s is None:
+            return self.state
+        return f"{self.state} for another {elapsed(math.ceil(self.remaining_s))}"
+
+
+def find(rows: Sequence[Row]) -> list[Absence]:
+    """Return an absence for each of these processes that cannot answer."""
+    return [
+        Absence(row["name"], row["component"], state, row.get("remaining_s"), remedy(row, rows))
+        for row in rows
+        if (state := _state(row))
+    ]
+
+
+def describe(absences: Iterable[Absence]) -> str:
+    """Return sentences that name the absent processes, each with the remedy, or "" if there are none."""
+    groups: dict[tuple[str, str], list[str]] = {}
+    for each in absences:
+        groups.setdefault((each.condition, each.remedy), []).append(each.name)
+    return " ".join(
+        f"{join_with_and(names)} {'are' if len(names) > 1 else 'is'} {condition}; {advice}."
+        for (condition, advice), names in groups.items()
+    )
+
+
+def absence(row: Row) -> str:
+    """Say why a process cannot answer, or return "". One that does not run is DOWN, whatever the reason."""
+    if row["state"] in (PAUSED, STOPPED):
+        return row["state"]
+    if not row["pid"] or _is_between_crashes(row):
+        return DOWN
+    return CUT_OFF if _is_cut_off(row) else ""
+
+
+def remedy(row: Row, others: Sequence[Row] = ()) -> str:
+    """Return advice for the user on how to bring back a process that is down, paused or under a fault."""
+    if objection := row.get("objection"):
+        return objection
+    if _state(row) == REMOVED:
+        return "`balsa up` adds a new member in its place"
+    if _is_resumable(row):
+        # `balsa resume COMPONENT` fails at a process that it cannot start.
+        alike = (each for each in others if each["component"] == row["component"])
+        takes_all = all(each["pid"] or _is_resumable(each) for each in alike)
+        return f"`balsa resume {row['component'] if takes_all else row['name']}` ends that"
+    if row.get("faults"):
+        return "`balsa chaos heal` ends that"
+    if row.get("shortage") in tuple(Shortage):
+        return shortages.describe(Shortage(row["shortage"]))
+    return f"`balsa logs {row['component']}` may say why"
+
+
+def has_crashed(row: Row) -> bool:
+    """Tell whether a process's last exit was a crash, and not a kill or a planned stop. For supervisors of
+    earlier releases, this is derived from the description of that exit."""
+    return row.get("crashed", row.get("last_exit", "").startswith("exit"))
+
+
+def _state(row: Row) -> str:
+    if row["pid"] or row.get("objection"):
+        return absence(row)
+    if row["component"] == "store" and row["state"] == "stopped":
+        return REMOVED
+    return HELD_DOWN if any(each.kills for each in _fault_kinds(row)) else absence(row)
+
+
+def _is_resumable(row: Row) -> bool:
+    if any(each.kills or each.pauses for each in _fault_kinds(row)):
+        return row.get("resumable", False)
+    return row["state"] in (PAUSED, STOPPED)
+
+
+def _fault_kinds(row: Row) -> list[Kind]:
+    return [KINDS.get(each.split()[0], Kind()) for each in row.get("faults", ())]
+
+
+def _is_cut_off(row: Row) -> bool:
+    """Tell whether an injected fault has partitioned a process from the others. For supervisors of earlier
+    releases, this is derived from the descriptions of its faults."""
+    return row.get("cut_off", any(each.startswith("partition") for each in row.get("faults", ())))
+
+
+def _is_between_crashes(row: Row) -> bool:
+    """Tell whether a process is in a crash loop. Such a process has a PID for much of the time, but answers no
+    requests.
+    """
+    return row.get("restarts", 0) > 1 and has_crashed(row) and row["uptime_s"] < RECOVERED_S
