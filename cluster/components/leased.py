@@ -8,6 +8,9 @@ from collections.abc import Callable
 from cluster.client import ClusterClient
 from cluster.components.component import LOCAL, Leaf, Place
 
+ELECTED = ("scheduler", "controller-manager", "cloud-controller-manager")
+AS_STANDBY = "--leader-elect-as-standby=true"  # for a process that is restarted while another candidate runs
+
 
 def flags(place: Place, component: str) -> tuple[str, ...]:
     """Return the flags that all components with leader election share."""

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 
 from cluster.cluster_spec import ClusterSpec, IpFamily, NetworkMode
-from cluster.components import COMPONENTS, registry
+from cluster.components import COMPONENTS, leased, registry
 from cluster.components.component import Count
 from cluster.home import HOME_VARIABLE
 from cluster.settings.etcd import OF_ETCD
@@ -351,6 +351,18 @@ SETTINGS: list[Setting] = [
         metavar="ZONE,...",
         default=",".join(ZONES),
         help="zones of the nodes, which get them in turn",
+    ),
+    ComponentFlag(
+        name="handover",
+        is_saved=True,
+        is_shared=True,
+        reach=stays_inside,
+        components=leased.ELECTED,
+        flag="--leader-elect-handover",
+        choices=("quick", "expiry"),
+        default="quick",
+        help="when a standby follows a dead scheduler or controller manager: at once (quick), or when its Lease "
+        "expires, as in Kubernetes (expiry)",
     ),
     KUBERNETES_VERSION,
     FeatureGates(

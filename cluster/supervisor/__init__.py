@@ -6,6 +6,7 @@ loop           its event loop and periodic checks; `log_rotation` bounds the log
 shutdown       its signals, and the orderly stop of all processes
 restarts       its state; starts, and restarts with backoff
 replacements   replace the processes that differ from the plan
+handover       give back the Lease of a leader that has died
 answers        answer the control socket
 succession     how it is replaced itself: by its `standby` when it is killed, by new code with its `record`
 requests       check what comes through the control socket

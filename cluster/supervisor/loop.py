@@ -4,8 +4,8 @@ It is one thread around one selector, with neither an event loop nor a lock, so 
 It holds the listening sockets, so that a connection waits in the kernel while a process is being replaced. It can
 be killed itself: succession.py says how another takes over.
 
-Each of its jobs is a class that builds on the one before: `restarts`, `replacements`, `answers`, `shutdown`, and
-here the loop with its start and its periodic checks.
+Each of its jobs is a class that builds on the one before: `restarts`, `replacements`, `answers`, `shutdown`,
+`handover`, and here the loop with its start and its periodic checks.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from cluster import control, source
 from cluster.components import COMPONENTS
 from cluster.components.child import Child, State
 from cluster.supervisor import fork, log_rotation, reserves, watchdog
+from cluster.supervisor.handover import HandingOverSupervisor
 from cluster.supervisor.restarts import kill
-from cluster.supervisor.shutdown import StoppingSupervisor
 from component_base.program import logs
 from component_base.program.process import allow_open_files
 from component_base.program.ticks import until_tick
@@ -37,7 +37,7 @@ _STARTED_FIRST = ("store", "apiserver", "node", "controller-manager")
 log = logs.get("supervisor")
 
 
-class Supervisor(StoppingSupervisor):
+class Supervisor(HandingOverSupervisor):
     def run(self) -> None:
         """Start the cluster's processes and keep them running until a signal or the control socket says to
         stop, and then stop them all."""

@@ -17,7 +17,7 @@ from time import perf_counter
 from component_base.encodings import durations
 from component_base.program import logs
 from component_base.program.deadlines import Deadlines
-from control_plane.api import errors
+from control_plane.api import errors, fencing_token
 from control_plane.api.errors import StatusError
 from control_plane.api.validation.warnings import for_read
 from control_plane.apiserver import compression, metrics
@@ -41,6 +41,7 @@ from control_plane.apiserver.negotiation import GZIP_THRESHOLD_BYTES, preferred
 from control_plane.apiserver.recording.authors import WORKING
 from control_plane.apiserver.router import resource_handler
 from control_plane.apiserver.routes import RequestInfo, group_version_of, request_info
+from control_plane.apiserver.storage import fencing
 from control_plane.apiserver.storage.codec import Undecodable
 from control_plane.apiserver.tracing.export import Tracing
 from store.client.errors import (
@@ -102,6 +103,7 @@ class Pipeline:
         began = perf_counter()
         request.audit_id = audit_id(request)
         request.answer_headers[AUDIT_ID] = request.audit_id
+        fencing.TOKEN.set(request.headers.get(fencing_token.HEADER, ""))
         info = RequestInfo(path=request.path, verb=request.method.lower())
         try:
             info = request_info(request.method, request.path, request.query)

@@ -2,18 +2,24 @@
 
 A process that was frozen while another took over its lease wakes up in the middle of its work. So each write is
 checked at the moment when it is sent. If the process may no longer write, it fails here and never reaches a server.
+A write that is sent carries a fencing token, by which the API server refuses it if it comes too late.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from contextlib import AbstractAsyncContextManager
+from contextvars import ContextVar
 
+from control_plane.api import fencing_token
 from control_plane.client.errors import NotLeading
 from control_plane.client.transport import Stream, Transport
 from control_plane.client.types import Response
 
 _READS = frozenset({"GET", "HEAD"})
+
+# In the tasks of a leader's work, this has the function that returns its fencing token.
+LEADING: ContextVar[Callable[[], str] | None] = ContextVar("leading", default=None)
 
 
 class FencedTransport:
@@ -34,6 +40,8 @@ class FencedTransport:
         """Send a request. Raises NotLeading for a write while this process does not hold the leader's lease."""
         if method not in _READS and not self._may_write():
             raise NotLeading(f"{method} {target}: not sent, since this process does not hold its lease")
+        if method not in _READS and (token := LEADING.get()):
+            headers = {**headers, fencing_token.HEADER: token()}
         response = await self._inner.request(method, target, headers, body, timeout_s)
         if method not in _READS and response.status < 400:
             self._writes(target)

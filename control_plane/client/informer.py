@@ -19,7 +19,7 @@ Contract:
 
 List and watch here play the part of client-go's reflector: list (from the server's cache at first, never
 going back in time later), watch from there with bookmarks, and again from the list when history is gone
-(410).
+(410). A leader's first list is a consistent read, since a cache may lack its predecessor's last writes.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from component_base.program import logs
 from control_plane.api.errors import StatusError, is_forbidden, is_gone, is_not_found
 from control_plane.api.meta import Object
 from control_plane.api.sharing import shared
-from control_plane.client import causes, informer_metrics
+from control_plane.client import causes, fence, informer_metrics
 from control_plane.client import watch as watching
 from control_plane.client.backoff import Backoff
 from control_plane.client.client import Client
@@ -193,6 +193,8 @@ class Informer:
 
     async def run(self) -> None:
         """List and watch until cancelled."""
+        if fence.LEADING.get():
+            self._list_version = ""
         with informer_metrics.counted(self):
             await self._run()
 
@@ -401,6 +403,13 @@ class InformerFactory:
         for key in self._informers:
             if key not in self._tasks:
                 self._run(key)
+
+    async def restart(self) -> None:
+        """Start the informers, and make those that run list again. None counts as synced until it has listed."""
+        await self.stop()
+        for informer in self._informers.values():
+            informer._synced.clear()
+        await self.start()
 
     @property
     def synced(self) -> bool:

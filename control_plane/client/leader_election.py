@@ -14,8 +14,8 @@ Where the API is so slow that no renewal would come within the deadline, the hol
 the record, and stretches its deadline in proportion. Candidates go by the record's duration, client-go's too.
 
 `run` returns after a cancelled or finished work has ended and the lease has been given back; waiting
-candidates watch the Lease, so a clean release is taken up at once. A killed process that is started again under its
-old identity goes on at once as well. It raises LeadershipLost when another holds the lease.
+candidates watch the Lease, so a clean release is taken up at once. It raises LeadershipLost when another holds the
+lease. A record with this process's identity that it has not written is that of a dead predecessor: see `Restart`.
 
     renew_deadline_s < lease_duration_s, retry_period_s * 1.2 < renew_deadline_s
 """
@@ -27,15 +27,17 @@ import math
 from collections.abc import Callable, Coroutine
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, replace
+from enum import Enum, auto
 from typing import Any
 
 from component_base.program import logs
 from component_base.program.overload import stretched
 from component_base.program.ticks import until_tick
 from component_base.program.timeouts import AdaptiveTimeout
-from control_plane.api import meta
+from control_plane.api import fencing_token, meta
 from control_plane.api.errors import StatusError, is_conflict, is_not_found
 from control_plane.api.meta import Object
+from control_plane.client import fence
 from control_plane.client.client import Client
 from control_plane.client.errors import ConnectionFailed, LeadershipLost
 from control_plane.client.gvr import LEASES
@@ -54,10 +56,21 @@ RELEASE_TIMEOUT_S = 2.0  # without a majority of the store, it would hold up the
 RELEASE_TRIES = 5
 TRY_S = 5.0  # The timeout of one attempt. Two of them fit into the default deadline.
 LONGEST_TRY_S = 30.0
+_HEAD_START_PERIODS = 1.5  # a standby whose watch has broken opens the next after one retry period
+_DEAD_RELEASE_S = 60.0  # after a longer outage of the API, the standby finds the lease expired
+_DEAD_HOLDER = "balsa.dev/dead-holder"  # an annotation of a vacant Lease: for whom it was released
 
 OnStarted = Callable[[], Coroutine[Any, Any, None]]
 
 log = logs.get("leader-election")
+
+
+class Restart(Enum):
+    """What a restarted process does about the lease that it held when it died."""
+
+    LEAD = auto()  # it takes the lease at once
+    STAND_BY = auto()  # it releases the lease, and takes it only if no standby does
+    WAIT = auto()  # it waits like any candidate until the lease expires, as in Kubernetes
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,6 +115,7 @@ class LeaderElector:
         renew_deadline_s: float = RENEW_DEADLINE_S,
         retry_period_s: float = RETRY_PERIOD_S,
         renew_period_s: float = 0.0,
+        restart: Restart = Restart.LEAD,
     ) -> None:
         if not lease_duration_s > renew_deadline_s > retry_period_s * JITTER_FACTOR > 0:
             raise ValueError("lease duration > renew deadline > 1.2 × retry period > 0 must hold")
@@ -122,6 +136,10 @@ class LeaderElector:
         self._try_timeout = AdaptiveTimeout(TRY_S, LONGEST_TRY_S)
         self._granted_s = self._duration_s  # the shortest duration that the stored record may have by now
         self._holding = False  # from taking the lease until the work has ended
+        self._restart = restart
+        self._acquired: str | None = None  # the acquireTime of this process's last claim
+        self._token = ""  # the fencing token of its last term
+        self._head_start_ends_s: float | None = None
 
     @property
     def is_leader(self) -> bool:
@@ -151,7 +169,7 @@ class LeaderElector:
         await self._acquire()
         self._holding = True
         log.info("became leader", lease=self._name, identity=self.identity)
-        work = asyncio.ensure_future(on_started())
+        work = asyncio.ensure_future(self._lead(on_started))
         renewal = asyncio.ensure_future(self._renew_until_taken())
         held = True
         try:
@@ -167,6 +185,10 @@ class LeaderElector:
             log.info("stopped leading", lease=self._name, identity=self.identity)
             if held:
                 await self._release()
+
+    async def _lead(self, on_started: OnStarted) -> None:
+        fence.LEADING.set(lambda: self._token)
+        await on_started()
 
     # ---- waiting
 
@@ -194,9 +216,9 @@ class LeaderElector:
         """Return the seconds until the next attempt to acquire the lease.
 
         That is a jittered period, or less if the current record expires sooner. It is short while no server has
-        answered, as when a whole cluster starts.
+        answered, as when a whole cluster starts, and while the lease is vacant.
         """
-        if self._lease is None:
+        if not self._observed.holder:
             return FIRST_RETRY_S
         period_s = self._retry_period_s * (1 + JITTER_FACTOR * self._client.random())
         if self._unchanged_s <= self._renew_period_s:  # a holder that renews is seen by the watch
@@ -273,8 +295,7 @@ class LeaderElector:
         return is_ours
 
     async def _attempt(self) -> bool:
-        seems_to_lead = self._lease is not None and self._observed.holder == self.identity
-        if seems_to_lead and await self._fast_renewal():
+        if self._is_ours() and await self._fast_renewal():
             return True
         try:
             lease = await self._client.get(LEASES, self._name, self._namespace)
@@ -284,12 +305,30 @@ class LeaderElector:
             await self._create()
             return True
         self._saw(lease)
-        if self._observed.holder != self.identity:
+        if not self._is_ours():
             if self._holding:
                 return False  # A leader that has lost the lease once has missed what others did since.
+            if self._yields_to_standby(lease):
+                await self._try_release(is_dead=True)
+                return False
             if not self._is_vacant():
                 return False
         return await self._write(lease, self._claim(self._observed))
+
+    def _is_ours(self) -> bool:
+        """Tell whether the last record seen is this process's own, and not that of a predecessor of its name."""
+        is_own_term = self._holding or self._observed.acquired == self._acquired
+        return self._observed.holder == self.identity and is_own_term
+
+    def _yields_to_standby(self, lease: Object) -> bool:
+        """Tell whether the lease was last held by this process's predecessor, and the standby still has a head
+        start. That begins at the first such answer."""
+        last_holder = self._observed.holder or meta.annotations(lease).get(_DEAD_HOLDER)
+        if self._restart is not Restart.STAND_BY or last_holder != self.identity:
+            return False
+        if self._head_start_ends_s is None:
+            self._head_start_ends_s = self._clock.monotonic() + _HEAD_START_PERIODS * self._retry_period_s
+        return self._clock.monotonic() < self._head_start_ends_s
 
     async def _fast_renewal(self) -> bool:
         """Renew the lease without reading it first. Return False if somebody else has written or deleted it."""
@@ -317,14 +356,13 @@ class LeaderElector:
         # The write may succeed even if its response is lost.
         self._granted_s = min(self._granted_s, duration_s)
         claim = Record(self.identity, duration_s, now, now, 0)
-        if old is None:
-            return claim
-        if old.holder == self.identity:
+        if old is not None and self._is_ours():
             return replace(claim, acquired=old.acquired, transitions=old.transitions)
-        return replace(claim, transitions=old.transitions + 1)
+        self._acquired = now
+        return claim if old is None else replace(claim, transitions=old.transitions + 1)
 
-    async def _write(self, lease: Object, record: Record) -> bool:
-        started_s = self._clock.monotonic()
+    async def _write(self, lease: Object, record: Record, dead_holder: str = "") -> bool:
+        started_s, lease = self._clock.monotonic(), _with_dead_holder(lease, dead_holder)
         written = await self._client.update(
             LEASES, {**lease, "spec": {**lease.get("spec", {}), **record.spec()}}
         )
@@ -335,6 +373,7 @@ class LeaderElector:
         """Record a write of the Lease. It counts from `started_s`, since others cannot have seen it earlier."""
         self._saw(lease)
         self._renewed_at_s, self._granted_s = started_s, self._observed.duration_s
+        self._token = fencing_token.of(lease)
 
     def _saw(self, lease: Object) -> None:
         record, now_s = Record.of(lease), self._clock.monotonic()
@@ -347,6 +386,8 @@ class LeaderElector:
         self._looked_at_s = now_s
 
     def _is_vacant(self) -> bool:
+        if self._observed.holder == self.identity and self._restart is not Restart.WAIT:
+            return True
         return not self._observed.holder or self._unchanged_s >= self._observed.duration_s
 
     def _holds_for(self, seconds: float) -> bool:
@@ -360,6 +401,20 @@ class LeaderElector:
 
     # ---- giving it back
 
+    async def release_for_dead(self) -> None:
+        """Release the lease if it is held under this identity, and keep trying while the API is away.
+
+        The caller ensures that no process of this identity runs meanwhile.
+        """
+        ends_s = self._clock.monotonic() + _DEAD_RELEASE_S
+        while self._clock.monotonic() < ends_s:
+            with suppress(StatusError, ConnectionFailed, TimeoutError):
+                async with asyncio.timeout(TRY_S):
+                    if await self._try_release(is_dead=True):
+                        return
+            await self._clock.sleep(FIRST_RETRY_S)
+        log.warning("lease of a dead process not released", lease=self._name, identity=self.identity)
+
     async def _release(self) -> None:
         """Release the lease, so that the next leader need not wait for it to expire.
 
@@ -369,22 +424,34 @@ class LeaderElector:
             async with asyncio.timeout(min(self._renew_deadline_s, stretched(RELEASE_TIMEOUT_S))):
                 for _ in range(RELEASE_TRIES):
                     if await self._try_release():
-                        log.info("lease released", lease=self._name)
                         return
 
-    async def _try_release(self) -> bool:
+    async def _try_release(self, is_dead: bool = False) -> bool:
         lease = await self._client.get(LEASES, self._name, self._namespace)
         record = Record.of(lease)
         if record.holder != self.identity:
             return True
         now = meta.rfc3339_micro(self._clock.wall())
         try:
-            await self._write(lease, Record("", 1, now, now, record.transitions))
+            await self._write(
+                lease, Record("", 1, now, now, record.transitions), self.identity if is_dead else ""
+            )
         except StatusError as error:
             if is_conflict(error):
                 return False
             raise
+        log.info("lease released", lease=self._name, identity=self.identity)
         return True
+
+
+def _with_dead_holder(lease: Object, identity: str) -> Object:
+    """Return a Lease with the annotation that names its dead holder, or without it if `identity` is empty."""
+    annotations = {key: value for key, value in meta.annotations(lease).items() if key != _DEAD_HOLDER}
+    if identity:
+        annotations[_DEAD_HOLDER] = identity
+    if annotations == meta.annotations(lease):
+        return lease
+    return {**lease, "metadata": {**lease["metadata"], "annotations": annotations}}
 
 
 async def _ended(task: asyncio.Future[Any]) -> None:

@@ -13,6 +13,7 @@ from control_plane.client.leader_election import (
     RENEW_DEADLINE_S,
     RETRY_PERIOD_S,
     LeaderElector,
+    Restart,
 )
 
 LOCK_NAMESPACE = "kube-system"
@@ -60,6 +61,15 @@ def add_leader_flags(parser: Parser, lease_name: str) -> None:
         metavar="NAME",
         help="name of this process in the lease (default: host name and a random part)",
     )
+    parser.add_argument(
+        "--leader-elect-handover",
+        choices=("quick", "expiry"),
+        default="quick",
+        help="when a lease that this identity held at its death is free: at once (quick), or when it expires",
+    )
+    parser.add_bool(
+        "--leader-elect-as-standby", False, "leave a lease that this identity held at its death to a standby"
+    )
 
 
 def elector_from(args: argparse.Namespace, client: Client) -> LeaderElector:
@@ -79,4 +89,17 @@ def elector_from(args: argparse.Namespace, client: Client) -> LeaderElector:
         args.leader_elect_renew_deadline,
         period_s,
         RENEWAL_SHARE * args.leader_elect_renew_deadline if is_default else period_s,
+        _restart_from(args),
     )
+
+
+async def release_for_dead(args: argparse.Namespace, client: Client) -> None:
+    """Release the lease of a dead process that had these flags, unless they say that it has to expire."""
+    if args.leader_elect and _restart_from(args) is not Restart.WAIT:
+        await elector_from(args, client).release_for_dead()
+
+
+def _restart_from(args: argparse.Namespace) -> Restart:
+    if args.leader_elect_handover == "expiry":
+        return Restart.WAIT
+    return Restart.STAND_BY if args.leader_elect_as_standby else Restart.LEAD

@@ -2,7 +2,7 @@
 
 `--config` is a KubeSchedulerConfiguration, as for kube-scheduler. The file of flags, which other components take as
 `--config`, is `--flags-file` here. A standby scheduler watches only the lease. With `delayCacheUntilActive: false`
-it keeps a full cache, and takes over sooner in a large cluster.
+it keeps a full cache, which it compares with a new list when it takes over.
 """
 
 from __future__ import annotations

@@ -21,7 +21,7 @@ from control_plane.client.backoff import Random
 from control_plane.client.causes import CAUSE
 from control_plane.client.client import Client
 from control_plane.client.events import NORMAL, EventRecorder
-from control_plane.client.fence import FencedTransport
+from control_plane.client.fence import LEADING, FencedTransport
 from control_plane.client.gvr import NAMESPACES, NODES, POD_DISRUPTION_BUDGETS, PODS
 from control_plane.client.informer import InformerFactory, Transform, drop_managed_fields
 from control_plane.client.workers import is_passing, is_refusal
@@ -199,6 +199,8 @@ class Scheduler:
 
     async def run(self) -> None:
         """Schedule until cancelled."""
+        if LEADING.get():  # a standby's cache may lack the last bindings of the previous leader
+            await self.informers.restart()
         await self.sync()
         log.info("scheduling", nodes=len(self.cache.all()), pending=len(self.queue))
         try:

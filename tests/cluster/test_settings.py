@@ -94,6 +94,7 @@ DECLARED = {
     "egress": ("all", "saved shared reaches"),
     "proxy-mode": ("userspace", "shared"),
     "ingress-nginx": ("off", "saved shared"),
+    "handover": ("expiry", "saved shared"),
     "zones": ("a,b", "saved"),
     "node-memory": ("1Gi", "saved"),
     "kubernetes-version": ("1.33", "saved shared"),

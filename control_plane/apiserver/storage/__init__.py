@@ -1,6 +1,7 @@
 """Keeps API objects in the store: their keys, their encoding, and their writes, which are all compare-and-swap.
 
 objects       reads and writes one object
+fencing       refuses the late writes of a leader that has lost its Lease
 keys, prefix  the key of an object, and `--etcd-prefix`
 codec         the stored bytes
 encryption/   encryption at rest

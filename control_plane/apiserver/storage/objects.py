@@ -13,7 +13,7 @@ import msgspec
 
 from control_plane.api.meta import Object
 from control_plane.api.registry import Resource
-from control_plane.apiserver.storage import codec, keys
+from control_plane.apiserver.storage import codec, fencing, keys
 from control_plane.apiserver.storage.leases import EventLeases
 from control_plane.apiserver.storage.measuring import measured
 from store.client.client import StoreClient
@@ -55,6 +55,7 @@ class Objects:
         stale: Callable[[bytes], Awaitable[bool]] | None = None,
     ) -> None:
         self._client = client
+        self._fencing = fencing.Fencing(client)
         self._stale = stale
         self._leases = leases
         # Called after each write with the key, the revision and whether the key existed before.
@@ -159,7 +160,8 @@ class Objects:
         more = also or Also()
         compares = [Compare.mod_revision(key, "=", expected), *more.compares]
         operation = "delete" if isinstance(write, Op.delete) else "update" if expected else "create"
-        request = self._client.txn(compares, [write, *more.operations], [Op.range(key)])
+        store = self._fencing if fencing.TOKEN.get() else self._client
+        request = store.txn(compares, [write, *more.operations], [Op.range(key)])
         return await measured(operation, key, request)
 
     def _raise_if_txn_failed(self, response: TxnResponse, expected: int) -> None:

@@ -151,12 +151,13 @@ async def test_a_lease_that_has_ended_and_cannot_be_written_is_tried_each_period
     assert a.times("PUT") == [15, 17, 19, 21]
 
 
-async def test_a_process_that_is_started_again_goes_on_with_its_lease(a):
-    kept = {"acquireTime": "2020-01-01T00:00:00.000000Z", "leaseTransitions": 3}
-    a.write("a", **kept)
+async def test_a_process_that_is_started_again_begins_a_new_term_at_once(a):
+    old = {"acquireTime": "2020-01-01T00:00:00.000000Z", "leaseTransitions": 3}
+    a.write("a", **old)
     await a.lead()
     assert a.elector.may_write()
-    assert kept.items() <= a.record.items()
+    assert a.record["acquireTime"] != old["acquireTime"]
+    assert a.record["leaseTransitions"] == 4
 
 
 # --- holding

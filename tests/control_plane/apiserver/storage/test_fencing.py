@@ -1,0 +1,64 @@
+"""A write with a fencing token is applied within the term of its Lease, or never."""
+
+from __future__ import annotations
+
+import pytest
+
+from control_plane.api import fencing_token
+from tests import builders
+from tests.control_plane.apiserver.local import Local
+
+LEASES = "/apis/coordination.k8s.io/v1/namespaces/default/leases"
+MAPS = "/api/v1/namespaces/default/configmaps"
+EARLIER, LATER = "2020-01-01T00:00:00.000000Z", "2020-01-01T00:00:05.000000Z"
+
+
+@pytest.fixture(scope="module")
+def api(tmp_path_factory):
+    with Local(tmp_path_factory.mktemp("fencing")) as local:
+        yield local
+
+
+def lead(api, name):
+    """Create a Lease and, in its term, a ConfigMap of the same name. Return the headers of that term."""
+    lease = {"metadata": {"name": name}, "spec": {"holderIdentity": "m1/ä", "acquireTime": EARLIER}}
+    headers = {fencing_token.HEADER: fencing_token.of(api.create(LEASES, lease))}
+    api.create(MAPS, builders.config_map(name), headers=headers)
+    return headers
+
+
+def test_a_term_outlasts_renewals_and_other_errors_stay_as_they_are(api):
+    headers = lead(api, "renewed")
+    api.patch(f"{LEASES}/renewed", {"spec": {"renewTime": LATER}})
+    assert (
+        api.request("POST", MAPS, builders.config_map("renewed"), headers).body["reason"] == "AlreadyExists"
+    )
+    assert api.request("DELETE", f"{MAPS}/renewed", None, headers).status == 200
+
+
+@pytest.mark.parametrize(
+    ("name", "change"),
+    [("taken", {"holderIdentity": "b"}), ("namesake", {"acquireTime": LATER}), ("gone", None)],
+)
+def test_a_late_write_changes_nothing(api, name, change):
+    headers = lead(api, name)
+    if change:
+        api.patch(f"{LEASES}/{name}", {"spec": change})
+    else:
+        api.request("DELETE", f"{LEASES}/{name}")
+    before = api.get(MAPS)["items"]
+    for write in (
+        ("POST", MAPS, builders.config_map("late")),
+        ("PUT", f"{MAPS}/{name}", builders.config_map(name, data={"a": "b"})),
+        ("DELETE", f"{MAPS}/{name}", None),
+    ):
+        answer = api.request(*write, headers)
+        assert answer.status == 409
+        assert "no longer holds the lease" in answer.body["message"]
+    assert api.get(MAPS)["items"] == before
+    assert api.request("DELETE", f"{MAPS}/{name}").status == 200, "the connection keeps no token"
+
+
+@pytest.mark.parametrize("token", ["x", "a/b/c/d/e", "ä/b/c/d"])
+def test_a_malformed_token_is_refused(api, token):
+    assert api.request("POST", MAPS, builders.config_map("odd"), {fencing_token.HEADER: token}).status == 400

@@ -1,0 +1,152 @@
+"""What becomes of the Lease of a dead leader, and how the next one begins."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from control_plane.api import fencing_token
+from control_plane.client.fence import FencedTransport
+from control_plane.client.gvr import CONFIGMAPS, LEASES
+from control_plane.client.leader_flags import elector_from, release_for_dead
+from control_plane.client.types import Response
+from control_plane.scheduler import config
+from control_plane.scheduler.main import parser
+from control_plane.scheduler.scheduler import Scheduler
+from tests import builders
+from tests.control_plane.fakeapi import FakeApi
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
+STANDBY, EXPIRY = "--leader-elect-as-standby=true", "--leader-elect-handover=expiry"
+
+
+class World:
+    """An API in which "a" has died as the leader. `intercept` may answer a request in its place."""
+
+    def __init__(self):
+        self.api, self.tasks, self.leaders, self.sent = FakeApi(), [], [], []
+        self.client = self.api.client()
+        self._transport, self.client.transport = self.client.transport, self
+        self.stream, self.intercept = self._transport.stream, lambda _: None
+        spec = {"holderIdentity": "a", "leaseDurationSeconds": 15}
+        self.api.create(
+            LEASES, {"metadata": {"name": "kube-scheduler", "namespace": "kube-system"}, "spec": spec}
+        )
+
+    async def request(self, method, target, headers, *more):
+        self.sent.append((target, headers))
+        return self.intercept(method) or await self._transport.request(method, target, headers, *more)
+
+    @property
+    def lease(self):
+        return self.api.get(LEASES, "kube-scheduler", "kube-system")
+
+    async def start(self, name, *flags, work=None):
+        async def lead():
+            self.leaders.append(name)
+            await (work() if work else asyncio.sleep(0))
+            await asyncio.Event().wait()
+
+        await self._begin(elector_from(_args(name, flags), self.client).run(lead))
+
+    async def release(self, *flags):
+        await self._begin(release_for_dead(_args("a", flags), self.client))
+
+    async def _begin(self, work):
+        self.tasks.append(asyncio.create_task(work))
+        await asyncio.sleep(0.5)
+
+
+def _args(name, flags):
+    return parser().parse([f"--leader-elect-identity={name}", *flags])
+
+
+@pytest.fixture
+async def world():
+    yield (made := World())
+    for task in made.tasks:
+        task.cancel()
+    await asyncio.gather(*made.tasks, return_exceptions=True)
+
+
+@pytest.mark.parametrize("is_released", [False, True])
+async def test_a_restarted_process_leaves_its_lease_even_to_a_slow_standby(world, is_released):
+    if is_released:
+        await world.release()
+    await world.start("a", STANDBY)
+    await asyncio.sleep(1.5)
+    await world.start("b", STANDBY)
+    assert world.leaders == ["b"]
+    await asyncio.sleep(30)
+    assert world.leaders == ["b"]
+    assert not world.lease["metadata"].get("annotations")
+
+
+async def test_it_leads_again_if_no_standby_does(world):
+    await world.start("a", STANDBY)
+    await asyncio.sleep(3)
+    assert world.leaders == ["a"]
+
+
+async def test_the_release_waits_for_the_api(world):
+    await world.start("b")
+    world.intercept = lambda _: Response(500, {}, b"")
+    await world.release()
+    await asyncio.sleep(3)
+    world.intercept = lambda _: None
+    await asyncio.sleep(0.5)
+    assert world.leaders == ["b"]
+
+
+async def test_but_not_for_ever(world):
+    world.intercept = lambda _: Response(500, {}, b"")
+    await world.release()
+    await asyncio.wait_for(world.tasks[0], 61)
+
+
+async def test_the_release_spares_a_successor_that_comes_between_its_read_and_its_write(world):
+    def take(method):
+        if method == "PUT":
+            world.api.update(LEASES, world.lease | {"spec": {"holderIdentity": "b"}})
+            world.intercept = lambda _: None
+
+    world.intercept = take
+    await world.release()
+    assert world.tasks[0].done()
+    assert world.lease["spec"]["holderIdentity"] == "b"
+
+
+async def test_with_the_wait_of_kubernetes_the_lease_has_to_expire(world):
+    await world.release(EXPIRY)
+    await world.release("--leader-elect=false")
+    await world.start("a", STANDBY, EXPIRY)
+    await asyncio.sleep(14)
+    assert (world.leaders, world.lease["spec"]["holderIdentity"]) == ([], "a")
+    await asyncio.sleep(2)
+    assert world.leaders == ["a"]
+
+
+async def test_a_leaders_write_names_its_term(world):
+    fenced = world.client.through(FencedTransport(world, lambda: True))
+    await world.start("a", work=lambda: fenced.create(CONFIGMAPS, builders.config_map(), "default"))
+    await asyncio.sleep(20)
+    tokens = [headers[fencing_token.HEADER] for _, headers in world.sent if fencing_token.HEADER in headers]
+    assert tokens == [fencing_token.of(world.lease)]
+
+
+@pytest.mark.parametrize("is_warm", [False, True])
+async def test_a_new_scheduler_places_nothing_before_a_consistent_list(world, is_warm):
+    (profile,) = config.SchedulerConfig().profiles
+    scheduler = Scheduler(
+        world.client, lambda handle: {profile.scheduler_name: config.build(profile, handle)}
+    )
+    if is_warm:
+        await scheduler.sync()
+    world.sent.clear()
+    world.intercept = lambda _: Response(500, {}, b"") if "/pods" in world.sent[-1][0] else None
+    await world.start("a", work=scheduler.run)
+    await scheduler.informers.stop()
+    assert scheduler.is_syncing
+    assert {"resourceVersion" in target for target, _ in world.sent if "/pods" in target} == {False}
