@@ -48,8 +48,8 @@ register(registry.COMPONENT)
 register(machine_agent.COMPONENT)
 
 
-# These programs are not part of any cluster's plan; a command starts one when it needs it.
-AT_FIRST_USE = {"past": "control_plane.apiserver.past.main"}
+# These programs are not part of any cluster's plan; a command or a node starts one when it needs it.
+AT_FIRST_USE = {"past": "control_plane.apiserver.past.main", "dns-standby": "node.agent.dns_standby"}
 
 
 def not_back(client: ClusterClient, process: str, component: str) -> str:

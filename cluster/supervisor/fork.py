@@ -56,7 +56,7 @@ def import_all(names: Iterable[str] | None = None) -> None:
     if wanted != ["store"]:  # the store starts first, and does not need aiohttp
         import_aiohttp()
     tls.preload()
-    share(*wanted)
+    share(*wanted, *(["dns-standby"] if "node" in wanted else []))
 
 
 def share(*names: str) -> None:

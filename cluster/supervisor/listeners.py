@@ -6,8 +6,8 @@ and the ingress controller's ports. node/network/held_sockets.py is the other si
     handover  → {"descriptors": [a socket pair]}, in which a process leaves its connections for its successor.
 
 The claims of a process that has ended stay until its successor has run for STALE_S, or another process releases the
-same socket: meanwhile, connections wait in the kernel. What a process may claim is bounded by the limit on open
-files.
+same socket: meanwhile, connections wait in the kernel. DNS sockets stay until the successor serves DNS, for which
+it needs the API: the DNS standby answers until then. The limit on open files bounds what a process may claim.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from typing import NamedTuple
 from cluster import control
 from cluster.components.child import Child
 from cluster.errors import ClusterError
+from node.dns import names
 from node.network.errors import NetworkError
 from node.network.namespaces import bound_socket, socket_in
 
@@ -61,9 +62,6 @@ class Listeners:
         if (held := self.held.get(_requested_endpoint(request))) is not None:
             others = {each.pid for each in children.values()} - {request["pid"]}
             held.claims = {name: pid for name, pid in held.claims.items() if pid in others}
-            if not held.claims:
-                with suppress(OSError):  # stop listening now, though the standby has it too
-                    held.socket.shutdown(socket.SHUT_RDWR)
             self._close_unclaimed()
         return {}
 
@@ -76,11 +74,13 @@ class Listeners:
     def tidy(self, children: Mapping[str, Child], now: float) -> None:
         """Close the listening sockets that the supervisor holds for processes that are no longer part of the
         cluster, or that have restarted and not asked for them again."""
-        for held in self.held.values():
+        with_dns = {pid for at, held in self.held.items() if _is_dns(at) for pid in held.claims.values()}
+        for endpoint, held in self.held.items():
             held.claims = {
                 name: pid
                 for name, pid in held.claims.items()
-                if name in children and not _is_stale(pid, children[name], now)
+                if (child := children.get(name))
+                and (not _is_stale(pid, child, now) or (_is_dns(endpoint) and child.pid not in with_dns))
             }
         self._close_unclaimed()
         for name in self.handovers.keys() - children.keys():
@@ -93,7 +93,12 @@ class Listeners:
 
     def _close_unclaimed(self) -> None:
         for endpoint in [endpoint for endpoint, held in self.held.items() if not held.claims]:
-            self.held.pop(endpoint).socket.close()
+            with self.held.pop(endpoint).socket as unclaimed, suppress(OSError):
+                unclaimed.shutdown(socket.SHUT_RDWR)  # stop listening now, though standbys have it too
+
+
+def _is_dns(endpoint: Endpoint) -> bool:
+    return bool(endpoint.namespace) and endpoint.port == names.PORT
 
 
 def _is_stale(claimant: int, child: Child, now: float) -> bool:

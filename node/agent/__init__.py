@@ -18,4 +18,5 @@ logs              container_files, cri_log, log_request, log_reader, ended_logs
 the kubelet API   server, access (authentication and authorization), configz; streaming/
 its figures       metrics, pod_metrics, stats and stats_provider, resource_metrics, cadvisor with container_usage
 drivers           plugins/ (CSI, device plugins, DRA), dynamic_resources
+another process   dns_standby answers DNS while agents are away
 """

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import hashlib
 import signal
 import socket
 import time
@@ -37,6 +38,7 @@ from node.agent.plugins.places import Places
 from node.agent.volumes import local_path, pod_files
 from node.agent.volumes.host_mounts import HostMount
 from node.agent.volumes.node_paths import NodePaths
+from node.dns import standby_link
 from node.dns.names import usual_address
 from node.dns.upstream import HostServers, Server
 from node.network import ipv6
@@ -56,10 +58,10 @@ log = logs.get("node")
 
 
 def main(argv: list[str]) -> int:
-    return process.run("node", parser(), argv, _run)
+    return process.run("node", parser(), argv, partial(_run, argv=argv))
 
 
-async def _run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
+async def _run(args: argparse.Namespace, lifecycle: Lifecycle, argv: Sequence[str] = ()) -> None:
     root = Path(args.root_dir).resolve()
     root.mkdir(parents=True, exist_ok=True)
     try:
@@ -71,7 +73,7 @@ async def _run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         authorities = x509.load_pem_x509_certificates(Path(args.client_ca_file).read_bytes())
     except (CertsError, OSError, ValueError) as error:
         raise FatalError(str(error)) from error
-    network = _network(args, root)
+    network = network_of(args, root)
     runtime = await _runtime(args, root, network)
     transport = failover.listed_in(args.server_list, config) if args.server_list else None
     client = Client(config, "kubelet", transport=transport)
@@ -79,6 +81,10 @@ async def _run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     options = replace(
         _options(args, root, network, runtime), client_authorities=authorities, certificates=certificates
     )
+    if args.network_directory:
+        credentials = hashlib.sha256(config.server.encode() + config.cert_data).hexdigest()
+        described = standby_link.Agent(args.node_name, tuple(argv), credentials)
+        options = replace(options, dns_standby=(Path(args.network_directory), described))
     agent = Agent(options, client, runtime, network)
     reloader = asyncio.create_task(tls.Reloader(context, args.tls_cert_file, args.tls_private_key_file).run())
     node_stops = _listen_for_shutdown(lifecycle)
@@ -174,7 +180,7 @@ def _options(args: argparse.Namespace, root: Path, network: Network, runtime: Ru
         seccomp_default=args.seccomp_default,
         unsafe_sysctls=[each for each in args.allowed_unsafe_sysctls.split(",") if each],
         dns=_dns_settings(args),
-        name_servers=_name_servers(args),
+        name_servers=name_servers(args),
         service_cidr=args.service_cidr,
         cluster_cidr=args.cluster_cidr,
         eviction=EvictionSettings(
@@ -244,7 +250,7 @@ def _dns_settings(args: argparse.Namespace) -> dns.DnsSettings:
     )
 
 
-def _name_servers(args: argparse.Namespace) -> Callable[[], Sequence[Server]]:
+def name_servers(args: argparse.Namespace) -> Callable[[], Sequence[Server]]:
     """Return a function that gives the upstream DNS servers. Without egress the machine's own servers are not used,
     because a DNS query is egress too.
     """
@@ -280,7 +286,7 @@ def _check_pod_cidr(text: str) -> None:
         raise FatalError(f"--pod-cidr: {error}") from error
 
 
-def _network(args: argparse.Namespace, root: Path) -> Network:
+def network_of(args: argparse.Namespace, root: Path) -> Network:
     """Create the node's pod network as `--network` chooses: network namespaces, or loopback addresses."""
     _check_pod_cidr(args.pod_cidr)
     if args.network == "netns":

@@ -9,6 +9,8 @@ from dataclasses import replace
 from functools import partial
 from ipaddress import ip_network
 
+from msgspec import structs
+
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
 from control_plane.client.client import Client
@@ -20,6 +22,7 @@ from node.agent.options import Options
 from node.agent.own_node import OwnNode
 from node.dns.names import usual_address
 from node.dns.node_dns import DnsOptions, NodeDns
+from node.dns.standby_link import PROGRAM, StandbyLink
 from node.network import ipv6
 from node.network.egress.policy import Egress, Policy
 from node.network.held_sockets import HeldSockets
@@ -118,7 +121,21 @@ class Networking:
             warn=lambda about, reason, text: self._events.event(about, "Warning", reason, text),
             nodes=getattr(self._network, "node_addresses", dict),
         )  # fmt: skip
-        return NodeDns(self._informers, self._network, self._client.clock, wanted, self._held)
+        return NodeDns(
+            self._informers, self._network, self._client.clock, wanted, self._held, self._make_standby_link()
+        )
+
+    def _make_standby_link(self) -> StandbyLink | None:
+        if self._held is None or self._options.dns_standby is None:
+            return None
+        (directory, agent), network = self._options.dns_standby, self._network
+        return StandbyLink(
+            directory,
+            lambda: structs.replace(
+                agent, namespace=network.host_netns_path, host_address=network.host_address
+            ),
+            partial(self._held.start, PROGRAM, f"--network-directory={directory}"),
+        )
 
     def _make_policies(self) -> PolicyGate:
         options, usual = self._options, usual_address(self._options.service_cidr)

@@ -15,6 +15,7 @@ from node.agent.image_keeper import CollectionPolicy
 from node.agent.node_object import Settings
 from node.agent.node_size import NodeSize
 from node.agent.volumes.host_mounts import HostMount
+from node.dns import standby_link
 from node.dns.upstream import Server
 from node.network.port_mappings import PortMapping
 
@@ -46,3 +47,5 @@ class Options:
     shared_volumes: Path | None = None  # where the volumes lie that the nodes of this machine share
     size: NodeSize = field(default_factory=NodeSize)
     certificates: Callable[[], Mapping[str, bytes]] = dict  # returns those in use, in PEM: "client", "server"
+    # Where the machine's DNS standby listens, and what it is told of this agent.
+    dns_standby: tuple[Path, standby_link.Agent] | None = None

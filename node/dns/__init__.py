@@ -13,4 +13,6 @@ corefile/       the names that users add in the ConfigMaps of CoreDNS
 resolver.py     answers a query from the zone or through the forwarder
 server.py       the UDP and TCP listeners
 node_dns.py     at which addresses a node answers, and when it gives way to a DNS server of the user
+standby.py      answers at a node's sockets while its agent is dead or paused
+standby_link.py the agent's side of that
 """

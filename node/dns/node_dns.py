@@ -31,6 +31,7 @@ from node.dns.forwarders import Forwarders
 from node.dns.names import CLUSTER_DOMAIN, PORT, SERVICE, usual_address
 from node.dns.resolver import Resolver
 from node.dns.server import DatagramServer, StreamServer
+from node.dns.standby_link import StandbyLink
 from node.dns.upstream import Server, Upstream
 from node.dns.wire import Name
 from node.dns.zone import TTL_S, Zone
@@ -70,11 +71,14 @@ class NodeDns:
         clock: Clock,
         options: DnsOptions,
         held: HeldSockets | None = None,
+        standby: StandbyLink | None = None,
     ) -> None:
-        """Set up the node's DNS. `held` has the supervisor's sockets, in which queries wait while the agent is
-        replaced.
+        """Set up the node's DNS. `held` has the supervisor's sockets, which `standby` serves while the agent is
+        away.
         """
-        self._held = held
+        self._held, self._standby = held, standby
+        self._sockets: dict[Listener, socket.socket] = {}
+        self._has_given_way = False
         self._clock, self._list_nodes = clock, options.nodes
         self._nodes: tuple[float, Mapping[str, str]] = -math.inf, {}  # with the time of their listing
         self._network = network
@@ -100,6 +104,11 @@ class NodeDns:
         """Return the address of the cluster's DNS, or an empty string if it has none."""
         return self._service_address() or self._usual_address
 
+    async def resolvers(self) -> Callable[[bool], Resolver]:
+        """Wait for the Corefile. Return a function that gives the resolver of the host's names only, or of all."""
+        await self._corefile.wait_applied()
+        return lambda host_only: self._of_host if host_only else self._of_cluster
+
     def _service_address(self) -> str:
         service = self._services.get(*SERVICE)
         address = str((service or {"spec": {}})["spec"].get("clusterIP") or "")
@@ -123,8 +132,12 @@ class NodeDns:
     async def give_way(self, taken: Container[Listener]) -> None:
         """Close the DNS listeners whose addresses Services have `taken` over, or that are no longer wanted."""
         wanted = self._wanted_listeners()
-        for listener in [each for each in self._running if each in taken or each not in wanted]:
-            await self._running.pop(listener).close()
+        # At first, the supervisor may hold any of them for the previous agent.
+        known, self._has_given_way = self._running if self._has_given_way else wanted, True
+        for listener in [each for each in known if each in taken or each not in wanted]:
+            if self._sockets.pop(listener, None):
+                self._offer_sockets()
+                await self._running.pop(listener).close()
             if self._held is not None:
                 await self._held.release(*self._listen_arguments(listener))
 
@@ -144,9 +157,19 @@ class NodeDns:
                 if self._failed.get(listener) != str(error):
                     log.warning("cannot answer DNS", listener=str(listener), error=str(error))
         self._failed = failed
+        self._offer_sockets()
         return failed
 
+    def _offer_sockets(self) -> None:
+        if self._standby is not None:
+            self._standby.offer(
+                [(each, at.address == self.host_server) for at, each in self._sockets.items()]
+            )
+
     async def close(self) -> None:
+        if self._standby is not None:
+            await self._standby.close()
+        self._sockets.clear()
         for running in self._running.values():
             await running.close()
         self._running.clear()
@@ -178,6 +201,7 @@ class NodeDns:
         except BaseException:
             bound.close()
             raise
+        self._sockets[listener] = bound
         return server
 
     # ---- statistics

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Coroutine
+from contextlib import suppress
 from typing import Any, cast
 
 from node.dns import wire
@@ -27,7 +28,7 @@ SO_RCVBUFFORCE = 33
 
 class DatagramServer(asyncio.DatagramProtocol):
     def __init__(self, resolver: Resolver) -> None:
-        self._resolver = resolver
+        self.resolver = resolver
         self._transport: asyncio.DatagramTransport | None = None
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -37,6 +38,11 @@ class DatagramServer(asyncio.DatagramProtocol):
         except PermissionError:
             bound.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BUFFER_BYTES)
         await open_endpoint(self, bound)
+
+    async def serve_one(self, shared: socket.socket) -> None:
+        """Answer one query from a socket that another process reads too, in place of `start`. Raises OSError."""
+        self._transport = self._transport or _Sender(shared)
+        self.datagram_received(*shared.recvfrom(wire.LARGEST_LIMIT))
 
     async def close(self) -> None:
         await _cancel_and_wait(self._tasks)
@@ -49,7 +55,7 @@ class DatagramServer(asyncio.DatagramProtocol):
 
     def datagram_received(self, data: bytes, address: tuple[str | Any, int]) -> None:
         assert self._transport is not None
-        answer = self._resolver.answer(data)
+        answer = self.resolver.answer(data)
         if isinstance(answer, bytes):
             self._transport.sendto(answer, address)
         elif answer is not None:
@@ -64,6 +70,24 @@ class DatagramServer(asyncio.DatagramProtocol):
             self._transport.sendto(data, address)
 
 
+class _Sender(asyncio.DatagramTransport):
+    """A transport that does not read its socket."""
+
+    def __init__(self, shared: socket.socket) -> None:
+        super().__init__()
+        self._socket = shared
+
+    def sendto(self, data: bytes | bytearray | memoryview, addr: Any = None) -> None:
+        with suppress(OSError):  # the answer is dropped, as a network may
+            self._socket.sendto(data, addr)
+
+    def is_closing(self) -> bool:
+        return self._socket.fileno() < 0
+
+    def close(self) -> None:
+        self._socket.close()
+
+
 class StreamServer:
     def __init__(self, resolver: Resolver) -> None:
         self.resolver = resolver
@@ -73,6 +97,12 @@ class StreamServer:
     async def start(self, listening: socket.socket) -> None:
         loop = asyncio.get_running_loop()
         self._server = await loop.create_server(lambda: _Connection(self), sock=listening)
+
+    async def serve_one(self, shared: socket.socket) -> None:
+        """Accept one client of a socket that another process serves too, in place of `start`. Raises OSError."""
+        await asyncio.get_running_loop().connect_accepted_socket(
+            lambda: _Connection(self), shared.accept()[0]
+        )
 
     async def close(self) -> None:
         if self._server is not None:

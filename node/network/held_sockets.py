@@ -57,6 +57,10 @@ class HeldSockets:
         sending, receiving = await self._call("handover")
         return sending, receiving
 
+    async def start(self, program: str, *argv: str) -> None:
+        """Have the supervisor start a helper program, which outlives this process."""
+        await self._call("start", program=program, argv=argv)
+
     async def _call(self, op: str, **fields: Any) -> list[socket.socket]:
         request = orjson.dumps({"op": op, "pid": os.getpid(), **fields}) + b"\n"
         async with asyncio.timeout(stretched(_TIMEOUT_S)):

@@ -7,7 +7,7 @@ import pytest
 
 from cluster.components.child import Child, State
 from cluster.components.plan import Process
-from cluster.supervisor.listeners import STALE_S, Listeners
+from cluster.supervisor.listeners import STALE_S, Endpoint, Held, Listeners
 from tests import ports
 
 
@@ -57,6 +57,23 @@ def test_it_waits_for_a_successor_but_not_for_ever(cluster):
     cluster.children["node-1"].pid, cluster.children["node-1"].started_at = 3, 1000.0
     assert cluster.accepts(now=1001.0)
     assert not cluster.accepts(now=1000.0 + STALE_S)
+
+
+def test_dns_sockets_wait_until_the_successor_serves_dns(cluster):
+    held, earlier = cluster.listeners.held, Endpoint("10.96.0.53", 53, socket.SOCK_DGRAM, "/netns")
+    held[earlier] = Held(socket.socket(), {"node-1": 9})
+    cluster.listeners.tidy(cluster.children, 10 * STALE_S)
+    assert earlier in held
+    held[earlier._replace(address="10.96.0.10")] = Held(socket.socket(), {"node-1": 1})
+    cluster.listeners.tidy(cluster.children, 10 * STALE_S)
+    assert [each.address for each in held] == ["10.96.0.10"]
+
+
+def test_a_removed_process_leaves_no_listener_in_a_standby(cluster):
+    cluster.send("listen", 1)
+    with cluster.listeners.sockets()[0].dup():
+        del cluster.children["node-1"]
+        assert not cluster.accepts()
 
 
 def test_a_dead_process_does_not_keep_what_a_living_one_releases(cluster):

@@ -7,7 +7,7 @@ import pytest
 from node.agent import dns
 from node.agent.dns import DnsSettings
 from node.agent.flags import parser
-from node.agent.main import _name_servers
+from node.agent.main import name_servers
 from node.dns.resolv_conf import ResolvConf
 from node.dns.upstream import Server
 from node.offline import is_offline
@@ -137,4 +137,4 @@ def test_who_is_asked_for_other_names(
     monkeypatch.setenv("BALSA_OFFLINE", offline)
     needed = [f"--{name}=f" for name in REQUIRED]
     args = parser().parse_args([*needed, f"--resolv-conf={host_file}", *flags])
-    assert list(_name_servers(args)()) == [Server(each) for each in asked]
+    assert list(name_servers(args)()) == [Server(each) for each in asked]

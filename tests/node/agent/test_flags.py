@@ -35,7 +35,7 @@ def flags(more: str = "") -> Any:
 
 def options(more: str = "") -> Any:
     return main._options(
-        args := flags(more), ROOT, main._network(args, ROOT), SimpleNamespace(name="a", version="1")
+        args := flags(more), ROOT, main.network_of(args, ROOT), SimpleNamespace(name="a", version="1")
     )
 
 
@@ -156,7 +156,7 @@ def test_when_the_machines_name_servers_and_engines_are_asked(
     monkeypatch.setenv("BALSA_OFFLINE", offline)
     monkeypatch.setattr(image_flags, "of_machine", lambda: ("docker",))
     args = flags(f"--resolv-conf=/none {more}")
-    assert (isinstance(main._name_servers(args), HostServers), len(image_flags.engines(args))) == (
+    assert (isinstance(main.name_servers(args), HostServers), len(image_flags.engines(args))) == (
         has_servers,
         engines,
     )
