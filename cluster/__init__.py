@@ -22,6 +22,7 @@ bottom, each layer imports only those below it:
     settings/           every setting of `balsa up`, declared once
     components/         one declaration for each program that a cluster is made of
     object_names.py     KIND/NAME, as kubectl reads it
+    outages.py          what an outage is, and how long it has lasted
     wording.py          numbers with their nouns, and short forms of long texts
     health/             why a cluster cannot answer, what its host has run out of, and the status of its machines
     client/             HTTPS to the components and to other control-plane machines

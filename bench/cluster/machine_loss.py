@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import Any
 
 from bench.cluster.kubernetes import apiserver_command
+from cluster import outages
 from cluster.home import Home
 from tests import writers
 from tests.lan import Host, Lan
@@ -110,13 +111,12 @@ def _longest_pause_s(requests: list[writers.Request], off_at: float) -> float:
     """Return the longest time in which one of the surviving servers acknowledged no write, in the first seconds."""
     pauses_s = []
     for server in {each.server for each in requests}:
-        ends = sorted(each.ended_s for each in requests if each.server == server and not each.error)
-        times = [off_at, *(each for each in ends if each > off_at)]
-        pauses_s += [
-            after - before
-            for before, after in zip(times, [*times[1:], max(times[-1], off_at + OFF_S)], strict=True)
-            if before < off_at + OFF_S
+        written = [
+            (each.began_s, each.ended_s) for each in requests if each.server == server and not each.error
         ]
+        to_s = max([off_at + OFF_S, *(ended_s for _, ended_s in written)])
+        found = outages.spans(written, off_at, to_s)
+        pauses_s.append(outages.longest(found, off_at, to_s, begun_by_s=off_at + OFF_S).length_s)
     return max(pauses_s)
 
 

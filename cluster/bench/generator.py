@@ -172,6 +172,7 @@ class Generator:
                     return
                 began_s = min(due_s, monotonic())  # a timer may be early by half a millisecond
             self._sent += 1
+            sent_s = monotonic() if rate else began_s
             try:
                 await load.request(client, next(load.numbers), began_s)
             except Failed as error:
@@ -180,7 +181,7 @@ class Generator:
                 await asyncio.sleep(0 if rate else min(pause_s, tally.to_s - monotonic()))
             else:
                 if not load.counts_itself:
-                    tally.succeed(began_s, client.answered_s())
+                    tally.succeed(began_s, client.answered_s(), sent_s)
 
 
 async def cancel(*tasks: asyncio.Future[Any]) -> None:

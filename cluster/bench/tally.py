@@ -11,6 +11,7 @@ import math
 from collections import Counter
 from dataclasses import dataclass, field
 
+from cluster import outages
 from cluster.bench.histogram import Histogram
 
 SLICE_S = 0.1  # the shortest slice
@@ -23,7 +24,7 @@ OTHER, MISSING = "other", "event missing"  # kinds of errors
 class Slice:
     succeeded: int = 0
     failed: int = 0
-    pause_s: float = 0.0  # the longest time without a success that ended in this slice
+    pause_s: float = 0.0  # the longest time without service that ended in this slice
     pause_end_s: float = 0.0
     latencies: Histogram = field(default_factory=Histogram)
 
@@ -36,20 +37,23 @@ class Tally:
         self.slices = [Slice() for _ in range(count)]
         self.errors: Counter[str] = Counter()
         self.last_success_s = from_s
+        self._account = outages.Account(0.0)
 
     @property
     def seconds(self) -> float:
         return self.to_s - self.from_s
 
-    def succeed(self, began_s: float, now_s: float) -> None:
+    def succeed(self, began_s: float, now_s: float, sent_s: float | None = None) -> None:
+        """Count a success. Its request was due at `began_s`, and was sent then unless `sent_s` is given."""
         if now_s < self.from_s:
             return
         slice_ = self._slice(now_s)
         slice_.latencies.add(now_s - began_s)
         if now_s <= self.to_s:
             slice_.succeeded += 1
-            if now_s - self.last_success_s > slice_.pause_s:
-                slice_.pause_s, slice_.pause_end_s = now_s - self.last_success_s, now_s - self.from_s
+            ended = self._account.succeed((sent_s or began_s) - self.from_s, now_s - self.from_s)
+            if ended and ended.length_s > slice_.pause_s:
+                slice_.pause_s, slice_.pause_end_s = ended.length_s, ended.to_s
             self.last_success_s = now_s
 
     def fail(self, kind: str, now_s: float, count: int = 1) -> None:
@@ -64,17 +68,11 @@ class Tally:
         del self.slices[max(1, math.ceil(round(self.seconds / self.slice_s, 6))) :]
 
     def longest_pause(self, from_s: float, to_s: float, begun_by_s: float = math.inf) -> tuple[float, float]:
-        """Return the beginning and end of the longest pause without a success between `from_s` and `to_s`. Only
-        pauses that had begun by `begun_by_s` count.
+        """Return the beginning and end of the longest outage between `from_s` and `to_s`. Only
+        those that had begun by `begun_by_s` count.
         """
-        pauses = [(each.pause_end_s - each.pause_s, each.pause_end_s) for each in self.slices]
-        pauses.append((self.last_success_s - self.from_s, self.seconds))
-        inside = [
-            (max(began_s, from_s), min(ended_s, to_s))
-            for began_s, ended_s in pauses
-            if began_s < min(to_s, begun_by_s) and ended_s > from_s
-        ]
-        return max(inside, key=lambda each: each[1] - each[0], default=(from_s, from_s))
+        ended = (outages.Span(each.pause_end_s - each.pause_s, each.pause_end_s) for each in self.slices)
+        return outages.longest([*ended, self._account.lasting(self.seconds)], from_s, to_s, begun_by_s)
 
     def per_s(self, from_s: float, to_s: float) -> float | None:
         """Return the successful requests per second between two times of the measurement, over the whole time

@@ -16,11 +16,11 @@ from collections.abc import Awaitable, Callable
 from cluster.cluster_spec import ClusterSpec
 from cluster.dashboard.board import Board
 from cluster.dashboard.pulse import Pulse
+from cluster.health.monitor import KEY as KEY
 from cluster.home import Home
 from cluster.store_access import StoreAccess
 from store.client import DeleteRangeResponse, RangeResponse, StoreError
 
-KEY = b"/registry.balsa_probe"  # beside the cluster's own keys, where a user of an etcd may write
 INTERVAL_S = 0.05  # an election after a kill takes little more than 0.1 s
 PROBES_A_SAMPLE = 5
 WARM_UP_PROBES = 15  # the first probes measure the opening of connections

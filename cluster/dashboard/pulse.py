@@ -10,13 +10,14 @@ import statistics
 from collections import deque
 from typing import NamedTuple
 
+from cluster import outages
 from cluster.dashboard.board import Row
 
 MAX_GAPS = 1200  # a minute of answers
 
 
 class Gap(NamedTuple):
-    """A time in which no probe was answered."""
+    """A time without service, in the page's unit."""
 
     from_ms: int
     to_ms: int
@@ -36,13 +37,16 @@ class Pulse:
         self._latencies_ms: list[float] = []
         self._revision = self._sampled_revision = 0
         self._sampled_ms = now_ms
-        self.answered_ms = 0  # when the last answer came
+        self.answered_ms = 0  # when the last answer came that was not a late one
+        self._account = outages.Account(now_ms / 1000)
 
     def answered(self, now_ms: int, latency_ms: float, revision: int) -> None:
         """Record an answer of the store, with its latency and the gap since the one before."""
-        if self.answered_ms:
-            self._gaps.append(Gap(self.answered_ms, now_ms))
-        self.answered_ms = now_ms
+        if not self.answered_ms:
+            self._account.restart(now_ms / 1000)
+        elif ended := self._account.succeed((now_ms - latency_ms) / 1000, now_ms / 1000):
+            self._gaps.append(Gap(round(ended.from_s * 1000), round(ended.to_s * 1000)))
+        self.answered_ms = round(self._account.served_s * 1000)
         self._latencies_ms.append(latency_ms)
         self._revision = max(self._revision, revision)
         self._sampled_revision = self._sampled_revision or revision

@@ -20,6 +20,7 @@ from typing import Any
 
 import orjson
 
+from cluster import outages
 from component_base.transport.http_connection import Connection, ConnectionClosed, ConnectionLost
 
 WRITERS, READERS, WATCHES = 16, 4, 4
@@ -51,14 +52,13 @@ class Failure:
 class Tally:
     failures: list[Failure] = field(default_factory=list)
     requests: int = 0
-    written_s: list[float] = field(default_factory=list)  # when each write was acknowledged
+    written_s: list[tuple[float, float]] = field(default_factory=list)  # when each was sent and acknowledged
     under_way: dict[object, float] = field(default_factory=dict)  # by client: when its request began
     acknowledged: set[tuple[str, str]] = field(default_factory=set)  # the name and the type of the event
     seen: list[Counter[tuple[str, str]]] = field(default_factory=list)  # by each watch
 
     def longest_pause_s(self, from_s: float, to_s: float) -> float:
-        times = [from_s, *(each for each in self.written_s if from_s <= each <= to_s), to_s]
-        return max(later - earlier for earlier, later in itertools.pairwise(times))
+        return outages.longest(outages.spans(self.written_s, from_s, to_s), from_s, to_s).length_s
 
     async def until_answered(self) -> None:
         """Wait for the requests that are under way now."""
@@ -167,9 +167,10 @@ async def _write(client: _Client, number: int) -> None:
         for method, target, event in steps:
             await anext(pace)
             body = b"" if method == "DELETE" else orjson.dumps({"metadata": metadata, "data": {"by": method}})
+            sent_s = time.monotonic()
             if (answer := await client.send(method, target, body)) is None:
                 break
-            client.tally.written_s.append(time.monotonic())
+            client.tally.written_s.append((sent_s, time.monotonic()))
             client.tally.acknowledged.add((name, event))
             metadata["resourceVersion"] = orjson.loads(answer)["metadata"].get("resourceVersion", "")
 

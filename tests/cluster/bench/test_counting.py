@@ -65,14 +65,22 @@ def test_slices_and_kinds_of_errors_are_bounded() -> None:
 def test_the_longest_pause_after_a_fault(successes: list[float], pause: tuple[float, float]) -> None:
     counted = Tally(100, 10)
     for each in successes:
-        counted.succeed(100, 100 + each)
+        counted.succeed(100 + each, 100 + each)
     assert counted.longest_pause(4, 10) == pytest.approx(pause)
+
+
+def test_a_late_answer_does_not_end_a_pause_but_a_request_that_was_sent_late_does() -> None:
+    counted = Tally(100, 6)
+    counted.succeed(100.99, 101)
+    counted.succeed(101.001, 104)
+    counted.succeed(101.002, 105.4, sent_s=104)
+    assert counted.longest_pause(1, 6) == pytest.approx((1, 5.4))
 
 
 def test_a_pause_belongs_to_its_own_fault() -> None:
     counted = Tally(0, 10)
     for each in (1, 2, 3, 4, 4.9, 9, 10):
-        counted.succeed(0, each)
+        counted.succeed(each, each)
     assert [counted.longest_pause(1, 5), counted.longest_pause(5, 10)] == [(1, 2), (5, 9)]
 
 
