@@ -15,6 +15,7 @@ MODULES = {
     "certs.durability": "component_base.program.durability",
     "certs.yaml_text": "component_base.encodings.yaml_text",
     "cluster.asking": "cluster.client",
+    "cluster.bench.owner": "cluster.chaos.owner",
     "cluster.by_load": "cluster.supervisor.autoscale",
     "cluster.cgroup_check": "cluster.commands.doctor.cgroups",
     "cluster.changes": "cluster.lifecycle.changes",

@@ -17,10 +17,11 @@ import uvloop
 from bench.cluster import sides
 from bench.cluster.sides import Cluster
 from bench.versions import alone
-from cluster.bench import owner, plan, targets
+from cluster.bench import plan, targets
 from cluster.bench.cluster_load.phases import ClusterLoad
 from cluster.bench.connection import Server
 from cluster.bench.namespace import Namespace, pages
+from cluster.chaos import owner
 from cluster.home import Home
 from tests.failover import trials
 from tests.failover.balsa import Balsa

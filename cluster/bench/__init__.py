@@ -5,7 +5,7 @@ a whole cluster   cluster_load/
 the target        targets.py; connection.py, http1.py and grpc.py speak to it; etcd.py has the store's messages
 the generator     generator.py drives the clients; tally.py and histogram.py (pure) count
 a run             run.py; faults.py injects, budget.py (pure) bounds what is written
-its test data     places.py: namespace.py and key_space.py hold and remove it, with chores.py and owner.py
+its test data     places.py: namespace.py and key_space.py hold and remove it, with chores.py
 the result        result.py, verdict.py, text.py (all pure); report.py
 its limit         meter.py measures CPU time and syncs, limits.py (pure) concludes
 several of them   variants.py has the clusters of `--vary`; comparison.py and comparison_views.py (pure)

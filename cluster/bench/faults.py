@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from time import monotonic
 
-from cluster import control
+from cluster import control, health
 from cluster.bench.tally import Tally
 from cluster.chaos import catalog, plan, schedule, steady, strikes, words
 from cluster.chaos.outcome import InjectedFault
@@ -18,6 +18,7 @@ from cluster.chaos.planned import Entry, Strike
 from cluster.client import ClusterClient
 from cluster.errors import ClusterError
 from cluster.faults.kinds import KINDS
+from cluster.health import absences
 from component_base.program.waiting import Polls
 
 RECOVERY_TIMEOUT_S, RECOVERY_INTERVAL_S = 60.0, 0.2
@@ -30,6 +31,18 @@ def entries(texts: Sequence[str], seconds: float) -> list[Entry]:
     if any(each.skip_s for each in found):
         raise words.BadPlan("a benchmark measures real time, so its faults cannot skip any")
     return found
+
+
+def in_force(cluster: ClusterClient) -> list[str]:
+    """Return a sentence for each process that is away or has a fault, since the figures then include that."""
+    with suppress(ClusterError):
+        rows = health.processes(cluster.home)
+        states = {
+            row["name"]: f"had the fault {', '.join(row['faults'])}" for row in rows if row.get("faults")
+        }
+        states |= {each.name: f"was {each.condition}" for each in absences.find(rows)}
+        return [f"When the run began, {name} {state}." for name, state in states.items()]
+    return []
 
 
 class Faults:

@@ -7,10 +7,11 @@ import itertools
 import re
 from contextlib import suppress
 
-from cluster.bench import chores, etcd, owner
+from cluster.bench import chores, etcd
 from cluster.bench.connection import Failed, Server
 from cluster.bench.grpc import GrpcClient
 from cluster.bench.http1 import HttpClient
+from cluster.chaos import owner
 from store.client.types import prefix_end
 
 ROOT = b"/balsa-bench/"

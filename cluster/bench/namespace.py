@@ -11,9 +11,10 @@ from urllib.parse import quote
 
 import orjson
 
-from cluster.bench import chores, objects, owner
+from cluster.bench import chores, objects
 from cluster.bench.connection import Failed, Server
 from cluster.bench.http1 import JSON, HttpClient
+from cluster.chaos import owner
 from component_base.program.overload import Deadline
 
 PREFIX = "balsa-bench-"

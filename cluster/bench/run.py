@@ -16,11 +16,11 @@ from dataclasses import dataclass
 from time import monotonic, time
 from typing import Any
 
-from cluster.bench import budget, key_space, limits, loads, meter, owner, places, result, verdict
+from cluster.bench import budget, key_space, limits, loads, meter, places, result, verdict
 from cluster.bench.budget import Budget
 from cluster.bench.cluster_load.phases import POD_BYTES, ClusterLoad
 from cluster.bench.connection import Failed
-from cluster.bench.faults import Faults
+from cluster.bench.faults import Faults, in_force
 from cluster.bench.generator import Generator, Load, Measured, Pace, cancel
 from cluster.bench.key_space import KeySpace
 from cluster.bench.namespace import Namespace
@@ -28,7 +28,7 @@ from cluster.bench.places import Place
 from cluster.bench.plan import API, CREATE, DELETE, REST, STORE, WORKLOADS, Step
 from cluster.bench.result import Outcome, Result
 from cluster.bench.targets import Target
-from cluster.chaos import elections
+from cluster.chaos import elections, owner
 from cluster.chaos.planned import Entry
 from cluster.errors import ClusterError
 from cluster.report.chart import number
@@ -116,6 +116,8 @@ class Run:
         sides = {WORKLOADS[each.workload].side for each in self._settings.steps}
         for place in await places.reach(self._target, sides, self._outcome.remarks):
             self._outcome.remarks.append(f"An earlier run has left {place}; {CLEAN} removes that.")
+        if self._target.own:
+            self._outcome.remarks += await asyncio.to_thread(in_force, self._target.own)
         self._faults()  # this refuses faults that have no target
 
     def _interrupt(self) -> None:

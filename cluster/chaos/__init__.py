@@ -12,7 +12,9 @@ a run                run.py, rounds.py and recovery.py; baseline.py is its contr
 the load             command_probe.py; http_get.py; for a Service, service_probe.py with routing.py (pure) and
                      sockets.py; presence.py for a workload without one
 consistency          the check of the store and the API, which store_check.py and api_check.py run on a cluster
+outages              services.py probes the cluster's services, with work.py; owner.py names what a run creates
 --observe            observe.py; happenings.py reads kills and elections from the logs
+kill --wait          aftermath.py
 the store's tests    history.py, load.py and operations.py, with Balsa's own client; linearizability.py
 helpers              user_function.py calls a user's check; elections.py reads the store's elections from its logs
 the result           outcome.py (pure); review.py, remedies.py and verdicts.py give each fault its verdict;

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 
+from cluster.chaos import work
 from cluster.chaos.outcome import Mark
 from cluster.errors import ClusterError
 from cluster.home import Home
@@ -26,6 +27,7 @@ def marks(home: Home, began: float) -> list[Mark]:
             if (
                 not change.object.group
                 and resource in ("pods", "nodes")
+                and not change.object.namespace.startswith(work.PREFIX)
                 and (what := _describe_change(change))
             ):
                 text = f"{resource[:-1]}/{change.object.name} {what}"

@@ -1,12 +1,13 @@
 """Tells which processes end and start and who leads, from the logs of this machine, as they are written.
 
 The logs have the exact times, whoever has killed a process, and they are there also while the supervisor is not.
+What they lack, such as a pause, is found by comparing two of the supervisor's answers.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
@@ -14,10 +15,15 @@ from pathlib import Path
 
 import orjson
 
+from cluster import health
+from cluster.health import absences
 from cluster.home import Home
+from cluster.wording import elapsed, join_with_and
 
 ENDED, STARTED, ELECTED, TOOK_OVER, LEASED = "ended", "started", "elected", "took over", "leased"
+CHANGED, EMPTIED, SERVED = "changed", "emptied", "served"  # the last is the end of an outage
 _KINDS = {
+    "the data of this member is gone; it comes back as a new one": EMPTIED,
     "process ended": ENDED,
     "process ended for good": ENDED,
     "leader": ELECTED,
@@ -34,13 +40,15 @@ _REORDER_S = 0.3  # the supervisor may log an end after the members have logged 
 
 @dataclass(frozen=True, slots=True)
 class Happening:
-    """Something that a process did, at a Unix time. `detail` is how it ended, or the Lease that it took."""
+    """Something that a process did, at a Unix time. `detail` is how it ended, the Lease that it took, or
+    what was done to it. `effect` is what the cluster lacks since then."""
 
     at: float
     kind: str
     process: str
     detail: str = ""
     term: int = 0
+    effect: str = ""
 
 
 class LogReader:
@@ -83,12 +91,48 @@ def _parse(line: str) -> Happening | None:
         else:
             fields = orjson.loads(line) if line.startswith("{") else {}
         kind, at = _KINDS[fields["msg"]], datetime.fromisoformat(fields["ts"]).timestamp()
-        process = fields.get("process") or fields.get("leader") or fields.get("identity") or "supervisor"
+        process = (
+            fields.get("process")
+            or fields.get("leader")
+            or fields.get("identity")
+            or fields.get("name")
+            or "supervisor"
+        )
         if process != "none":  # as the leader, while an election goes on
             return Happening(
                 at, kind, process, fields.get("how") or fields.get("lease", ""), int(fields.get("term", 0))
             )
     return None
+
+
+def changes(before: Sequence[health.Row], after: Sequence[health.Row], now: float) -> Iterator[Happening]:
+    """Yield what has happened between two of the supervisor's answers, except for the ends that it logs. Pure."""
+    known = {row["name"]: row for row in before}
+    was_away, is_away = ({each.name: each for each in absences.find(rows)} for rows in (before, after))
+    effect = "no majority" if len(health.store_rows(after)) > 1 and health.diagnose(after, api=False) else ""
+    for row in after:
+        name, old = row["name"], known.get(row["name"])
+        if old and row["pid"] not in (0, old["pid"]):
+            yield Happening(now - row["uptime_s"], STARTED, name)
+        if what := _change(old, row, was_away.get(name), is_away.get(name)) if old else "added":
+            is_cause = name in is_away and row["component"] == "store"
+            yield Happening(now, CHANGED, name, what, effect=effect if is_cause else "")
+
+
+def _change(
+    old: health.Row, new: health.Row, was: absences.Absence | None, now: absences.Absence | None
+) -> str:
+    if now:
+        if now.state == absences.DOWN or (was and was.state == now.state):
+            return ""
+        is_timed = now.remaining_s and now.state == absences.HELD_DOWN
+        return f"{now.state} for {elapsed(now.remaining_s or 0)}" if is_timed else now.state
+    if old["pid"] != new["pid"] or (was and was.state == absences.DOWN):
+        return ""
+    if was:
+        return "reconnected" if was.state == absences.CUT_OFF else "resumed"
+    had, has = (set(row.get("faults", ())) - {"kill"} for row in (old, new))
+    return f"given the fault {min(has - had)}" if has - had else "healed" if had - has else ""
 
 
 class Narrator:
@@ -103,7 +147,7 @@ class Narrator:
         """Take what has happened, and yield what can be told by now."""
         self._waiting = sorted([*self._waiting, *news], key=lambda each: each.at)
         while self._waiting and (first := self._waiting[0]).at + _REORDER_S <= now:
-            end = self._find(ENDED, first.at + _REORDER_S)
+            end, term = self._find(ENDED, first.at + _REORDER_S), self._term
             if first.kind == ELECTED and first.term > self._term and end is not None:
                 first = end
             if first.kind != ENDED or first.process != self._leader:
@@ -116,9 +160,21 @@ class Narrator:
                 return
             else:
                 text, self._leader = f"{first.process} (leader) {_ending(first.detail)}", ""
-            self._waiting.remove(first)
+            self._waiting = [each for each in self._waiting if each is not first]
             if text:
-                yield first, text
+                ends = (
+                    self._take(SERVED, first.at)
+                    if first.kind in (SERVED, LEASED) or self._term > term
+                    else []
+                )
+                yield first, "; ".join([text, *(each.detail for each in ends)])
+
+    def _take(self, kind: str, at: float, detail: str = "") -> list[Happening]:
+        """Remove and return the happenings of a kind that belong in one line with one at this time."""
+        alike = (each for each in self._waiting if each.kind == kind and detail in ("", each.detail))
+        taken = [each for each in alike if each.at <= at + _REORDER_S]
+        self._waiting = [each for each in self._waiting if each not in taken]
+        return taken
 
     def _find(self, kind: str, until: float) -> Happening | None:
         """Find the end of the present leader, or the election of a later one."""
@@ -135,7 +191,14 @@ class Narrator:
                 return ""
             self._leader, self._term = process, happening.term
             return f"{process} leads the store, in term {happening.term}"
+        if happening.kind == CHANGED:
+            alike = self._take(CHANGED, happening.at, happening.detail)
+            names = sorted({each.process for each in alike})
+            text = f"{join_with_and(names)} {'were' if names[1:] else 'was'} {happening.detail}"
+            return ": ".join(filter(None, (text, max(each.effect for each in alike))))
         return {
+            SERVED: happening.detail,
+            EMPTIED: f"{process} has lost its data, and joins as a new member",
             ENDED: f"{process} {_ending(happening.detail)}",
             STARTED: f"{process} was started again",
             TOOK_OVER: "the supervisor has ended, and its standby has taken over",

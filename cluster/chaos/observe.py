@@ -12,18 +12,22 @@ from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 
-from cluster import control
-from cluster.chaos import api_check, elections
+from cluster import health, outages
+from cluster.chaos import api_check, elections, happenings, services
 from cluster.chaos.consistency.kubernetes_rules import KubernetesRules
-from cluster.chaos.happenings import ENDED, STARTED, Happening, LogReader, Narrator
+from cluster.chaos.happenings import ENDED, SERVED, Happening, LogReader, Narrator
 from cluster.chaos.outcome import Mark, Outcome
 from cluster.chaos.planned import Plan
 from cluster.chaos.store_check import StoreCheck
 from cluster.client import ClusterClient
 from cluster.errors import ClusterError
+from cluster.health import absences
+from cluster.health.monitor import Monitor
 
 _POLL_S = 0.1
 _FULL_OPERATIONS = 5000  # about a minute's, so that a violation is told soon
+_ANNOUNCE_S = 20.0  # an outage that lasts so long is told before its end
+_AWAY = (absences.PAUSED, absences.STOPPED, absences.CUT_OFF)
 _MAX_MARKS = 2000
 
 
@@ -39,7 +43,11 @@ class Observation:
         self._logs = LogReader(cluster.home)
         last = elections.before(cluster.home, self._outcome.began)
         self._narrator = Narrator(last.leader, last.term) if last else Narrator("", 0)
-        self._ended: set[str] = set()  # the processes that have not been seen to run again
+        self._news: list[Happening] = []  # of what no log has
+        self._monitors: list[Monitor] = []
+        self._announced: dict[
+            str, float
+        ] = {}  # by service, the beginning of the outage that was said to last
         self._rules: KubernetesRules | None = None
         self._reported = 0  # of the violations
 
@@ -65,47 +73,67 @@ class Observation:
         return self._outcome
 
     async def _observe(self, stop: asyncio.Event) -> None:
-        control.call(self._cluster.home, {"op": "status"})  # raises if the cluster is down
+        rows = health.processes(self._cluster.home)  # raises if the cluster is down
+        if away := absences.describe(absences.find(rows)):
+            self._say(away)
         async with AsyncExitStack() as opened:
             if not self._cluster.spec.is_store_only:
                 checking = api_check.running(self._cluster, self._plan.seed, self._elapsed_s)
                 self._rules = await opened.enter_async_context(checking)
             opened.push_async_callback(self._store.close)
-            recording = asyncio.create_task(self._record())
-            opened.push_async_callback(asyncio.wait, [recording])
-            opened.callback(recording.cancel)
+            monitoring = services.monitored(
+                self._cluster, self._plan, self._outcome, self._elapsed_s, self._served
+            )
+            self._monitors = await opened.enter_async_context(monitoring)
+            tasks = [asyncio.create_task(each) for each in (self._record(), self._follow_processes(rows))]
+            opened.push_async_callback(asyncio.wait, tasks)
+            for task in tasks:
+                opened.callback(task.cancel)
             while not stop.is_set() and self._elapsed_s() < self._plan.seconds:
                 await asyncio.sleep(_POLL_S)
-                if recording.done():
-                    recording.result()
-                self._tell([*self._logs.news(), *await self._restarts()], time.time())
+                for task in filter(asyncio.Task.done, tasks):
+                    task.result()
+                self._tell(time.time())
+                self._announce_outages()
                 self._tell_violations()
-            self._tell(self._logs.news(), math.inf)
+            self._tell(math.inf)
 
     async def _record(self) -> None:
         await self._store.keep_recording()
         self._say("Observing. Nothing is injected: break what you like, and end this with Ctrl-C.")
         await self._store.keep_bounded(_FULL_OPERATIONS)
 
-    async def _restarts(self) -> list[Happening]:
-        """Ask the supervisor which of the ended processes run again, which it does not log."""
-        if self._ended:
+    async def _follow_processes(self, rows: list[health.Row]) -> None:
+        """Poll the supervisor for what it does not log, and probe the services when something has changed."""
+        while True:
+            await asyncio.sleep(_POLL_S)
             with suppress(ClusterError):
-                status = await asyncio.to_thread(lambda: control.call(self._cluster.home, {"op": "status"}))
-                uptimes_s = {each["name"]: each["uptime_s"] for each in status["processes"] if each["pid"]}
-                started = self._ended & uptimes_s.keys()
-                self._ended -= started
-                return [Happening(time.time() - uptimes_s[each], STARTED, each) for each in sorted(started)]
-        return []
+                before, rows = rows, await asyncio.to_thread(health.processes, self._cluster.home)
+                self._news += (news := list(happenings.changes(before, rows, time.time())))
+                for monitor in self._monitors if news else ():
+                    monitor.hurry()
 
-    def _tell(self, news: list[Happening], now: float) -> None:
+    def _served(self, service: str, outage: outages.Span) -> None:
+        self._news.append(Happening(time.time(), SERVED, service, outages.describe(service, outage.length_s)))
+
+    def _announce_outages(self) -> None:
+        for monitor in self._monitors:
+            service, outage = monitor.seen.service, monitor.lasting()
+            if outage and outage.length_s >= _ANNOUNCE_S and self._announced.get(service) != outage.from_s:
+                self._announced[service] = outage.from_s
+                self._say(
+                    f"  {datetime.now():%H:%M:%S}  {outages.describe(service, outage.length_s, has_ended=False)}"
+                )
+
+    def _tell(self, now: float) -> None:
+        news, self._news = [*self._logs.news(), *self._news], []
         for happening, text in self._narrator.tell(news, now):
-            if happening.kind == ENDED:
-                self._ended.add(happening.process)
             self._say(f"  {datetime.fromtimestamp(happening.at):%H:%M:%S}  {text}")
-            if len(self._outcome.marks) < _MAX_MARKS:
+            if happening.kind != SERVED and len(self._outcome.marks) < _MAX_MARKS:
                 at_s = max(happening.at - self._outcome.began, 0.0)
-                self._outcome.marks.append(Mark(at_s, "processes", text, happening.kind != ENDED))
+                self._outcome.marks.append(
+                    Mark(at_s, "processes", text, happening.kind != ENDED and happening.detail not in _AWAY)
+                )
 
     def _tell_violations(self) -> None:
         if self._rules is not None and self._rules.findings.violations:

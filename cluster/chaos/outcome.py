@@ -4,10 +4,11 @@ run began."""
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from statistics import median
 
+from cluster import outages
 from cluster.chaos import verdicts
 from cluster.chaos.consistency import key_rules, summary, words
 from cluster.chaos.consistency.records import Violation
@@ -17,7 +18,7 @@ from cluster.chaos.elections import Election
 from cluster.chaos.planned import EXPECTED_OUTAGE_S
 from cluster.chaos.verdicts import Verdict
 from cluster.errors import EXIT_INTERRUPTED
-from cluster.wording import elapsed, some
+from cluster.wording import counted, elapsed, some
 
 EXIT_HELD, EXIT_VIOLATED, EXIT_BAD_PLAN, EXIT_UNPROVEN = range(4)
 MAX_OUTAGES = 10_000  # a check records this many; after that, its last outage grows
@@ -33,8 +34,8 @@ REQUEST, RUN, LOOK = (
 # The user's code may reach another pod each time, so after a failure it has to pass so often or for so long.
 _STEADY_RUNS, _STEADY_S = 8, 4.0
 SLOW_FACTOR, SLOW_MARGIN_S = 3.0, 0.05  # a slow answer takes so many times the usual, and so much more
-API_NAME = "the Kubernetes API"  # this names the check that every run has
-STORE_NAME = "the store"  # this replaces it where the cluster is only a store
+API_NAME = outages.API  # this names the check that every run has
+STORE_NAME = outages.STORE  # this replaces it where the cluster is only a store
 UNREADABLE = (
     "the API server"  # begins the reason when an object could not be read, which says nothing about it
 )
@@ -101,7 +102,9 @@ class Record:
             self.outages[-1].to_s = ended_s
         else:
             if self.trouble:
-                self.outages[-1].to_s = began_s
+                # A request that hung has waited for the outage's end. A usual answer's latency is no part of it.
+                has_hung = self.unit != RUN and self.slowest_s and is_slow(ended_s - began_s, self.usual_s())
+                self.outages[-1].to_s = ended_s if has_hung else began_s
             self.slowest_s[int(began_s)] = max(self.slowest_s.get(int(began_s), 0.0), ended_s - began_s)
         self.tries, self.tried_s, self.trouble = self.tries + 1, began_s, trouble
         self.passes = 0 if trouble else self.passes + 1
@@ -208,6 +211,19 @@ class _FeltInClusterTime(Felt):
         return self.tolerate_s is not None and self.failed_s + self.skipped_s > self.tolerate_s
 
 
+class _FeltService(Felt):
+    """The longest outage of one of the cluster's own services. `reason` tells of the others."""
+
+    __slots__ = ()
+
+    @property
+    def is_about_api(self) -> bool:
+        return True
+
+    def __str__(self) -> str:
+        return ", ".join(filter(None, (outages.describe(self.check, self.failed_s), self.reason)))
+
+
 @dataclass(slots=True)
 class InjectedFault:
     """A fault that was injected, with its targets and times."""
@@ -236,6 +252,16 @@ class Round:
     recovery_s: float | None = None  # from the end of its last fault until all was well
     remarks: list[str] = field(default_factory=list)
     slow: list[Slow] = field(default_factory=list)
+    diverted: int = 0  # requests that fell to a pod which a fault had stopped, and were sent to another
+
+    def add_outages(self, by_service: Mapping[str, Iterable[outages.Span]]) -> None:
+        """Add the outages of the cluster's services. They replace what the run's own, coarser check has seen."""
+        self.felt = [each for each in self.felt if each.check not in by_service]
+        for service, found in by_service.items():
+            if lengths_s := sorted(each.length_s for each in outages.within(found, self.from_s, self.to_s)):
+                longest_s = lengths_s.pop()
+                others = f"and {sum(lengths_s):.1f} s in {counted(len(lengths_s), 'shorter outage')}"
+                self.felt.append(_FeltService(service, longest_s, others if lengths_s else "", None))
 
 
 @dataclass(frozen=True, slots=True)
@@ -285,6 +311,7 @@ class Outcome:
     remarks: list[str] = field(default_factory=list)  # what was left unchecked on purpose
     first_term: Election | None = None  # the store's, when the run began
     not_checked: list[str] = field(default_factory=list)  # what no check of this run could have noticed
+    services: list[outages.Availability] = field(default_factory=list)
 
     def add_findings(self, findings: Findings) -> None:
         """Add what the check of one history, or of the API, has found."""
@@ -317,6 +344,8 @@ class Outcome:
             self.rounds
         ):  # outages that a fault intends do not count
             is_tolerated = is_tolerated and any(each.result == verdicts.TOLERATED for each in self.verdicts)
+        if self.status == EXIT_UNPROVEN and self.checked and any(each.blows for each in self.rounds):
+            return "Not everything could be checked"
         if is_tolerated and self._failed_functions():
             return "A check failed, within the tolerance"
         return HEADLINES[self.status] + (", with outages within the tolerance" if is_tolerated else "")
@@ -330,6 +359,15 @@ class Outcome:
         """Return a line for each promise that was checked. One that was broken is followed by its evidence."""
         evidence = {each.rule: [f"    {line}" for line in words.lines(each)] for each in self.evidence}
         return [line for each in self.checked for line in (f"  {each}", *evidence.get(each.rule, ()))]
+
+    def account_lines(self) -> list[str]:
+        """Return what the check marks leave out: rules that met nothing, failed requests, and outages."""
+        idle = summary.not_exercised(self.checked)
+        lines = [f"not exercised: {', '.join(idle)}"] if idle else []
+        if failed := sum(each.failed for each in self.activity):
+            sent = failed + sum(each.answered for each in self.activity)
+            lines.append(f"{failed:,} of {sent:,} requests to single members failed or had no answer")
+        return [*lines, *map(str, self.services)]
 
     def findings(self) -> list[str]:
         """Return the sentences that follow the summary: what failed, what was tolerated, and what is in doubt."""
@@ -431,9 +469,11 @@ class Outcome:
 
     def _summarize_checks(self) -> str:
         if not (failures := self._check_outages()):
-            is_clean = not any(
-                felt.check not in (API_NAME, STORE_NAME) for each in self.rounds for felt in each.felt
-            )
+            own = (API_NAME, STORE_NAME, outages.SCHEDULING, outages.RECONCILING)
+            is_clean = not any(felt.check not in own for each in self.rounds for felt in each.felt)
+            if is_clean and (diverted := sum(each.diverted for each in self.rounds)):
+                requests = counted(diverted, "request")
+                return f"Your checks failed only at the pods that a fault had stopped, in {requests}."
             return "Your checks never failed." if is_clean else "Only invariants failed or went unanswered."
         rounds = sum(any(felt.tolerate_s is not None for felt in each.felt) for each in self.rounds)
         worst = max(failures, key=lambda each: (each.is_too_long, each.failed_s))

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 
+from cluster import outages
 from cluster.chaos import steady, strikes
 from cluster.chaos.outcome import RUN, Round
 from cluster.chaos.planned import Entry, Plan, Strike
@@ -110,5 +111,8 @@ class Recovery:
         for record in self._scene.outcome.checks:
             if why := steady.failing([record], healed_s if record.unit == RUN and healed_s else since_s):
                 return why
+        for monitor in self._scene.monitors:
+            if monitor.seen.succeeded and (outage := monitor.lasting()):
+                return outages.describe(monitor.seen.service, outage.length_s, has_ended=False)
         traffics = (self._scene.traffic, *self._scene.traffics.values())
         return next(filter(None, (each.unrecovered() for each in traffics)), "")

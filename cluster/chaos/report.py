@@ -86,7 +86,9 @@ def page(outcome: Outcome) -> str:
 
 def _checked_list(outcome: Outcome) -> Markup:
     return tag(
-        "div", *(tag("div", each, class_="" if each.has_held else parts.BAD) for each in outcome.checked)
+        "div",
+        *(tag("div", each, class_="" if each.has_held else parts.BAD) for each in outcome.checked),
+        *map(parts.note, outcome.account_lines()),
     )
 
 

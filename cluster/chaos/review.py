@@ -33,6 +33,7 @@ from cluster.wording import counted
 from control_plane.api import meta
 from control_plane.client.gvr import PODS
 
+DIVERTED = "fell to a pod that the fault had stopped, and went to another"
 _LONG_ABSENCE_S = 60.0  # a worker that is back sooner has only been restarted
 _IF_THEY_MATTER = "If they matter, keep them in a PersistentVolumeClaim; an --invariant can tell."
 
@@ -210,7 +211,8 @@ class Review:
         looks = [each.name for each in self._outcome.checks if each.unit == LOOK]
         tolerated = [each for each in round_.felt if each.tolerate_s is not None and each.check not in looks]
         if tolerated and not self._expects_outage:
-            return TOLERATED, f"{self._describe(tolerated[0], traffic)}, which is tolerated.", False
+            limit = f"within the {tolerated[0].tolerate_s:g} s that a check may fail"
+            return TOLERATED, f"{self._describe(tolerated[0], traffic)}, {limit}.", False
         return HELD, "", False
 
     def _failed_requests(self, round_: Round) -> tuple[str, ...]:
@@ -227,12 +229,15 @@ class Review:
             tries, failures = record.tries - tries, record.failures - failures
             if record.unit in (REQUEST, RUN):
                 rest = "; the others failed around the fault, which is tolerated" if failures else ""
+                if diverted := min(traffic.diverted[record.name], tries - failures):
+                    rest = f"; {diverted:,} {DIVERTED}{rest}"
                 pods = (
                     f", at {counted(len(traffic.served), 'pod')}"
                     if record.workload and traffic.served
                     else ""
                 )
-                yield f"{record.name}: {tries - failures:,} of {counted(tries, record.unit)} passed{pods}{rest}"
+                passed = tries - failures - diverted
+                yield f"{record.name}: {passed:,} of {counted(tries, record.unit)} passed{pods}{rest}"
             else:
                 yield f"{record.name}: it held {'again' if failures else 'throughout'}"
 

@@ -13,12 +13,13 @@ from cluster.chaos.fault_kind import FaultKind, Finding
 from cluster.chaos.outcome import UNRECOVERED, InjectedFault, Round
 from cluster.chaos.planned import Plan, Strike
 from cluster.chaos.recovery import Recovery
-from cluster.chaos.review import Review
+from cluster.chaos.review import DIVERTED, Review
 from cluster.chaos.scene import Scene
 from cluster.client import ClusterClient
 from cluster.errors import ClusterError
 from cluster.evidence.gather import Witness
 from cluster.faults.kinds import KINDS
+from cluster.wording import counted
 from control_plane.client.client import Client
 from node.proxy import strict
 
@@ -129,6 +130,8 @@ class Rounds:
             round_.remarks.append(f"{strike} was left out: {error}")
             return
         review.faults.append(fault)
+        for monitor in self._scene.monitors:
+            monitor.hurry()
         from_s, to_s = fault.began_s, fault.began_s + (fault.planned_s or 0.0)
         record = InjectedFault(str(strike.fault), struck, strike.entry.leader, from_s, to_s, fault.stopped)
         round_.blows.append(record)
@@ -176,11 +179,17 @@ class Rounds:
         is_graceful = all(KINDS[each.fault.kind].is_graceful for each in planned)
         tolerate_s = max(each.entry.tolerate_s for each in planned)
         self._outcome.close(round_, self._scene.clock(), is_graceful, tolerate_s, review.workload)
+        round_.add_outages({each.seen.service: each.outages() for each in self._scene.monitors})
+        round_.diverted = sum(
+            each.diverted.total() for each in (self._scene.traffic, *self._scene.traffics.values())
+        )
         review.look_again(self._cluster)  # not in a thread: the task may have been cancelled
         if self.is_invariant_false:
             self._gather_evidence(round_, review)
         traffic = self._scene.traffics.get(review.workload, self._scene.traffic)
         review.close(round_, traffic, is_complete, self.is_invariant_false)
+        if round_.diverted and not review.evidence:
+            round_.remarks.append(f"not judged: {counted(round_.diverted, 'request')} {DIVERTED}")
         for line in (*round_.felt, *round_.remarks, *review.evidence):
             self._say(f"{'':>10}{line}")
 

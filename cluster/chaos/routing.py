@@ -3,12 +3,14 @@ requests. Pure.
 
 Endpoints take turns, and a request that fails is not repeated. An endpoint stays in use for a second after it has
 left its Service, which is how far kube-proxy may lag by default (`minSyncPeriod`). The one exception is a pod that
-a fault has silenced: no application can make it answer, so its requests go to another pod if there is one.
+a fault has silenced: no application can make it answer, so its requests go to another pod if there is one, and
+are counted apart. That excuse ends when the pod joins the Service again or answers, or soon after its own fault.
 """
 
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -17,6 +19,7 @@ from control_plane.api import meta
 from node.proxy import endpoints
 
 _LAG_S = 1.0
+_WAKING_S = 2.0  # after its fault, a pod has so long to answer or to leave its Service
 
 
 class Target(NamedTuple):
@@ -44,6 +47,8 @@ class Traffic:
     served: set[str] = field(default_factory=set)  # pods that have answered well
     speaks_http: bool | None = None  # whether any Service does, once that is known; rounds do not change it
     ignoring_readiness: str = ""  # a requested Service with publishNotReadyAddresses
+    diverted: Counter[str] = field(default_factory=Counter)  # by check, the passes that needed a second pod
+    excused_until_s: dict[Target, float] = field(default_factory=dict)  # of the pods whose fault has ended
 
     def silence(self, names: Iterable[str]) -> None:
         """Note that a fault is about to make these pods or nodes unreachable, so that requests avoid them."""
@@ -54,6 +59,8 @@ class Traffic:
         """Clear what was noted about pods and their traffic during the last round of faults."""
         for each in (self.avoided, self.excused, self.silent, self.early, self.late, self.served):
             each.clear()
+        self.diverted.clear()
+        self.excused_until_s.clear()
         self.found_no_pod = False
 
     def unrecovered(self) -> str:
@@ -92,11 +99,17 @@ class Router:
         self._answered: set[Target] = set()
         self._unreachable: set[Target] = set()
         self._last_resort: set[Target] = set()  # terminating, and in use because no pod was ready
-        self._turn = 0
+        self._turn = self._other_turn = 0
+        self._now_s = 0.0
+        self.has_diverted = False  # the latest choice was made in the place of a silenced endpoint
 
     def update(self, usable: Iterable[Target], now_s: float, has_ready: bool = True) -> None:
         """Take the Service's present endpoints. Without `has_ready`, all of them are terminating."""
         present = dict.fromkeys(usable, math.inf)
+        for each in present:
+            if self._until_s.get(each) != math.inf and _is_among(each, self._traffic.excused):
+                self._traffic.excused_until_s[each] = -math.inf
+                self._answered.discard(each)  # its program has started anew
         self._last_resort = (
             self._last_resort - present.keys() if has_ready else self._last_resort | present.keys()
         )
@@ -109,12 +122,22 @@ class Router:
         """
         for each in [each for each, until_s in self._until_s.items() if until_s <= now_s]:
             self._remove_target(each)
-        choices = self._targets_except(self._traffic.excused if retries else self._traffic.avoided)
-        if not (choices := choices or list(self._until_s)):
+        self._note_ended_faults(now_s)
+        if not (choices := list(self._until_s)):
             self._traffic.found_no_pod = True
             return None
-        self._turn += 1
-        return choices[self._turn % len(choices)]
+        self._turn += 0 if retries else 1
+        due = choices[self._turn % len(choices)]
+        others = [each for each in choices if not (self._has_excuse if retries else self.is_silenced)(each)]
+        self.has_diverted = bool(others) and (retries or due not in others)
+        if not self.has_diverted:
+            return due
+        self._other_turn += 1
+        return others[self._other_turn % len(others)]
+
+    def count_diverted(self, check: str) -> None:
+        """Count a request of a check that has passed only because it was sent to another endpoint."""
+        self._traffic.diverted[check] += 1
 
     def note_protocol(self, speaks_http: bool) -> None:
         """Note whether the Service has answered a request of HTTP."""
@@ -128,7 +151,7 @@ class Router:
         """Tell whether a fault has made the endpoint unreachable in this round, and another endpoint can take its
         requests.
         """
-        return _is_among(target, self._traffic.excused) and bool(self._targets_except(self._traffic.excused))
+        return self._has_excuse(target) and not all(map(self._has_excuse, self._until_s))
 
     def answered(self, target: Target, problem: str = "") -> None:
         """Note that an endpoint has answered, and what is wrong with its answer."""
@@ -139,6 +162,8 @@ class Router:
             self._traffic.silent[target] = problem
             return
         self._traffic.served.add(target.pod)
+        if self._has_excuse(target) and not self.is_silenced(target):
+            self._traffic.excused_until_s[target] = -math.inf
         if target in self._unreachable and target not in self._answered:
             self._traffic.early.add(target.pod)
         self._answered.add(target)
@@ -150,15 +175,23 @@ class Router:
         if self.is_excused(target):
             if not self.is_silenced(target):
                 self._traffic.silent[target] = why
-        elif _is_among(target, self._traffic.excused):
+        elif self._has_excuse(target):
             self._traffic.found_no_pod = True
         else:
             self._unreachable.add(target)
             self._traffic.found_no_pod |= target in self._last_resort
             self._traffic.silent[target] = why
 
-    def _targets_except(self, names: set[str]) -> list[Target]:
-        return [each for each in self._until_s if not _is_among(each, names)]
+    def _note_ended_faults(self, now_s: float) -> None:
+        self._now_s, traffic = now_s, self._traffic
+        for each in self._until_s:
+            # How soon a node that returns reports its dead pods is not up to the application.
+            if self._has_excuse(each) and not self.is_silenced(each) and each.node not in traffic.excused:
+                traffic.excused_until_s.setdefault(each, now_s + _WAKING_S)
+
+    def _has_excuse(self, target: Target) -> bool:
+        is_waking = self._now_s < self._traffic.excused_until_s.get(target, math.inf)
+        return self.is_silenced(target) or (is_waking and _is_among(target, self._traffic.excused))
 
     def _remove_target(self, target: Target) -> None:
         # A pod that got requests only for want of another may stop, since no hook could outlast that.

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from certs.kubeconfig import KubeConfig
 from cluster import control
-from cluster.chaos import api_check, catalog, probes, steady, time_skip, verdicts
+from cluster.chaos import api_check, catalog, probes, services, steady, time_skip, verdicts
 from cluster.chaos.calls import observer
 from cluster.chaos.calls.directory import Callee, workload_of
 from cluster.chaos.default_plan import Target
@@ -97,6 +97,8 @@ class Run:
                 checking = api_check.running(self._cluster, self._plan.seed, self._elapsed_s)
                 rules = await opened.enter_async_context(checking)
                 opened.callback(self._outcome.add_findings, rules.findings)
+            monitoring = services.monitored(self._cluster, self._plan, self._outcome, self._elapsed_s)
+            self._scene.monitors = await opened.enter_async_context(monitoring)
             watchers.start(self._store.keep_bounded(2 * FULL_OPERATIONS))
             self._rounds = Rounds(self._cluster, client, self._plan, self._scene, recovery, self._say)
             opened.callback(self._rounds.abandon)

@@ -10,6 +10,7 @@ from cluster.chaos.calls.observer import Observer
 from cluster.chaos.outcome import LOOK, REQUEST, RUN, Outcome, Record, is_slow
 from cluster.chaos.planned import Entry
 from cluster.chaos.routing import Traffic
+from cluster.health.monitor import Monitor
 from control_plane.api import meta
 
 
@@ -27,6 +28,7 @@ class Scene:
     fragile: dict[str, set[str]] = field(default_factory=dict)
     traffics: dict[str, Traffic] = field(default_factory=dict)  # of the checks of single workloads
     prepared: dict[Entry, object] = field(default_factory=dict)  # what `FaultKind.prepare` leaves for a round
+    monitors: Collection[Monitor] = ()  # of the cluster's own services
 
     def remark(self, text: str) -> None:
         """Add a line to the account of the present round."""

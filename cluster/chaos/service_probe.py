@@ -80,6 +80,8 @@ class _Probe:
             else:
                 if not problem or self._check.is_invariant or not self._router.is_excused(target):
                     self._router.answered(target, problem)
+                    if self._router.has_diverted and not problem:
+                        self._router.count_diverted(self._check.name)
                     return problem and f"{target.pod}: {problem}"
                 self._router.failed(target, problem)
             retries = True

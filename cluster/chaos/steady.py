@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from http import HTTPStatus
 
-from cluster.chaos import aim, checks, probes, strikes
+from cluster.chaos import aim, checks, probes, strikes, work
 from cluster.chaos.checks import Check
 from cluster.chaos.outcome import API_NAME, STORE_NAME, UNREADABLE, Record
 from cluster.chaos.planned import Entry, Strike
@@ -169,6 +169,7 @@ def pods_on(ask: ClusterClient, nodes: Collection[str]) -> dict[str, bool]:
         for pod in found["items"]
         if pod["status"].get("phase") not in ("Succeeded", "Failed")
         and not pod["metadata"].get("deletionTimestamp")
+        and not meta.namespace_of(pod).startswith(work.PREFIX)
     }
 
 

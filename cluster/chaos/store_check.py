@@ -5,6 +5,7 @@ that a long run needs no more memory than a short one. An existing etcd gets no 
 from __future__ import annotations
 
 import asyncio
+import gc
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -30,7 +31,14 @@ MAX_UNCOMPACTED_WRITES = 500_000  # about 100 MB at each member
 _USUAL_FAULT_S = 10.0
 _CATCH_UP_S = 15.0  # after a fault, the API servers have so long to pass a revision before it is compacted
 _OF_KUBERNETES = (b"/registry/", b"compact_rev_key", b"balsa_format")
+_OF_BENCH = b"/balsa-bench/"
 _POLL_S = 1.0
+_LEASE_HOLDERS = 6
+_LAST_ELECTION_S = 5.0  # a store that is electing when an observation ends has so long to take a write
+_OBSERVED_OUTAGE_S = 900.0  # and so long when a history is full, since it is read back before the next begins
+_NOT_READ_BACK = (
+    "The store did not answer, so nobody has checked that its acknowledged writes are still there."
+)
 
 
 class StoreCheck:
@@ -56,10 +64,13 @@ class StoreCheck:
         async with self._changing:
             await self._check_finished()
             if self._recording and self._recording.size >= (full_operations or FULL_OPERATIONS):
-                await self._finish(SETTLE_TIMEOUT_S)
+                await self._finish(SETTLE_TIMEOUT_S, _OBSERVED_OUTAGE_S)
             if self._recording is None and self._is_wanted():
                 await self._start()
-            await self._check_finished()
+            if self._finished is not None:
+                await self._check_finished()
+                # Cancelled tasks hold a history in cycles, and its untracked records trigger no collection.
+                gc.collect()
 
     async def keep_bounded(self, full_operations: int) -> None:
         """Begin a new history whenever one is full, also in the middle of a round, until cancelled."""
@@ -74,7 +85,7 @@ class StoreCheck:
         async with self._changing:
             self._histories = 0
             await self._check_finished()
-            await self._finish(timeout_s)
+            await self._finish(timeout_s, _LAST_ELECTION_S)
             await self._check_finished()
 
     async def close(self) -> None:
@@ -100,6 +111,7 @@ class StoreCheck:
             SPARE_TTL_S + 3 * int(longest_s),
             # The users of an application are not to feel this load, and take it for a fault's doing.
             forces_snapshots=not (self._is_observing or plan.checks or self._histories),
+            lease_holders=_LEASE_HOLDERS,
         )
         self._histories += 1
         seed = f"{plan.seed}/{self._histories}"
@@ -118,11 +130,13 @@ class StoreCheck:
             return None
         is_asked_for = self._plan.store_compaction == "always"
         if self._cluster.spec.is_store_only:
-            return Compaction() if is_asked_for else Compaction(0.0, (PREFIX,))
+            return Compaction() if is_asked_for else Compaction(0.0, (PREFIX, _OF_BENCH))
         if not is_asked_for and await asyncio.to_thread(self._has_own_compaction_interval):
             self._remark("The store was not compacted, since --etcd-compaction-interval is set.")
             return None
-        return Compaction(fault_s + _CATCH_UP_S, (b"",) if is_asked_for else (PREFIX, *_OF_KUBERNETES))
+        return Compaction(
+            fault_s + _CATCH_UP_S, (b"",) if is_asked_for else (PREFIX, _OF_BENCH, *_OF_KUBERNETES)
+        )
 
     def _has_own_compaction_interval(self) -> bool:
         with suppress(ClusterError):
@@ -132,19 +146,24 @@ class StoreCheck:
             )
         return True
 
-    async def _finish(self, timeout_s: float) -> None:
+    async def _finish(self, timeout_s: float, observed_outage_s: float) -> None:
         """End the recording. If this is cancelled, `close` goes on from there."""
         if (recording := self._recording) is None:
             return
         try:
-            self._finished, silent = await recording.finish(timeout_s)
+            self._finished, silent = await recording.finish(
+                timeout_s, observed_outage_s if self._is_observing else 0.0
+            )
         except ClusterError:
             self._recording = None
             await recording.close()
             raise
         self._recording = None
         await recording.close()
-        if silent:
+        if self._is_observing and len(silent) == len(self._cluster.spec.store_members()):
+            if _NOT_READ_BACK not in self._outcome.doubts:
+                self._outcome.doubts.append(_NOT_READ_BACK)
+        elif silent:
             text = f"{', '.join(silent)} did not answer within {timeout_s:g} s"
             if timeout_s < SETTLE_TIMEOUT_S or self._is_observing:
                 self._remark(f"At the end of a history, {text}.")

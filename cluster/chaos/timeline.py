@@ -6,6 +6,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 
+from cluster import outages
 from cluster.chaos.outcome import Outcome, Record, is_slow
 from cluster.faults.kinds import POD_KILL
 from cluster.report.chart import BARS, Band, Series, TimeAxis, clock, duration_tick
@@ -29,6 +30,7 @@ class Timeline:
         parts = [
             *self._draw_fault_lanes(),
             *self._draw_term_lane(),
+            *self._draw_outage_lanes(),
             *self._draw_violation_lane(),
             *self._draw_activity_charts(),
             *map(self._draw_check_chart, self._outcome.checks),
@@ -51,6 +53,7 @@ class Timeline:
         bands += [
             Band("outage", each.from_s, each.to_s, f"{each.to_s - each.from_s:.1f} s: {each.reason}")
             for each in record.outages
+            if all(record.name != seen.service for seen in self._outcome.services)
         ]
         return self._axis.chart(record.name, series, bands, duration_tick)
 
@@ -78,6 +81,14 @@ class Timeline:
         ]
         if outcome.elections or (bands and outcome.activity):
             yield self._axis.lane("terms of the store", map(self._axis.band, bands))
+
+    def _draw_outage_lanes(self) -> Iterator[Markup]:
+        for seen in self._outcome.services:
+            bands = [
+                Band("outage", *each, outages.describe(seen.service, each.length_s)) for each in seen.outages
+            ]
+            if bands:
+                yield self._axis.lane(f"outages of {seen.service}", map(self._axis.band, bands))
 
     def _draw_violation_lane(self) -> Iterator[Markup]:
         bands = [

@@ -145,7 +145,7 @@ def _run_chaos(args: Namespace) -> int:
     lines = [
         "",
         *outcome.verdict_lines(),
-        *outcome.checked_lines(),
+        *_checked_lines(outcome),
         f"{outcome.headline}. {outcome.summary()}",
     ]
     return results.finish(outcome, lines)
@@ -162,8 +162,12 @@ def _observe(args: Namespace, given: Settings) -> int:
     results = Results(args, client, plan)
     outcome = asyncio.run(Observation(client, plan, results.say, results.history).run())
     return results.finish(
-        outcome, ["", *outcome.checked_lines()], has_report=bool(args.report or outcome.violations)
+        outcome, ["", *_checked_lines(outcome)], has_report=bool(args.report or outcome.violations)
     )
+
+
+def _checked_lines(outcome: Outcome) -> list[str]:
+    return [*outcome.checked_lines(), *(f"  - {each}" for each in outcome.account_lines())]
 
 
 def _add_replay(outcome: Outcome, given: Settings, target: Target | None) -> None:

@@ -22,11 +22,10 @@ from cluster.errors import ClusterError
 
 PREFIX = b"/balsa-chaos/"
 SETTLE_TIMEOUT_S = 30.0
-_RETRY_S = 0.1
+_RETRY_S, _STAGGER_S = 0.1, 0.3
 _TRY_TIMEOUT_S = 2.0
 _HASH_INTERVAL_S = 3.0
 _RENEWALS_PER_TTL = 12
-_LEASE_HOLDERS = 2
 
 
 class Unreachable(ClusterError):
@@ -41,6 +40,7 @@ class Options:
     ttl_s: int = 60  # of the keys
     has_crowd: bool = True  # the crowded streams cost about as much CPU time as all else
     forces_snapshots: bool = False  # by about 200 MiB of log
+    lease_holders: int = 2
 
 
 class Recording:
@@ -97,7 +97,7 @@ class Recording:
         for number in range(options.clients):
             client = traffic.KeyClient(recorder, f"client-{number + 1}", places[number % len(places)])
             work.append(client.run(options.pause_s))
-        work += [traffic.hold_leases(recorder, f"lease-{each + 1}") for each in range(_LEASE_HOLDERS)]
+        work += [traffic.hold_leases(recorder, f"lease-{each + 1}") for each in range(options.lease_holders)]
         for number, (member, endpoints) in enumerate(self._members.items(), 1):
             self._followers[member] = watching.Follower(recorder, f"watcher-{number}", endpoints, False)
             work.append(watching.visit(recorder, f"visitor-{number}", endpoints))
@@ -108,13 +108,16 @@ class Recording:
         self._following = [asyncio.create_task(each.run()) for each in (*self._followers.values(), roaming)]
         self._load = [asyncio.create_task(each) for each in work]
 
-    async def finish(self, timeout_s: float = SETTLE_TIMEOUT_S) -> tuple[History, list[str]]:
+    async def finish(
+        self, timeout_s: float = SETTLE_TIMEOUT_S, majority_timeout_s: float = 0.0
+    ) -> tuple[History, list[str]]:
         """Stop the load, write once more, and have each member show what it holds. Return the history, and the
         members that did not answer within the timeout. A watch that stalls is only blamed after the full default.
+        The write may take `majority_timeout_s`, if that is longer.
         """
         await _cancel(self._load)
         silent = list(self._members)
-        if last := await self._insist(r.KV, timeout_s):
+        if last := await self._insist(r.KV, max(timeout_s, majority_timeout_s)):
             answered = await asyncio.gather(
                 *(self._settle(each, last.revision, timeout_s) for each in silent)
             )
@@ -138,23 +141,32 @@ class Recording:
 
     async def _insist(self, kind: str, timeout_s: float) -> Operation | None:
         """Grant a lease or write a key, at whichever member does it. Return None if none has in time."""
+        # The members join in one after another, so that one which hangs does not use up the time.
+        members = self._rng.sample(list(self._members), len(self._members))
+        tries = [
+            asyncio.create_task(self._insist_at(member, kind, number * _STAGGER_S))
+            for number, member in enumerate(members)
+        ]
+        try:
+            await asyncio.wait(tries, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
+            return next((each.result() for each in tries if each.done()), None)
+        finally:
+            await _cancel(tries)
+
+    async def _insist_at(self, member: str, kind: str, after_s: float) -> Operation:
         recorder = self._recorder
-        with suppress(TimeoutError):
-            async with asyncio.timeout(timeout_s):
-                while True:
-                    client = Client("keeper", self._rng.choice(recorder.endpoints), True)
-                    if kind == r.GRANT:
-                        operation = Operation(client.route, kind, ttl_s=self._options.ttl_s)
-                    else:
-                        operation = Operation(client.route, kind, success=(recorder.put("last"),))
-                    if (
-                        await recorder.send(client, operation, max(_TRY_TIMEOUT_S, timeout_s / 4))
-                    ).outcome == r.OK:
-                        return operation
-                    if operation.outcome == r.NO_LEASE:
-                        await self._replace_lease()
-                    await asyncio.sleep(_RETRY_S)
-        return None
+        await asyncio.sleep(after_s)
+        while True:
+            client = Client("keeper", self._rng.choice(self._members[member]), True)
+            if kind == r.GRANT:
+                operation = Operation(client.route, kind, ttl_s=self._options.ttl_s)
+            else:
+                operation = Operation(client.route, kind, success=(recorder.put("last"),))
+            if (await recorder.send(client, operation, SETTLE_TIMEOUT_S / 4)).outcome == r.OK:
+                return operation
+            if operation.outcome == r.NO_LEASE:
+                await self._replace_lease()
+            await asyncio.sleep(_STAGGER_S)
 
     async def _keep_lease(self) -> None:
         recorder = self._recorder

@@ -31,6 +31,14 @@ _RULES = {
     kubernetes.SCHEDULERS: ("Leader election", "only the leading scheduler bound pods"),
     kubernetes.BINDINGS: ("The Kubernetes API", "no pod was bound twice, of {}"),
 }
+# The rules that apply only if the run has met their subject, by the rule that shows that its clients ran.
+_SUBJECTS = {
+    key_rules.RULE: {member_rules.COMPACTION: "compaction", time_rules.LEASES: "the end of a lease"},
+    api_rules.REQUESTS: {
+        kubernetes.BINDINGS: "the binding of pods",
+        kubernetes.SCHEDULERS: "which scheduler binds",
+    },
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,6 +73,17 @@ def checked(findings: Findings) -> list[Checked]:
         )
         for rule, (_, text) in _RULES.items()
         if (count := findings.checked[rule]) or rule in broken
+    ]
+
+
+def not_exercised(found: list[Checked]) -> list[str]:
+    """Name the subjects of the rules that had nothing to check."""
+    rules = {each.rule for each in found}
+    return [
+        subject
+        for each in found
+        for rule, subject in _SUBJECTS.get(each.rule, {}).items()
+        if rule not in rules
     ]
 
 

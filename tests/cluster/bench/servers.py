@@ -12,11 +12,12 @@ from collections import Counter
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
 
-from cluster.bench import etcd, generator, http1, meter, owner
+from cluster.bench import etcd, generator, http1, meter
 from cluster.bench.connection import Client, Failed
 from cluster.bench.etcd import bytes_field, message_field, number_field
 from cluster.bench.grpc import GrpcClient
 from cluster.bench.loads import api_stream
+from cluster.chaos import owner
 from cluster.commands.bench import rounds, session
 from control_plane.api import protobuf
 from tests.cluster.simulated.servers import gvr

@@ -9,10 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from cluster.bench import http1, owner
+from cluster.bench import http1
 from cluster.bench.cluster_load import phases
 from cluster.bench.connection import Failed
 from cluster.bench.loads import api_stream
+from cluster.chaos import owner
 from cluster.supervisor import process_table
 from tests.cluster.bench import servers
 from tests.cluster.simulated.servers import gvr

@@ -11,10 +11,11 @@ from pathlib import Path
 import orjson
 import pytest
 
-from cluster.bench import loads, objects, owner, plan, targets
+from cluster.bench import loads, objects, plan, targets
 from cluster.bench.key_space import KeySpace
 from cluster.bench.namespace import Namespace
 from cluster.bench.plan import BadUsage, Choices
+from cluster.chaos import owner
 from cluster.commands import bench
 from cluster.errors import ClusterError, NotRunning
 from control_plane.api import protobuf

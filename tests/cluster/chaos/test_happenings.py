@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from cluster.chaos.happenings import LogReader, Narrator
+from cluster.chaos.happenings import ELECTED, SERVED, Happening, LogReader, Narrator, changes
 from cluster.home import Home
 
 NOON = datetime(2026, 1, 1, 12, tzinfo=UTC).timestamp()
@@ -65,4 +65,49 @@ def test_other_processes_half_lines_json_and_rotation(logs):
         "scheduler-2 holds the Lease kube-scheduler",
         "the supervisor has ended, and its standby has taken over",
         "store-1 leads the store, in term 2",
+    ]
+
+
+def members(*fields):
+    usual = {"component": "store", "state": "running", "pid": 1, "uptime_s": 0.0}
+    return [
+        {"name": f"store-{number}", **usual, **each}
+        for number, each in enumerate([*fields, {}, {}, {}][:3], 1)
+    ]
+
+
+def test_a_lost_majority_and_its_cost_are_told():
+    paused = {"state": "paused"}
+    news = [
+        *changes(members(), members(paused), 0),
+        *changes(members(paused), members(paused, paused), 0.1),
+        *changes(members(paused, paused), members(), 12),
+        Happening(13, ELECTED, "store-3", term=4),
+        Happening(13.1, SERVED, "the store", "no write for 13.1 s"),
+    ]
+    assert [text for _, text in Narrator("store-2", 1).tell(news, 20)] == [
+        "store-1 and store-2 were paused: no majority",
+        "store-1 and store-2 were resumed",
+        "store-3 leads the store, in term 4; no write for 13.1 s",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "told"),
+    [
+        ({}, {"pid": 0}, []),
+        ({}, {"pid": 2}, ["started again"]),
+        ({}, {"pid": 0, "faults": ["kill"], "remaining_s": 59.9}, ["held down for 1 min"]),
+        ({"pid": 0, "faults": ["kill"]}, {}, ["started again"]),
+        ({}, {"cut_off": True}, ["cut off"]),
+        ({"cut_off": True}, {}, ["reconnected"]),
+        ({}, {"faults": ["slow-disk"]}, ["given the fault slow-disk"]),
+        ({"faults": ["slow-disk"]}, {}, ["healed"]),
+        ({"name": "store-9"}, {}, ["added"]),
+    ],
+)
+def test_what_no_log_has_is_told(before, after, told):
+    news = list(changes(members(before), members(after), 0))
+    assert [text for _, text in Narrator("store-2", 1).tell(news, 9)] == [
+        f"store-1 was {each}" for each in told
     ]

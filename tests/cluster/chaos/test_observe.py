@@ -3,6 +3,7 @@
 The supervisor is a list of processes and a log. The store's own check is in `consistency/test_store_check.py`.
 """
 
+import asyncio
 import itertools
 import signal
 from dataclasses import replace
@@ -15,8 +16,10 @@ from certs import tls
 from certs.kubeconfig import KubeConfig
 from cluster import control
 from cluster.chaos import plan as plans
+from cluster.chaos import services
 from cluster.chaos.consistency import api_clients
 from cluster.chaos.observe import Observation
+from cluster.chaos.outcome import Outcome
 from cluster.home import Home
 from control_plane.api import meta
 from control_plane.client.client import Client
@@ -71,6 +74,17 @@ def observer(local, tmp_path, monkeypatch):
     yield made
     for each in (LEASES, f"{PODS}?gracePeriodSeconds=0"):
         assert local.request("DELETE", each).status == 200
+
+
+def process(name, component, **fields):
+    return {
+        "name": name,
+        "component": component,
+        "state": "running",
+        "pid": 5_000_001,
+        "uptime_s": 0.0,
+        **fields,
+    }
 
 
 def lease(name, **fields):
@@ -135,13 +149,13 @@ def test_only_a_scheduler_whose_metrics_show_bindings_without_the_lease_is_blame
         local.serve(
             port, metrics, tls.server_context(local.pki / "apiserver.crt", local.pki / "apiserver.key")
         )
-        observer.processes.append({"component": "scheduler", "name": name, "port": port})
+        observer.processes.append(process(name, "scheduler", port=port))
 
     monkeypatch.setattr("cluster.chaos.api_check._POLL_S", 0.2)
     monkeypatch.setattr("cluster.chaos.consistency.kubernetes_rules._LATE_BINDINGS_S", 0.1)
     for name, result in (("leader", "scheduled"), ("failing", "error"), ("stray", "scheduled")):
         add_scheduler(name, result)
-    observer.processes.append({"component": "scheduler", "name": "down", "port": free_port()})
+    observer.processes.append(process("down", "scheduler", port=free_port()))
     local.create(LEASES, lease("kube-scheduler", holderIdentity="leader@here"))
     observing = observer.begin(2)
     local.wait(1.8)
@@ -158,13 +172,13 @@ def test_a_crashed_client_is_a_doubt(local, observer, monkeypatch):
 
 
 def test_the_end_of_a_process_and_its_restart_are_told_and_marked(local, observer):
-    observer.processes.append(process := {"name": "store-1", "pid": None, "uptime_s": 0.0})
+    observer.processes.append(member := process("store-1", "store"))
     observing = observer.begin(2, is_store_only=True)
     line = f"{meta.rfc3339_micro(local.now_s)} WARNING supervisor process ended process=store-1 how=SIGKILL\n"
     observer.home.log_of("supervisor").write_text(line)
     local.wait(1)
     assert observer.messages() == ["store-1 was killed"]
-    process["pid"] = 7
+    member["pid"] += 1
     outcome = local.run(observing)
     assert observer.messages() == ["store-1 was killed", "store-1 was started again"]
     assert [(round(each.at_s), each.is_good) for each in outcome.marks] == [(0, False), (1, True)]
@@ -179,3 +193,43 @@ def test_ctrl_c_ends_the_observation_and_a_second_one_interrupts_it(local, obser
     outcome = local.run(observing)
     assert (outcome.interrupted, round(outcome.seconds)) == (is_interrupted, 0)
     assert local.get(LEASES)["items"] == []
+
+
+def monitor_services(local, observer, seconds):
+    spec = SimpleNamespace(is_store_only=False, etcd_servers="elsewhere", count=lambda _: 1)
+    plan, outcome = plans.of(plans.Settings({"seed": "1"}, {})), Outcome(1, 0)
+
+    async def monitor():
+        clock = asyncio.get_running_loop().time
+        async with services.monitored(SimpleNamespace(home=observer.home, spec=spec), plan, outcome, clock):
+            await asyncio.sleep(seconds)
+        return outcome
+
+    return local.begin(monitor())
+
+
+def test_work_shows_when_nothing_is_scheduled_or_reconciled_and_is_removed(local, observer, monkeypatch):
+    monkeypatch.setattr("cluster.chaos.work._REMOVAL_TIMEOUT_S", 0.3)
+    for name, labels in (
+        ("balsa-chaos-000000-1-0000", {"balsa.dev/probe": "0"}),
+        ("balsa-chaos-000000-2-0000", {}),
+    ):
+        local.create("/api/v1/namespaces", {"metadata": {"name": name, "labels": labels}})
+    monitoring = monitor_services(local, observer, 0.4)
+    local.wait(2.1)
+    waiting = local.get("/api/v1/pods")["items"]
+    for pod in waiting:
+        path = f"/api/v1/namespaces/{meta.namespace_of(pod)}/pods/{meta.name_of(pod)}/binding"
+        local.create(path, {"metadata": {"name": meta.name_of(pod)}, "target": {"name": "node-1"}})
+    outcome = local.run(monitoring)
+    assert [([round(one.length_s) for one in each.outages], each.is_out) for each in outcome.services] == [
+        ([], False),
+        ([2], False),
+        ([2], True),
+    ]
+    assert not {*map(meta.uid_of, waiting)} & {*map(meta.uid_of, local.get("/api/v1/pods")["items"])}
+    deleted = {
+        meta.name_of(each) for each in local.get("/api/v1/namespaces")["items"] if meta.is_deleting(each)
+    }
+    assert deleted == {"balsa-chaos-000000-1-0000", meta.namespace_of(waiting[0])}
+    assert "could not be removed yet" in outcome.remarks[0], "no controller runs here"

@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from cluster import outages
 from cluster.chaos import outcome as outcomes
 from cluster.chaos import report
 from cluster.chaos.outcome import API_NAME, Felt, InjectedFault, Mark, Outage, Outcome, Record, Round, is_slow
@@ -26,6 +27,23 @@ def test_an_outage_lasts_from_a_failed_try_to_the_next_good_one(monkeypatch):
         (1.25, "a"),
         (2.25, "c"),
     ]
+
+
+def test_an_outage_lasts_while_the_next_try_hangs():
+    record = Record("web", 1)
+    for each in ((0, 0.01, ""), (1, 3, "no answer"), (3, 4.5, "")):
+        record.note(*each)
+    assert record.felt(0, 9).failed_s == 3.5
+
+
+def test_a_round_tells_the_outages_of_services_once_and_its_diverted_requests():
+    round_ = outcomes.Round(1, 2, 9, felt=[outcomes.Felt(outages.API, 2, "no answer", None)], diverted=7)
+    round_.add_outages({outages.API: [outages.Span(0, 1), outages.Span(3, 6.2)], outages.SCHEDULING: []})
+    assert [(str(each), each.is_about_api) for each in round_.felt] == [
+        ("no answer from the API for 3.2 s", True)
+    ]
+    summary = outcomes.Outcome(1, 0, rounds=[round_], checks=[Record("web", 1)]).summary()
+    assert summary.endswith("Your checks failed only at the pods that a fault had stopped, in 7 requests.")
 
 
 def test_the_usual_answer_is_the_lower_quartile():

@@ -124,6 +124,7 @@ def test_for_programs(cluster):
             "recovery_s": 1.8,
             "remarks": [],
             "slow": [],
+            "diverted": 0,
         }
     ]
     assert [

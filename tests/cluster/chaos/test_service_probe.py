@@ -85,6 +85,30 @@ def test_the_successor_of_a_killed_pod_is_not_silenced_for_having_its_name():
     assert [router.is_silenced(A._replace(uid=each)) for each in ("old", "new")] == [True, False]
 
 
+@pytest.mark.parametrize(
+    ("struck", "then", "is_excused"),
+    [
+        ("pod/1", "nothing", True),
+        ("pod/1", "time passes", False),
+        ("node-1", "time passes", True),
+        ("node-1", "it answers", False),
+        ("node-1", "it joins again", False),
+    ],
+)
+def test_a_fault_does_not_excuse_a_pod_for_the_whole_round(struck, then, is_excused):
+    router = Router(traffic := Traffic())
+    router.update([A, B], 0)
+    traffic.silence([struck])
+    traffic.avoided.clear()
+    router.pick(1)
+    if then == "it answers":
+        router.answered(A)
+    router.update([B] if then == "it joins again" else [A, B], 1)
+    router.update([A, B], 1.5)
+    router.pick(9 if then == "time passes" else 1.5)
+    assert router.is_excused(A) == is_excused
+
+
 @pytest.fixture
 async def service():
     """Yield a function that opens a probe of pods that send these answers; for None, nothing listens."""
@@ -129,6 +153,13 @@ async def test_a_refused_request_is_not_repeated_unless_a_fault_is_to_blame(serv
     service.traffic.excused.add("node-1")
     assert await two_tries(probe) == ["", ""]
     assert service.traffic.unrecovered() == "127.0.0.1 still fails: Connection refused"
+
+
+@pytest.mark.parametrize("is_over", [False, True])
+async def test_the_requests_that_a_struck_pod_would_have_got_are_counted(service, is_over):
+    probe = await service.probe_of("path=/", FINE, None)
+    (service.traffic.excused.update if is_over else service.traffic.silence)(["node-1"])
+    assert ([await probe() for _ in range(4)], service.traffic.diverted.total()) == ([""] * 4, 2)
 
 
 @pytest.mark.parametrize(

@@ -2,6 +2,8 @@
 
 import asyncio
 import json
+import weakref
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -26,11 +28,12 @@ async def cluster(tmp_path, tls, monkeypatch):
         yield running
 
 
-def check_of(cluster, export=None, is_store_only=True, etcd="", **flags):
+def check_of(cluster, export=None, is_store_only=True, etcd="", rounds=1, **flags):
     single = {"seed": "1", "store-clients": "1"} | {
         name.replace("_", "-"): each for name, each in flags.items()
     }
     plan = plans.of(plans.Settings(single, {"faults": ["pause for=1s"], "checks": ["http://127.0.0.1:1/"]}))
+    plan = replace(plan, rounds=rounds)
     spec = SimpleNamespace(
         store_members=lambda: {"m1": cluster.urls[0]}, etcd_servers=etcd, is_store_only=is_store_only
     )
@@ -118,6 +121,27 @@ async def test_a_store_that_stays_away_is_a_doubt(cluster):
         "The store's history could not be checked to its end: m1 did not answer within 30 s."
     ]
     assert (outcome.violations, outcome.linearizable_operations > 0) == ([], True)
+
+
+async def test_an_observation_that_ends_without_a_store_proves_nothing(cluster):
+    check, outcome = check_of(cluster, rounds=0)
+    await check.keep_recording()
+    await asyncio.sleep(2)
+    await cluster.members[0].kill()
+    await check.close()
+    assert (outcome.status, "nobody has checked" in outcome.doubts[0]) == (3, True)
+    assert "failed or had no answer" in outcome.account_lines()[-1]
+
+
+async def test_a_checked_history_is_freed(cluster):
+    check, _ = check_of(cluster)
+    await check.keep_recording()
+    recorder = weakref.ref(check._recording._recorder)
+    await asyncio.sleep(2)
+    await check.keep_recording(1)
+    is_freed = recorder() is None
+    await check.close()
+    assert is_freed
 
 
 def test_a_violation_is_told_and_drawn_as_text():

@@ -18,7 +18,7 @@ def new_id() -> str:
 
 
 def is_abandoned(run: str) -> bool:
-    """Tell whether `run` is the ID of a benchmark run that has no process on this machine. A run on another machine
+    """Tell whether `run` is the ID of a run that has no process on this machine. A run on another machine
     cannot be seen, and so counts as abandoned.
     """
     found = _ID.fullmatch(run)
