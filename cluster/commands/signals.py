@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import signal
-from argparse import ArgumentParser, ArgumentTypeError, Namespace
+import sys
+from argparse import ArgumentParser, ArgumentTypeError, BooleanOptionalAction, Namespace
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict
 
@@ -11,6 +12,7 @@ from cluster import control, health, stop
 from cluster.client import ClusterClient, other_servers
 from cluster.cluster_spec import ClusterSpec
 from cluster.commands import targets
+from cluster.commands.hints import as_typed
 from cluster.errors import NO_OWN_STORE, ClusterError
 from cluster.faults.kinds import MAX_LEASE_S, Fault
 from cluster.home import Home
@@ -18,6 +20,7 @@ from cluster.state import spec_file
 from component_base.program.flags import parse_duration
 
 _FAULTS = {"SIGKILL": "kill", "SIGSTOP": "pause"}
+_WAIT_S = 30.0  # twice the time of a Lease
 
 
 def arguments(parser: ArgumentParser) -> None:
@@ -34,7 +37,13 @@ def arguments(parser: ArgumentParser) -> None:
             dest="for_s",
             type=_duration_s,
             metavar="DURATION",
-            help="keep it away for so long, such as 30s, or until `balsa resume`; the command returns at once",
+            help="keep it away for so long, such as 30s, or until `balsa resume`",
+        )
+        default = " (default: on a terminal)" if parser.prog.endswith("kill") else ""
+        parser.add_argument(
+            "--wait",
+            action=BooleanOptionalAction,
+            help=f"wait up to {_WAIT_S:g} s, and tell who took over and what that cost{default}",
         )
 
 
@@ -58,18 +67,61 @@ def _make_signal_command(signal_name: str, past: str) -> Callable[[Namespace], i
         names = _names(client, list(rows.values()), others, signal_name, args.leader)
         if signal_name != "SIGCONT":
             _check(rows, names, _FAULTS[signal_name] if for_s else "")
-        for name in [*names, *([control.SUPERVISOR] if with_supervisor else [])]:
-            row = rows.get(name)
-            if for_s:
-                _inject(client, name, _FAULTS[signal_name], for_s)
-                print(f"{past} {name}{_pid_suffix(row['pid'] if row else 0)} for {for_s:g} s")
-            elif signal_name == "SIGCONT" and row and _end_faults(client.home, row):
-                print(f"{past} {name}{_pid_suffix(row['pid'])}")
-            else:
-                print(f"{past} {name}{_pid_suffix(_send(client, name, signal_name))}")
+        names += [control.SUPERVISOR] if with_supervisor else []
+
+        def strike() -> None:
+            for name in names:
+                print(f"{past} {name}{_signal(client, name, rows.get(name), signal_name, for_s)}", flush=True)
+
+        wait = getattr(args, "wait", False)
+        if wait and with_supervisor and signal_name == "SIGSTOP":
+            raise ClusterError("--wait: a paused supervisor cannot tell what follows")
+        if wait or (wait is None and signal_name == "SIGKILL" and sys.stdout.isatty()):
+            return _strike_and_tell(client, names, strike, signal_name == "SIGKILL", for_s, bool(wait))
+        strike()
         return 0
 
     return run
+
+
+def _signal(
+    client: ClusterClient, name: str, row: health.Row | None, signal_name: str, for_s: float | None
+) -> str:
+    """Signal one process, and return what is printed after its name. Raises ClusterError."""
+    if for_s:
+        _inject(client, name, _FAULTS[signal_name], for_s)
+        return f"{_pid_suffix(row['pid'] if row else 0)} for {for_s:g} s"
+    if signal_name == "SIGCONT" and row and _end_faults(client.home, row):
+        return _pid_suffix(row["pid"])
+    return _pid_suffix(_send(client, name, signal_name))
+
+
+def _strike_and_tell(
+    client: ClusterClient,
+    names: Sequence[str],
+    strike: Callable[[], None],
+    is_kill: bool,
+    for_s: float | None,
+    is_asked: bool,
+) -> int:
+    """Strike, print what follows, and return the exit status, which only `--wait` can make 1."""
+    import asyncio  # in a pipe the command does without both
+
+    from cluster.chaos.aftermath import Aftermath
+
+    # Whoever holds a process away wants the prompt back meanwhile.
+    awaits_return = is_asked and for_s <= _WAIT_S * 2 / 3 if for_s else is_kill
+    is_over = False
+    try:
+        aftermath = Aftermath(client, names, is_kill, awaits_return)
+    except ClusterError as error:  # a supervisor that hangs can still be killed
+        strike()
+        lines = [f"what followed is not known: {error}"]
+    else:
+        lines, is_over = asyncio.run(aftermath.follow(strike, _WAIT_S))
+    for line in lines:
+        print(f"  {as_typed(line)}")
+    return 1 if is_asked and not is_over else 0
 
 
 def _names(

@@ -1,9 +1,16 @@
 """`balsa kill`, `pause` and `resume`, and the instances of `balsa cloud`."""
 
 import json
+import re
+import time
+from contextlib import asynccontextmanager
 
 import pytest
 
+from cluster import outages
+from cluster.chaos import aftermath
+from cluster.health.monitor import Probe
+from control_plane.api import meta
 from tests.cluster.simulated.cluster import SMALL
 from tests.cluster.simulated.servers import gvr
 from tests.tables import text
@@ -200,3 +207,55 @@ def test_nothing_is_struck_if_one_target_is_wrong(sim):
     }.items():
         assert complaint in sim.balsa(line), line
         assert states(sim) == "running paused restarting"
+
+
+@pytest.fixture
+def two_schedulers(sim):
+    sim.up(f"{SMALL} --schedulers 2")
+    return sim
+
+
+def take_over(sim, after_s):
+    def log():
+        line = f"{meta.rfc3339_micro(time.time())} INFO election became leader lease=a identity=scheduler-1\n"
+        sim.home.log_of("scheduler-1").write_text(line)
+
+    sim.clock.after(after_s, log)
+
+
+def test_wait_tells_who_took_over(two_schedulers):
+    take_over(two_schedulers, 0.5)
+    assert re.fullmatch(
+        r"killed scheduler-2 .*\n  scheduler-1 leads after 0.5 s; scheduler-2 is back after \S+ s, as standby\n",
+        two_schedulers.balsa("kill scheduler --leader --wait"),
+    )
+
+
+def test_wait_ends_at_its_bound_and_a_dead_holder_is_no_leader(two_schedulers, monkeypatch):
+    monkeypatch.setattr("cluster.commands.signals._WAIT_S", 2)
+    output = two_schedulers.balsa("kill scheduler --leader --wait")
+    assert ("  nobody has taken over after 2 s; " in output, output.endswith("exit 1\n")) == (True, True)
+
+
+def test_wait_does_not_wait_for_what_cannot_come(two_schedulers):
+    assert two_schedulers.balsa("kill scheduler --for 5m --wait").splitlines()[2:] == [
+        "  nobody can take over",
+        "  scheduler-1 and scheduler-2 are held down for another 5 min; `balsa resume scheduler` ends that.",
+    ]
+
+
+def test_wait_tells_for_how_long_the_store_took_no_write(two_schedulers, monkeypatch):
+    @asynccontextmanager
+    async def probe(_):
+        async def write():
+            if 0.05 < time.time() - began < 2.1:
+                raise ConnectionRefusedError
+
+        began = time.time()
+        yield Probe(outages.STORE, write)
+
+    monkeypatch.setitem(aftermath._PROBES, "store", probe)
+    output = two_schedulers.balsa("pause store --for 2s --wait")
+    assert re.search(
+        r"store-1 still leads; no write for 2.[01] s, and \d+ of \d+ probes failed; store-1 is back", output
+    )
