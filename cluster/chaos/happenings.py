@@ -116,7 +116,8 @@ def changes(before: Sequence[health.Row], after: Sequence[health.Row], now: floa
             yield Happening(now - row["uptime_s"], STARTED, name)
         if what := _change(old, row, was_away.get(name), is_away.get(name)) if old else "added":
             is_cause = name in is_away and row["component"] == "store"
-            yield Happening(now, CHANGED, name, what, effect=effect if is_cause else "")
+            at = now if row["pid"] else now + _REORDER_S  # after the ends of all that were killed with it
+            yield Happening(at, CHANGED, name, what, effect=effect if is_cause else "")
 
 
 def _change(

@@ -312,10 +312,12 @@ class Outcome:
     first_term: Election | None = None  # the store's, when the run began
     not_checked: list[str] = field(default_factory=list)  # what no check of this run could have noticed
     services: list[outages.Availability] = field(default_factory=list)
+    failed_api_requests: int = 0  # of the clients whose answers are checked
 
     def add_findings(self, findings: Findings) -> None:
         """Add what the check of one history, or of the API, has found."""
         self.add_violations(findings.violations)
+        self.failed_api_requests += findings.failed_api_requests
         counts = Counter({each.rule: each.count for each in self.checked}) + findings.checked
         self.checked = summary.checked(Findings(self.evidence, counts))
         is_linearizable = all(each.rule != key_rules.RULE for each in self.evidence)
@@ -367,6 +369,8 @@ class Outcome:
         if failed := sum(each.failed for each in self.activity):
             sent = failed + sum(each.answered for each in self.activity)
             lines.append(f"{failed:,} of {sent:,} requests to single members failed or had no answer")
+        if self.failed_api_requests:
+            lines.append(f"{counted(self.failed_api_requests, 'more request')} to the Kubernetes API failed")
         return [*lines, *map(str, self.services)]
 
     def findings(self) -> list[str]:

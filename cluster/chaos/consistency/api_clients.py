@@ -17,7 +17,7 @@ from cluster.chaos.consistency.api_rules import ApiRules, Version
 from cluster.chaos.consistency.kubernetes_rules import KubernetesRules
 from cluster.chaos.consistency.records import Moment
 from control_plane.api import meta
-from control_plane.api.errors import StatusError, is_not_found
+from control_plane.api.errors import StatusError, is_conflict, is_not_found
 from control_plane.api.meta import Object
 from control_plane.client.client import Client
 from control_plane.client.errors import ClientError
@@ -66,6 +66,8 @@ class ApiClients:
             except _FAILURES as error:
                 if isinstance(error, StatusError) and is_not_found(error):
                     self._object = None
+                elif not (isinstance(error, StatusError) and is_conflict(error)):
+                    self.rules.findings.failed_api_requests += 1
             await asyncio.sleep(_PAUSE_S * self._rng.uniform(0.5, 1.5))
 
     async def _create(self) -> Object:

@@ -17,6 +17,7 @@ class Findings:
 
     violations: list[Violation] = field(default_factory=list)
     checked: Counter[str] = field(default_factory=Counter)
+    failed_api_requests: int = 0
 
     def add(self, other: Findings) -> None:
         broken = {each.rule for each in self.violations}

@@ -165,6 +165,16 @@ def test_only_a_scheduler_whose_metrics_show_bindings_without_the_lease_is_blame
     assert outcome.doubts == []
 
 
+def test_failed_requests_are_counted(local, observer, monkeypatch):
+    async def refuse(*_):
+        refused.append(1)
+        raise ConnectionRefusedError
+
+    refused = []
+    monkeypatch.setattr(Client, "update", refuse)
+    assert local.run(observer.begin(1)).account_lines()[-1].startswith(f"{len(refused)} more request")
+
+
 def test_a_crashed_client_is_a_doubt(local, observer, monkeypatch):
     monkeypatch.setattr(Client, "create", lambda *_: 1 / 0)
     (doubt,) = local.run(observer.begin(0.2)).doubts
