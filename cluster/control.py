@@ -91,9 +91,10 @@ class Use(TypedDict):
 
 
 class Change(TypedDict):
-    """Begin to start, replace or end a pending process."""
+    """Begin to start, replace or end a pending process. "restart" kills a process if it runs, and starts it as it
+    is planned now, even if it has ended for good."""
 
-    op: Literal["change"]
+    op: Literal["change", "restart"]
     process: str
 
 
@@ -171,6 +172,7 @@ class ProcessStatus(ProcessPlan):
     shortage: NotRequired[str]  # a value of `Shortage`, if that caused the last exit
     draining: NotRequired[bool]  # it takes no new connections, and ends with its last one
     remaining_s: NotRequired[float]  # for so long it stays paused, held down or cut off, if an end is set
+    held: NotRequired[bool]  # a fault keeps it dead or paused
     resumable: NotRequired[bool]  # `balsa resume` ends the faults that pause it or hold it down
     objection: NotRequired[str]  # why the supervisor does not start it, with the remedy
 
@@ -189,6 +191,7 @@ class Status(TypedDict):
     network_reason: str
     supervisor_pid: int
     standby_pid: NotRequired[int]
+    helper_pids: NotRequired[dict[str, int]]  # of processes outside the plan, such as dns-standby
     takeovers: NotRequired[int]
     run: NotRequired[str]
     code: NotRequired[Identity]

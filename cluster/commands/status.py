@@ -1,5 +1,5 @@
-"""`balsa status`: every process of a cluster. The exit status is 1 if the cluster cannot answer requests, or has
-split in two."""
+"""`balsa status`: every process of a cluster. The exit status is 1 if the cluster cannot answer requests, has
+split in two, or has lost most of its store's files."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ from cluster.commands import targets
 from cluster.commands.hints import as_typed
 from cluster.components import COMPONENTS, ingress_controller
 from cluster.errors import REMOVED_SERVER, ClusterError, Unavailable
-from cluster.health import machine_status, shortages, store_damage
+from cluster.health import absences, machine_status, shortages, store_damage
 from cluster.health.machine_status import Machine
 from cluster.home import Home
-from cluster.lifecycle import crash_loop
+from cluster.lifecycle import crash_loop, membership
 from cluster.role import Role
 from cluster.state import images, instances, spec_file, unfinished_restore
 from cluster.supervisor import process_table
@@ -40,6 +40,7 @@ def arguments(parser: ArgumentParser) -> None:
 
 def run(args: Namespace) -> int:
     servers: list[Machine] = []
+    store = membership.Survey()
     known_memory = _measure_memory_meanwhile(home := Home.find())
     if home.role() is Role.WORKER:
         spec, leading, (displaced, problem) = ClusterSpec(), dict[str, str](), _membership(home)
@@ -47,7 +48,10 @@ def run(args: Namespace) -> int:
         home, spec = spec_file.existing()
         if spec.is_removed:
             raise ClusterError(REMOVED_SERVER)
-        leading, displaced, problem = _ask(home, spec)
+        with membership.naming_dead_end(home):
+            leading, displaced, problem = _ask(home, spec)
+        store = membership.survey(home, spec)
+        problem = store.dead_end or problem
         servers = machine_status.survey(ClusterClient(home, spec)) if spec.role.is_server else []
         if spec.listen:
             displaced.append(f"other machines reach the cluster at {spec.listen}")
@@ -56,11 +60,12 @@ def run(args: Namespace) -> int:
     status["processes"] = health.with_signals(status["processes"])
     statuses = _store_statuses(home, status["processes"])
     leaders = {*leading.values(), _store_leader(home, spec, status["processes"], statuses)}
+    away = absences.find(status["processes"])
     memory = _memory_bytes(status, known_memory())
     taken = host_ports.taken(home.nodes / host_ports.LOCK)
     absent, mixture = instances.remarks(home), unfinished_restore.warning(home)
     members, of_etcd = _etcd(home, spec)
-    recovery = _store_recovery(home)
+    recovery = _store_recovery(home, store)
     problem = problem or machine_status.second_cluster(servers)
     problem = store_damage.alarm_in(statuses) or problem
     problem = problem or next(
@@ -70,6 +75,7 @@ def run(args: Namespace) -> int:
         document = {
             **status,
             "processes": [_process_document(row, leaders, memory) for row in status["processes"]],
+            **({"away": list(map(asdict, away))} if away else {}),
             "ip_family": spec.ip_family,
             "supervisor_memory_bytes": memory[control.SUPERVISOR],
             "absent": absent,
@@ -92,6 +98,7 @@ def run(args: Namespace) -> int:
         return 1 if problem else 0
     ports = (f"service/{each.service} in {each.namespace}: {each}" for each in taken)
     remarks = [
+        *_unmentioned([it for it in away if it.component != "store" or not store.dead_end], problem),
         *absent,
         *of_etcd,
         *recovery,
@@ -101,7 +108,7 @@ def run(args: Namespace) -> int:
         "" if spec.is_store_only else images.situation(home),
         mixture,
         # If there is a problem, these are printed after its message instead.
-        *(() if problem else (health.short_of_something(status["processes"]), *shortages.measure(home))),
+        *(() if problem else shortages.measure(home)),
     ]
     _print_processes(status["processes"], leaders, memory)
     if servers:
@@ -152,10 +159,17 @@ def _store_leader(
     return "" if health.diagnose(rows, api=False) else health.store_leader(statuses.items())
 
 
-def _store_recovery(home: Home) -> list[str]:
-    """Return a line for each store member that was repaired or replaced, or that has stopped and says why."""
+def _unmentioned(away: list[absences.Absence], problem: str) -> list[str]:
+    """Return a line for each absent process that the message about the cluster's problem leaves out."""
+    return [absences.describe([it]) for it in away if not (it.name in problem and it.remedy in problem)]
+
+
+def _store_recovery(home: Home, store: membership.Survey) -> list[str]:
+    """Return a line for each store member that was repaired or replaced, needs that, or does not start."""
+    mismatches = (each for each in store.mismatches if each.kind is not membership.Kind.REMOVED)
+    wrong = [f"{each.name} {each.says}; {each.remedy}." for each in mismatches]
     silent = [f"{name} does not start: {why}" for name, why in crash_loop.silent_members(home).items()]
-    return [*store_damage.repairs(home), *store_damage.replacements(home), *silent]
+    return [*store_damage.repairs(home), *store_damage.replacements(home), *silent, *wrong]
 
 
 def _own_pods(client: ClusterClient) -> list[dict[str, Any]]:
@@ -271,16 +285,19 @@ def _memory_bytes(status: control.Status, known: dict[int, int]) -> dict[str, in
 
 def _process_document(row: health.Row, leaders: set[str], memory: dict[str, int]) -> dict[str, object]:
     shown = {key: value for key, value in row.items() if key != "argv"}
-    return shown | {"leader": row["name"] in leaders, "memory_bytes": memory[row["name"]]}
+    leads = row["name"] in leaders and not health.absence(row)
+    return shown | {"leader": leads, "memory_bytes": memory[row["name"]]}
 
 
 def _print_processes(processes: list[health.Row], leaders: set[str], memory: dict[str, int]) -> None:
     header = ("NAME", "ROLE", "STATE", "PID", "PORT", "UPTIME", "RESTARTS", "LAST EXIT", "MEMORY")
     # A leader may run on another machine.
     leading = {name.rpartition("/")[2].rpartition("-")[0]: name for name in leaders}
+    held = {each.name for each in absences.find(processes) if each.state == absences.HELD_DOWN}
     rows = [
         (
-            row["name"], _process_role(row, leading.get(row["component"])), row["state"], str(row["pid"] or "-"),
+            row["name"], _process_role(row, leading.get(row["component"])),
+            absences.HELD_DOWN if row["name"] in held else row["state"], str(row["pid"] or "-"),
             str(row["port"]), f"{row['uptime_s']:.0f}s", str(row["restarts"]), row["last_exit"] or "-",
             mib(memory[row["name"]]),
         )
@@ -320,7 +337,8 @@ def _print_summary(
         )
     for row in status["processes"]:
         for fault in row.get("faults", ()):
-            print(as_typed(f"{row['name']} has the fault {fault}; `balsa chaos heal` ends it"))
+            if fault not in ("kill", "pause"):  # the remark on its absence says all
+                print(as_typed(f"{row['name']} has the fault {fault}; `balsa chaos heal` ends it"))
     for remark in filter(None, remarks):
         print(as_typed(remark))
     if outdated := [row["name"] for row in status["processes"] if row.get("outdated")]:
@@ -347,6 +365,8 @@ def _describe_ip_families(status: control.Status, spec: ClusterSpec) -> str:
 
 def _process_role(row: health.Row, leader: str | None) -> str:
     component = COMPONENTS[row["component"]]
+    if component.leader and health.absence(row):  # its Lease may still name it
+        return "-"
     if component.leader:
         return "leader" if row["name"] == leader else component.follower if leader else "-"
     if row.get("draining"):

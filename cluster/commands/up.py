@@ -94,7 +94,7 @@ def arguments(parser: ArgumentParser) -> None:
     )
     switch(
         "--cluster-reset",
-        help="after most control-plane machines are lost for good: go on with this one alone",
+        help="after most store members or control-plane machines are lost for good: go on with this machine's data",
     )
 
 
@@ -147,8 +147,6 @@ def run(args: Namespace) -> int:
 
         print(schema.text(), end="")
         return 0
-    if args.store_only == ON and args.cluster_reset:
-        raise ClusterError("--cluster-reset does not apply to a cluster made with --store-only")
     if args.autostart and args.delete_after:
         raise ClusterError("--autostart and --delete-after exclude each other")
     args.watch = getattr(args, "watch", False)  # a calling program may omit it
@@ -220,9 +218,7 @@ def _start(
         _link_state(home)
     owner.choose(home, args.delete_after)
     if args.cluster_reset:
-        from cluster.machines import recovery
-
-        recovery.reset(home, Progress(sys.stdout, began))
+        _reset(home, Progress(sys.stdout, began))
     try:
         urls = start.start(
             home,
@@ -249,7 +245,9 @@ def _start(
     except ClusterError:
         project_link.remove_if_empty(home)
         raise
-    if args.cluster_reset:
+    if args.cluster_reset and home.role().is_server:
+        from cluster.machines import recovery
+
         recovery.free_leases(home)
     if home.role().has_joined:
         _await_own_node(home, Progress(sys.stdout, began))
@@ -274,6 +272,20 @@ def _start(
 
         application.print_answers(ClusterClient(home, spec), contents.objects, args.wait)
     return 0
+
+
+def _reset(home: Home, progress: Progress) -> None:
+    from cluster.lifecycle import store_reset
+    from cluster.machines import recovery
+
+    if (spec := spec_file.load(home)) is None or spec.etcd_servers:
+        raise ClusterError(
+            "--cluster-reset is for an existing cluster on Balsa's own store; nothing was changed"
+        )
+    if spec.role.is_server:
+        recovery.reset(home, progress)
+    else:
+        store_reset.reset(home, spec, progress)
 
 
 def _link_state(home: Home) -> None:

@@ -14,15 +14,29 @@ from functools import partial
 
 from cluster import health, object_names
 from cluster.client import ApiClient, ClusterClient
+from cluster.cluster_spec import ClusterSpec
+from cluster.commands import targets
 from cluster.commands.hints import as_typed
 from cluster.evidence import explained
 from cluster.health import machine_status
 from cluster.home import Home
+from cluster.lifecycle import membership
 from cluster.log_view import attempts
 from cluster.past import history_text, source
 from cluster.past.source import Source
 from cluster.state import spec_file
-from cluster.why import fetch, lookup, machines, namespaces, other_kinds, render, store, target, urls
+from cluster.why import (
+    fetch,
+    lookup,
+    machines,
+    namespaces,
+    other_kinds,
+    processes,
+    render,
+    store,
+    target,
+    urls,
+)
 from cluster.why.cause import Cause
 from cluster.why.world import World, has_ended
 from component_base.program import output
@@ -43,6 +57,11 @@ def arguments(parser: ArgumentParser) -> None:
 
 
 def run(args: Namespace) -> int:
+    with membership.naming_dead_end(Home.find()):
+        return _answer(args)
+
+
+def _answer(args: Namespace) -> int:
     kind, name = object_names.split(args.target) if args.target else ("namespace", args.namespace or "")
     if args.target and not name:
         raise target.UnknownTarget("name the object as KIND/NAME, such as deployment/web")
@@ -82,8 +101,9 @@ def _print_cause(args: Namespace, cause: Cause, complaints: Sequence[str]) -> in
 
 
 def _explain_store(home: Home) -> Cause:
+    survey = membership.survey(*spec_file.existing())
     rows = health.processes(home)
-    return store.explain(rows, dict(health.store_statuses(home, rows)))
+    return store.explain(rows, dict(health.store_statuses(home, rows)), survey)
 
 
 def _explain_whole_cluster(state: Source) -> tuple[Cause, World]:
@@ -94,7 +114,21 @@ def _explain_whole_cluster(state: Source) -> tuple[Cause, World]:
     # With several machines, the survey covers the store.
     if spec and spec.store_names() and not spec.other_servers():
         causes += [each for each in [_explain_store(state.home)] if not each.healthy]
-    return namespaces.explain_all(fetch.by_namespace(whole), causes), whole
+    missing, remarks = _explain_processes(state.home, spec, whole, servers) if spec else ([], [])
+    cause = namespaces.explain_all(fetch.by_namespace(whole), [*causes, *missing])
+    return replace(cause, facts=(*cause.facts, *remarks)), whole
+
+
+def _explain_processes(
+    home: Home, spec: ClusterSpec, world: World, servers: Sequence[machine_status.Machine]
+) -> tuple[list[Cause], list[str]]:
+    # The agent of a known node is explained with that node.
+    rows = [row for row in health.processes(home) if world.get("nodes", spec.node_of(row["name"])) is None]
+    holders = targets.leaders(
+        home, spec, {row["component"] for row in rows if health.absence(row)} - {"store"}
+    )
+    elsewhere = {part for each in servers if each.name != spec.own_server().name for part in each.parts}
+    return processes.explain(rows, holders.values(), elsewhere)
 
 
 def _explain_known_kind(state: Source, kind: str, name: str, namespace: str) -> tuple[Cause, World]:

@@ -14,7 +14,7 @@ from dataclasses import asdict, dataclass, field
 from threading import Thread
 from urllib.parse import urlsplit
 
-from cluster import control
+from cluster import control, health
 from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec, numbered
 from cluster.components import COMPONENTS
@@ -22,7 +22,8 @@ from cluster.dashboard.board import Board, Row
 from cluster.dashboard.incidents import Incidents
 from cluster.dashboard.pulse import Pulse
 from cluster.errors import ClusterError
-from cluster.health import machine_status
+from cluster.faults import leases
+from cluster.health import absences, machine_status
 from cluster.home import Home
 from cluster.log_view import process_logs
 from cluster.state import spec_file
@@ -45,6 +46,8 @@ STORE = "store"
 
 def signal(home: Home, process: str, verb: str) -> object:
     """Signal a process, as `balsa kill`, `pause` and `resume` do. Raises ClusterError."""
+    if verb == "resume" and leases.end_timed_absence(home, process):
+        return {}
     return control.call(home, {"op": "signal", "process": process, "signal": SIGNALS[verb]})
 
 
@@ -101,6 +104,9 @@ class Machine:
         for name, log in logs.items():
             gauges[name]["log"] = log
         rows = {each["name"]: self._row(each, logs) for each in found}
+        # The members that others run have no PID here.
+        for away in absences.find([each for each in found if each["pid"] or each["state"] != "running"]):
+            rows[away.name]["away"], gauges[away.name]["left"] = away.state, away.time_left
         if not self.board.rows["processes"]:
             self.board.load("processes", rows)
         self.board.replace("processes", rows)
@@ -124,7 +130,7 @@ class Machine:
             for name, url in self._endpoints().items()
             if self.spec.etcd_servers or "/" in name
         ]  # fmt: skip
-        return [*members, *status["processes"]]
+        return [*members, *health.with_signals(status["processes"])]
 
     def _endpoints(self) -> dict[str, str]:
         """Return the URLs of the store's members by name. Those of an existing etcd are numbered as given."""
@@ -195,6 +201,7 @@ class Machine:
             "started": started_s,
             "restarts": found["restarts"],
             "lastExit": found["last_exit"],
+            **({"resumable": True} if absences.is_resumable(found) else {}),
         }
 
     def _measure_memory_and_cpu(self, found: list[control.ProcessStatus], thoroughly: bool) -> dict[str, Row]:

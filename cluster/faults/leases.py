@@ -38,6 +38,7 @@ from node.runtime.leftovers import end_pods
 POLL_INTERVAL_S = 0.2  # this often, ended holders are detected and failed heals are retried
 _POWER_LOSS_S = 2.0  # for members to drop their data; the supervisor does nothing else meanwhile
 _MAX_LINKS = 16  # each has a process
+_RESUMABLE = ("kill", "pause")
 
 log = logs.get("supervisor")
 
@@ -123,10 +124,16 @@ class Leases:
             return max((each.ends_at for each in leases if KINDS[each.fault.kind].pauses), default=0.0)
         return max((each.ends_at for each in leases if _cuts_off(each.fault)), default=0.0)
 
+    def is_held(self, process: str) -> bool:
+        """Tell whether a fault keeps a process dead or paused."""
+        return any(
+            KINDS[each.fault.kind].kills or KINDS[each.fault.kind].pauses for each in self._leases_on(process)
+        )
+
     def is_resumable(self, process: str) -> bool:
         """Tell whether a process has a timed kill or pause of its own, which `balsa resume` ends."""
         own = (each for each in self._held.values() if each.processes == (process,))
-        return any(each.fault.kind in ("kill", "pause") for each in own)
+        return any(each.fault.kind in _RESUMABLE for each in own)
 
     def ids(self) -> list[int]:
         return list(self._held)
@@ -305,6 +312,14 @@ class Leases:
         return self._cables.setdefault(
             node.name, Cable(self._home, _flag_value(node, "--node-name") or node.name)
         )
+
+
+def end_timed_absence(home: Home, process: str) -> bool:
+    """Have the supervisor end a process's own timed kill or pause, and report whether it had one. Raises
+    ClusterError."""
+    held = control.call(home, {"op": "faults"})["faults"]
+    ids = [each["id"] for each in held if each["fault"] in _RESUMABLE and each["processes"] == [process]]
+    return bool(ids and control.call(home, {"op": "heal", "ids": ids})["faults"])
 
 
 def _cuts_off(fault: Fault) -> bool:

@@ -235,7 +235,7 @@ def diagnose(rows: Sequence[Row], *, api: bool = True) -> str:
     members = store_rows(rows)
     running = sum(not absence(each) for each in members)
     if members and running <= len(members) // 2:
-        return f"The store has no majority: {running} of {len(members)} members run. {_absent(members)}"
+        return f"The store has no majority: {running} of {len(members)} members run. {_absent(members, rows)}"
     servers = [row for row in rows if row["component"] == "apiserver"]
     if api and servers and all(map(absence, servers)):
         return f"No API server runs. {_absent(servers)}"
@@ -273,5 +273,7 @@ def store_rows(rows: Sequence[Row]) -> list[Row]:
     return [row for row in rows if row["component"] == "store" and row["state"] != "stopped"]
 
 
-def _absent(rows: Sequence[Row]) -> str:
-    return absences.describe(absences.find(rows))
+def _absent(rows: Sequence[Row], everyone: Sequence[Row] = ()) -> str:
+    """Describe those of `rows` that are away, with remedies that take `everyone` into account."""
+    names = {row["name"] for row in rows}
+    return absences.describe(each for each in absences.find(everyone or rows) if each.name in names)

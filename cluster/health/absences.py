@@ -1,6 +1,7 @@
 """Know which processes are away, why, and for how long still. Pure.
 
     find(rows)          the absences among the rows of `health.processes`
+    unreplaced(rows)    those of them that cost the cluster a service
     describe(absences)  sentences that name them, each with its remedy
 
 A remedy that names a command works when it is typed, whatever else is away.
@@ -9,11 +10,10 @@ A remedy that names a command works when it is typed, whatever else is away.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 
 from cluster.control import ProcessStatus as Row
-from cluster.faults.kinds import KINDS, Kind
 from cluster.health import shortages
 from cluster.wording import elapsed, join_with_and
 from component_base.program.shortage import Shortage
@@ -21,6 +21,7 @@ from component_base.program.shortage import Shortage
 RECOVERED_S = 2.0  # a process in a crash loop counts as recovered when it has run this long
 PAUSED, STOPPED, CUT_OFF, DOWN = "paused", "stopped by a signal", "cut off", "down"
 HELD_DOWN, REMOVED = "held down", "removed from the store"  # two ways of being down
+_WITHOUT_REPLICAS = ("node", "hollow-node", "machine-agent")
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,9 +37,12 @@ class Absence:
     @property
     def condition(self) -> str:
         """Return the state with the time left, such as "held down for another 40 s"."""
-        if self.remaining_s is None:
-            return self.state
-        return f"{self.state} for another {elapsed(math.ceil(self.remaining_s))}"
+        return f"{self.state} for another {self.time_left}" if self.time_left else self.state
+
+    @property
+    def time_left(self) -> str:
+        """Return the time left in words, or "" if no end is set."""
+        return "" if self.remaining_s is None else elapsed(math.ceil(self.remaining_s))
 
 
 def find(rows: Sequence[Row]) -> list[Absence]:
@@ -48,6 +52,23 @@ def find(rows: Sequence[Row]) -> list[Absence]:
         for row in rows
         if (state := _state(row))
     ]
+
+
+def unreplaced(
+    rows: Sequence[Row], elsewhere: Collection[str] = (), among: Sequence[Absence] | None = None
+) -> list[Absence]:
+    """Return the absences whose work no other process can do. Other machines run the components `elsewhere`. With
+    `among`, all other processes count as present."""
+    away = [each for each in (find(rows) if among is None else among) if each.state != REMOVED]
+
+    def is_missed(component: str) -> bool:
+        if component in _WITHOUT_REPLICAS:
+            return True
+        total = sum(row["component"] == component and _state(row) != REMOVED for row in rows)
+        left = total - sum(each.component == component for each in away)
+        return component not in elsewhere and left <= (total // 2 if component == "store" else 0)
+
+    return [each for each in away if is_missed(each.component)]
 
 
 def describe(absences: Iterable[Absence]) -> str:
@@ -76,10 +97,10 @@ def remedy(row: Row, others: Sequence[Row] = ()) -> str:
         return objection
     if _state(row) == REMOVED:
         return "`balsa up` adds a new member in its place"
-    if _is_resumable(row):
+    if is_resumable(row):
         # `balsa resume COMPONENT` fails at a process that it cannot start.
         alike = (each for each in others if each["component"] == row["component"])
-        takes_all = all(each["pid"] or _is_resumable(each) for each in alike)
+        takes_all = all(each["pid"] or is_resumable(each) for each in alike)
         return f"`balsa resume {row['component'] if takes_all else row['name']}` ends that"
     if row.get("faults"):
         return "`balsa chaos heal` ends that"
@@ -95,21 +116,23 @@ def has_crashed(row: Row) -> bool:
 
 
 def _state(row: Row) -> str:
-    if row["pid"] or row.get("objection"):
+    if row["pid"]:
         return absence(row)
     if row["component"] == "store" and row["state"] == "stopped":
         return REMOVED
-    return HELD_DOWN if any(each.kills for each in _fault_kinds(row)) else absence(row)
+    return HELD_DOWN if _is_held(row) and not row.get("objection") else absence(row)
 
 
-def _is_resumable(row: Row) -> bool:
-    if any(each.kills or each.pauses for each in _fault_kinds(row)):
+def is_resumable(row: Row) -> bool:
+    """Tell whether `balsa resume` brings a process back."""
+    if _is_held(row):
         return row.get("resumable", False)
     return row["state"] in (PAUSED, STOPPED)
 
 
-def _fault_kinds(row: Row) -> list[Kind]:
-    return [KINDS.get(each.split()[0], Kind()) for each in row.get("faults", ())]
+def _is_held(row: Row) -> bool:
+    """Tell whether a fault keeps a process dead or paused. Supervisors of earlier releases only name the faults."""
+    return row.get("held", not {"kill", "pause"}.isdisjoint(row.get("faults", ())))
 
 
 def _is_cut_off(row: Row) -> bool:

@@ -15,6 +15,8 @@ upgrade      bring a running cluster to the code of this command
 adaptation   follow a machine that has gained or lost namespaces; `readdress` rewrites the objects for that
 power        turn the machines of the local cloud off and on
 unfinished   finish, undo or refuse what a killed command has left
+obstacles    name the faults in the way of `up`
+membership   find what is wrong with the store's members; `store_repair` and `store_reset` put it right
 crash_loop   find out why a process keeps exiting
 progress     what a person sees meanwhile
 """

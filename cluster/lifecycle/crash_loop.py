@@ -31,7 +31,7 @@ def failing(home: Home) -> dict[str, str]:
 def silent_members(home: Home) -> dict[str, str]:
     """Map the name of each store member that does not answer to the reason, if it has ended with an error or waits
     in a repair. A member may try for a while before it ends again, so the number of its restarts says little."""
-    members = [row for row in rows(home) if row["component"] == "store"]
+    members = health.store_rows(rows(home))
     reasons = {row["name"]: _awaited_repair(home, row) or _last_error(home, row) for row in members}
     answering = dict(health.store_statuses(home, members)) if any(reasons.values()) else {}
     return {name: why for name, why in reasons.items() if why and name not in answering}
@@ -109,7 +109,7 @@ def _unquote_log_value(text: str) -> str:
 
 
 def _is_crash_looping(row: health.Row) -> bool:
-    return row["restarts"] >= RESTARTS and health.has_crashed(row)
+    return row["restarts"] >= RESTARTS and health.has_crashed(row) and row["state"] != "stopped"
 
 
 def rows(home: Home) -> list[health.Row]:

@@ -49,7 +49,7 @@ def resize(home: Home, spec: ClusterSpec, count: int, began: float, progress: Pr
 
 def _resize_store(home: Home, spec: ClusterSpec, count: int, began: float, progress: Progress) -> ClusterSpec:
     for name in spec.joining:  # the join of these members was interrupted
-        spec = _join(home, spec, name, began, progress)
+        spec = await_join(home, spec, name, began, progress)
     while spec.counts["stores"] < count:
         spec = _add_member(home, spec, began, progress)
     while spec.counts["stores"] > count:
@@ -72,14 +72,14 @@ def _add_member(home: Home, spec: ClusterSpec, began: float, progress: Progress)
     spec_file.write(home, larger)
     try:
         control.call(home, {"op": "change", "process": name})
-        return _join(home, larger, name, began, progress)
+        return await_join(home, larger, name, began, progress)
     except ClusterError:
         with contextlib.suppress(ClusterError):
             remove_last(home, larger, began, progress)
         raise
 
 
-def _join(home: Home, spec: ClusterSpec, name: str, began: float, progress: Progress) -> ClusterSpec:
+def await_join(home: Home, spec: ClusterSpec, name: str, began: float, progress: Progress) -> ClusterSpec:
     """Wait until a new store member has joined as a voter, then record that in the specification and return
     it."""
     client = ClusterClient(home, spec)
@@ -112,12 +112,7 @@ def remove_last(home: Home, spec: ClusterSpec, began: float, progress: Progress)
     name = f"store-{number}"
     client = ClusterClient(home, spec)
     _delete(home, f"store-{number + 1}", progress)  # if its removal was interrupted
-    peer_url = f"https://127.0.0.1:{spec.ports[f'{name}/peer']}"
-    for member in (members := _list_members(client, name)):
-        if peer_url in member.get("peerURLs", []):
-            if not member.get("isLearner"):
-                _require_majority(client, name, [each for each in members if each is not member], progress)
-            _ask(client, name, "member/remove", {"ID": member["ID"]})
+    remove_from_list(client, name, progress)
     with contextlib.suppress(OSError):  # without the mark, the member's data is kept
         store_members.mark_as_spare(home.stores / name)
     smaller = dataclasses.replace(
@@ -131,6 +126,17 @@ def remove_last(home: Home, spec: ClusterSpec, began: float, progress: Progress)
     _delete(home, name, progress)
     progress.reached(f"{name} left the store", time.monotonic() - began)
     return smaller
+
+
+def remove_from_list(client: ClusterClient, name: str, progress: Progress) -> None:
+    """Take a member out of the store's membership, if it is in it and the others keep a majority. Raises
+    ClusterError."""
+    peer_url = f"https://127.0.0.1:{client.spec.ports[f'{name}/peer']}"
+    for member in (members := _list_members(client, name)):
+        if peer_url in member.get("peerURLs", []):
+            if not member.get("isLearner"):
+                _require_majority(client, name, [each for each in members if each is not member], progress)
+            ask(client, name, "member/remove", {"ID": member["ID"]})
 
 
 def _require_majority(
@@ -171,17 +177,17 @@ def _delete(home: Home, name: str, progress: Progress) -> None:
 
 
 def _list_members(client: ClusterClient, besides: str) -> list[dict[str, Any]]:
-    found: list[dict[str, Any]] = _ask(client, besides, "member/list", {"linearizable": True})["members"]
+    found: list[dict[str, Any]] = ask(client, besides, "member/list", {"linearizable": True})["members"]
     return found
 
 
-def _ask(api: ClusterClient, besides: str, path: str, body: dict[str, Any]) -> dict[str, Any]:
+def ask(api: ClusterClient, besides: str, path: str, body: dict[str, Any], first: str = "") -> dict[str, Any]:
     """POST a request to the store's membership API (/v3/cluster/`path`) at any running member except
-    `besides`, and return the answer. Raises ClusterError."""
+    `besides`, beginning with `first`, and return the answer. Raises ClusterError."""
     why = "no other member runs"
     # Requests to absent members would time out.
     absent = {row["name"] for row in crash_loop.rows(api.home) if health.absence(row)}
-    for name, endpoint in api.spec.store_members().items():
+    for name, endpoint in sorted(api.spec.store_members().items(), key=lambda each: each[0] != first):
         if name == besides or name in absent:
             continue
         try:

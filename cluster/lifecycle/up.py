@@ -7,6 +7,7 @@ start fails it ends the supervisor, which ends everything else.
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import datetime
 import errno
 import os
@@ -41,6 +42,7 @@ from cluster.lifecycle import (
     flag_check,
     launch,
     node_sizes,
+    obstacles,
     readiness,
     reconfigure,
     rollout,
@@ -230,6 +232,8 @@ def _join(home: Home, request: ChangeRequest, began: float, progress: Progress) 
         raise AlreadyRunning(f"another command is starting a cluster in {home.root}; try again in a moment")
     wanted = reconfigure.wanted(home, spec, request)
     progress.say(f"the cluster in {home.root} is running already")
+    spec = obstacles.repair_store(home, spec, request, progress)
+    wanted = dataclasses.replace(wanted, joining=spec.joining)
     reconfigure.prepare_nodes(home, spec, request, progress)
     grown = reconfigure.grown(spec, wanted)
     _say_differences(spec, wanted, progress)
@@ -239,6 +243,7 @@ def _join(home: Home, request: ChangeRequest, began: float, progress: Progress) 
         with contextlib.suppress(ClusterError):  # finish an interrupted change
             rollout.roll(home, spec, began, progress)
     health.require_unless_starting(home)
+    obstacles.check_services(home, grown)
     _require_majority(home, grown, home.is_running, progress)
     reached = _wait_for_stages(home, grown, home.is_running, began, progress)
     _finish(home, spec, grown, request, began, progress)
@@ -366,6 +371,8 @@ def _finish(
     """Finish `balsa up` with the steps that need a ready cluster: warnings, the remaining changes, and sharing the
     settings with other machines.
     """
+    if stored is not None:
+        spec = obstacles.repair_store(home, spec, request, progress)
     spec_file.keep_copy(home, spec)
     _warn_of_crashes(home, progress)
     if (members := request.chosen.get("stores")) and members % 2 == 0:
@@ -386,6 +393,7 @@ def _finish(
     if stored is not None:
         spec = unfinished.finish_resize(home, spec, request, began, progress)
         reconfigure.settle(home, stored, spec, request, began, progress)
+        obstacles.warn(home, progress)
     for each in node_sizes.warnings(
         ClusterClient(home, spec), request.chosen.get("nodes", spec.counts["nodes"])
     ):
@@ -473,13 +481,17 @@ def _wait_for_stages(
 
     def waiting(name: str) -> bool:
         """Show which stage the start waits for, and return whether the supervisor is still alive. Raises
-        ClusterError if a crash loop makes waiting hopeless."""
+        ClusterError if a crash loop or another obstacle makes waiting hopeless."""
         nonlocal look_at
         progress.waiting(name)
         if time.monotonic() >= look_at:
             look_at = time.monotonic() + POLL_INTERVAL_S
             if why := crash_loop.hopeless(home):
                 raise _disk_full_error(home) if _is_full(home) or NO_SPACE in why else StartFailed(why)
+            if home.good_spec.exists():  # a new cluster has no obstacles
+                obstacles.check_services(home, spec)
+                if not reached:
+                    obstacles.check_store(home, spec)
         return is_alive()
 
     try:

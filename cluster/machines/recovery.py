@@ -21,6 +21,7 @@ from cluster.cluster_spec import SHARED_MEMBER, STORE_PEERS, ClusterSpec, member
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle.progress import Progress
+from cluster.lifecycle.store_reset import REVISION_BUMP
 from cluster.machines import plan, steps
 from cluster.machines.plan import Act, Step
 from cluster.state import pki, roster, spec_file
@@ -29,8 +30,6 @@ from store.api import etcd_restore, recovery, snapshot_command
 from store.raft.errors import StorageError
 from store.raft.membership import Membership
 
-# This exceeds the revisions that the lost machines can have written unseen by this one.
-REVISION_BUMP = 1_000_000_000
 _PREVIOUS = ".before-reset"
 _LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases"
 _OF_CONTROL_PLANE = (

@@ -9,10 +9,11 @@ from typing import Any, cast
 from cluster import control, source
 from cluster.components import AT_FIRST_USE, COMPONENTS
 from cluster.components.child import Child
-from cluster.errors import ClusterError
+from cluster.errors import ClusterError, NoSuchProcess
 from cluster.faults.leases import Leases
 from cluster.supervisor import fork, requests, spawn
 from cluster.supervisor.replacements import ReplacingSupervisor
+from cluster.supervisor.restarts import STOP_GRACE_S
 from component_base.program import logs
 
 log = logs.get("supervisor")
@@ -57,6 +58,8 @@ class AnsweringSupervisor(ReplacingSupervisor):
                 return self._start_on_first_use(request["component"])
             case "change":
                 return self._apply_pending_change(request["process"])
+            case "restart":
+                self._restart_as_planned(request["process"])
             case "start":
                 return self._start_besides(request["program"], request["argv"])
             case "freezing":
@@ -85,7 +88,7 @@ class AnsweringSupervisor(ReplacingSupervisor):
     def _child_status(self, child: Child) -> control.ProcessStatus:
         process, leases = child.process, self.leases
         row: control.ProcessStatus = {
-            **process.as_json(),
+            **cast(control.ProcessStatus, process.as_json()),
             "state": "stopping" if child.kill_at else child.state,
             "pid": child.pid,
             "restarts": child.restarts,
@@ -103,9 +106,19 @@ class AnsweringSupervisor(ReplacingSupervisor):
             row["objection"] = objection
         elif back_at:
             row["remaining_s"] = round(max(0.0, back_at - time.monotonic()), 1)
-        if leases is not None and leases.is_resumable(process.name):
-            row["resumable"] = True
+        if leases is not None and leases.is_held(process.name):
+            row["held"], row["resumable"] = True, leases.is_resumable(process.name)
         return row
+
+    def _restart_as_planned(self, name: str) -> None:
+        planned, child = {each.name: each for each in self.plan()}.get(name), self.children.get(name)
+        if planned is None or child is None:
+            raise NoSuchProcess(f"there is no process {name!r}")
+        child.successor, child.kill_at = planned, time.monotonic() + STOP_GRACE_S
+        if child.pid:
+            self._signal(name, "SIGKILL")
+        else:
+            self._succeed(child)
 
     def _fault_leases(self) -> Leases:
         if self.leases is None:

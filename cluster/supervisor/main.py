@@ -14,7 +14,7 @@ from typing import Any
 from certs.files import write_atomic
 from cluster.cluster_spec import ClusterSpec, NetworkMode
 from cluster.components import ingress_controller, plan
-from cluster.components.child import Child
+from cluster.components.child import Child, State
 from cluster.errors import ClusterError
 from cluster.health import shortages
 from cluster.home import Home
@@ -95,9 +95,14 @@ def _build_supervisor(made: _Made, exec_: bool, lock: int, owner: Owner | None) 
     )
 
     def objection(process: plan.Process) -> str:
-        return store_members.loss(home, made.spec) if process.component == "store" else ""
+        members = {name: it for name, it in supervisor.children.items() if it.process.component == "store"}
+        if process.name not in members:
+            return ""
+        removed = [name for name, each in members.items() if each.state is State.STOPPED]
+        running = [name for name, each in members.items() if each.pid]
+        return store_members.objection(home, made.spec, process.name, removed, running)
 
-    return RenewingSupervisor(
+    supervisor = RenewingSupervisor(
         Renewal(home, lambda: made.spec),
         home=home,
         children={each.name: Child(each) for each in processes},
@@ -112,6 +117,7 @@ def _build_supervisor(made: _Made, exec_: bool, lock: int, owner: Owner | None) 
         repair_network=made.repair_network,
         lock=lock,
     )
+    return supervisor
 
 
 class _Made:

@@ -26,7 +26,7 @@ from cluster.errors import NoSuchProcess
 from cluster.faults.leases import Leases
 from cluster.health import shortages
 from cluster.home import Home
-from cluster.supervisor import process_table, reserves, spawn, watchdog
+from cluster.supervisor import process_table, reserves, spawn, store_members, watchdog
 from cluster.supervisor.autoscale import Numbers
 from cluster.supervisor.listeners import Listeners
 from cluster.supervisor.owner import Owner
@@ -207,6 +207,8 @@ class RestartingSupervisor:
         if status is not None and (meaning := child.process.final.get(os.waitstatus_to_exitcode(status))):
             child.state, child.last_exit = State.STOPPED, f"{child.last_exit} ({meaning})"
             log.warning("process ended for good", process=child.process.name, how=child.last_exit)
+            if child.process.component == "store":
+                store_members.mark_as_removed(self.home.stores / child.process.name)
             return
         ran_s = time.monotonic() - child.started_at
         was_killed |= status == signal.SIGKILL and child.shortage is None  # by a user, not for lack of memory

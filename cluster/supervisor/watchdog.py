@@ -17,7 +17,7 @@ from cluster.supervisor import process_table
 from component_base.program import overload
 
 POLL_INTERVAL_S = 2.0
-STOPPED_S = 14.0
+STOPPED_S = 30.0
 _SILENT_S = 30.0
 _COMPUTING_WEIGHT = 0.25
 

@@ -14,6 +14,7 @@ pods         with scheduling, images, held_pods, and `containers/` for the failu
 services     with service_names (DNS), service_hops (ports and NetworkPolicies) and external_addresses
 routing      whether an Ingress's URL leads to that Ingress, or to one of the `gateway_routes`
 store        the members of the store
+processes    the services that are missing because their processes are away
 other_kinds  any other kind, by its conditions, events, finalizers and owners
 unsupported  the fields of an object that have no effect here
 the others   workloads, claims, volumes, ingresses, autoscalers, namespaces, quotas, nodes, machines

@@ -23,6 +23,8 @@ def missing(world: World, service: Object) -> Cause | None:
         return Cause(about, text, (str(events[0].get("message")),))
     if not world.is_present:
         return Cause(about, text)
+    if missing := world.missing(COMPONENT):
+        return Cause(about, f"{text}, because no {COMPONENT} is running", because=missing)
     running = [each for name, each in world.processes.items() if name.startswith(COMPONENT)]
     if not any(each.state == "running" for each in running):
         if holder := _holder_on_a_server(world):

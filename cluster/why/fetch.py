@@ -11,6 +11,7 @@ from certs.kubeconfig import KubeConfig
 from cluster import health
 from cluster.cluster_spec import ClusterSpec
 from cluster.errors import ClusterError
+from cluster.health import absences
 from cluster.home import Home
 from cluster.lifecycle import crash_loop
 from cluster.state import images, spec_file
@@ -54,6 +55,9 @@ def _processes(home: Home) -> dict[str, Process]:
     """Ask the supervisor for the state of the cluster's processes, by name. The result is empty if it does
     not answer, and the explanation then rests on API objects alone."""
     spec = spec_file.load(home) or ClusterSpec()
+    rows = health.with_signals(crash_loop.rows(home))
+    away = {each.name: each for each in absences.find(rows)}
+    missed = [] if spec.other_servers() else absences.unreplaced(rows)
     return {
         spec.node_of(row["name"]): Process(
             "paused" if row["state"] == health.STOPPED else row["state"],
@@ -61,8 +65,10 @@ def _processes(home: Home) -> dict[str, Process]:
             row["restarts"],
             row["last_exit"],
             crash_loop.last_words(home, row["name"]) if row["last_exit"] else "",
+            away.get(row["name"]),
+            away.get(row["name"]) in missed,
         )
-        for row in health.with_signals(crash_loop.rows(home))
+        for row in rows
     }
 
 

@@ -107,6 +107,8 @@ def _explain_not_served(world: World, about: str, ingress: Object) -> Cause | No
     running = {name: each for name, each in world.processes.items() if name.startswith(COMPONENT)}
     if not world.is_present:
         return None if ingress_status.urls(ingress) else Cause(about, "is not served")
+    if missing := world.missing(COMPONENT):
+        return Cause(about, f"is not served, because no {COMPONENT} is running", because=missing)
     if not any(each.state == "running" for each in running.values()):
         step = "balsa up --ingress-controllers 1"
         if running:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from cluster.why.cause import Cause
-from cluster.why.world import World, age, plural
+from cluster.why.world import Process, World, age, plural
 from control_plane.api import machines, meta
 from control_plane.api.meta import Object
 from control_plane.api.quantity import parse_or_zero
@@ -54,7 +54,7 @@ def trouble(world: World, node: Object) -> Cause | None:
     if ready.get("status") != "True":
         message = str(ready.get("message") or "its agent has never reported")
         return Cause(about, f"is not ready ({ready.get('reason') or 'unknown'})", (message,), agent, (step,))
-    if any(each.says == PAUSED for each in agent):  # the API learns of a pause only much later
+    if agent and _is_away(world.processes[_agent_name(node)]):  # the API learns of that only much later
         return Cause(about, "does not answer", because=agent, do=(step,))
     for kind in PRESSURES:
         if meta.condition_is_true(node, kind):
@@ -89,10 +89,18 @@ def silent(world: World) -> list[str]:
     ]
 
 
+def _agent_name(node: Object) -> str:
+    return HOLLOW_PROCESS if meta.labels(node).get(HOLLOW_LABEL) == "true" else meta.name_of(node)
+
+
+def _is_away(process: Process) -> bool:
+    return process.state == "paused" or process.away is not None
+
+
 def _agent(world: World, node: Object) -> tuple[tuple[Cause, ...], str]:
     """Return the diagnoses of a node's agent process (paused, ended or just started), and the step that the
     user should take next. The agent's log would not show a pause."""
-    name = HOLLOW_PROCESS if meta.labels(node).get(HOLLOW_LABEL) == "true" else meta.name_of(node)
+    name = _agent_name(node)
     if machines.JOINED in meta.labels(node):  # a local process of the same name is not its agent
         address = meta.annotations(node).get(machines.ADDRESS, name)
         return (
@@ -104,6 +112,8 @@ def _agent(world: World, node: Object) -> tuple[tuple[Cause, ...], str]:
         return (), f"balsa status; on the first machine: balsa logs {name}"
     if process is None:
         return (), f"balsa status; balsa logs {name}"
+    if process.away is not None and process.away.remaining_s is not None:
+        return (Cause(about, f"is {process.away.condition}"),), process.away.remedy
     if process.state == "paused":
         return (Cause(about, PAUSED),), f"balsa resume {name}"
     if process.state != "running":

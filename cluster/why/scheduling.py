@@ -46,6 +46,8 @@ def explain(world: World, pod: Object) -> Cause:
             f"waits for the scheduler {scheduler!r}, which has not reported anything about it",
             do=(f"check that a scheduler with the profile {scheduler} runs, or correct spec.schedulerName",),
         )
+    if missing := world.missing("scheduler"):
+        return Cause(about, "waits to be scheduled", because=missing)
     silence_s = world.silence_s(*SCHEDULER_LEASE)
     if silence_s is not None:
         gone = Cause("scheduler", f"has not renewed its lease for {silence_s:.0f} s: none is running")

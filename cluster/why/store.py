@@ -6,16 +6,27 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from cluster import health
+from cluster.health import absences
+from cluster.lifecycle.membership import Kind, Survey
 from cluster.why.cause import Cause
 
 _Statuses = Mapping[str, Mapping[str, Any]]
 
 
-def explain(rows: Sequence[health.Row], statuses: _Statuses) -> Cause:
+def explain(rows: Sequence[health.Row], statuses: _Statuses, survey: Survey | None = None) -> Cause:
     """Diagnose the health of the store, from the supervisor's list of processes and the etcd status of each
     member that has answered."""
-    members = health.store_rows(rows)
-    unwell = tuple(filter(None, (_explain_member(each, statuses) for each in members)))
+    survey = survey or Survey()
+    if survey.dead_end:
+        return Cause("the store", "does not recover by itself", (survey.dead_end,))
+    members, own = health.store_rows(rows), [row for row in rows if row["component"] == "store"]
+    away = {each.name: each for each in absences.find(own)}
+    wrong = [each for each in survey.mismatches if each.kind is not Kind.REMOVED]
+    explained = {each.name for each in wrong} - away.keys()
+    others = (
+        _explain_member(it, away.get(it["name"]), statuses) for it in own if it["name"] not in explained
+    )
+    unwell = (*filter(None, others), *(Cause(each.name, each.says, do=(each.remedy,)) for each in wrong))
     if not unwell:
         return Cause("the store", "has no problem: all its members work and know the leader", healthy=True)
     working = sum(_knows_leader(each["name"], statuses) for each in members)
@@ -23,11 +34,13 @@ def explain(rows: Sequence[health.Row], statuses: _Statuses) -> Cause:
     return Cause("the store", says, (f"{working} of {len(members)} members know a leader",), unwell)
 
 
-def _explain_member(row: health.Row, statuses: _Statuses) -> Cause | None:
+def _explain_member(row: health.Row, away: absences.Absence | None, statuses: _Statuses) -> Cause | None:
     name = row["name"]
-    faults = tuple(f"it has the fault {each}" for each in row.get("faults", ()))
-    if state := health.absence(row):
-        return Cause(name, f"is {state}", faults, do=(health.remedy(row),))
+    faults = tuple(
+        f"it has the fault {each}" for each in row.get("faults", ()) if each not in ("kill", "pause")
+    )
+    if away is not None:
+        return Cause(name, f"is {away.condition}", faults, do=(away.remedy,))
     if not _knows_leader(name, statuses):
         says = "knows no leader" if name in statuses else "does not answer"
         return Cause(name, says, faults, do=(f"`balsa logs {name}` may say why",))

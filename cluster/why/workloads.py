@@ -69,6 +69,8 @@ def _unseen(world: World, obj: Object, about: str) -> Cause | None:
     """Return a cause if no controller manager runs, or if the controller has not seen the object's latest
     generation.
     """
+    if missing := world.missing("controller-manager"):
+        return Cause(about, "is not managed, because no controller-manager is running", because=missing)
     silence_s = world.silence_s(*MANAGER_LEASE)
     observed = (obj.get("status") or {}).get("observedGeneration")
     stale = observed is not None and observed < obj["metadata"].get("generation", 0)

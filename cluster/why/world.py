@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from cluster.errors import ClusterError
+from cluster.health.absences import Absence
 from cluster.why.cause import Cause
 from control_plane.api import meta, selectors
 from control_plane.api.meta import Object
@@ -63,6 +64,13 @@ class Process:
     restarts: int
     last_exit: str = ""
     last_words: str = ""
+    away: Absence | None = None
+    is_missed: bool = False  # it is away, and no other process can do its work
+
+
+def of_absence(away: Absence, *facts: str) -> Cause:
+    """Return the diagnosis of a process that is away."""
+    return Cause(f"process/{away.name}", f"is {away.condition}", facts, do=(away.remedy,))
 
 
 def _objects_by_name(objects: Mapping[str, Sequence[Object]]) -> dict[str, dict[str, Object]]:
@@ -205,6 +213,11 @@ class World:
     def last_message(self, obj: Object, *reasons: str) -> str:
         events = self.events(obj, *reasons)
         return str(events[0].get("message", "")).strip() if events else ""
+
+    def missing(self, component: str) -> tuple[Cause, ...]:
+        """Return a diagnosis for each process of a component if all of them are away, or else nothing."""
+        missed = filter(None, (each.away for each in self.processes.values() if each.is_missed))
+        return tuple(of_absence(each) for each in missed if each.component == component)
 
     def lease(self, name: str, namespace: str) -> Object | None:
         return next(iter(self.having("leases", _namespace_and_name_keys, (namespace, name))), None)

@@ -3,8 +3,14 @@
 /** What a process does, in a word or two. */
 export function stateText(row) {
   if (!row) return "gone";
-  if (row.state !== "running") return row.state;
+  if (row.state !== "running") return row.away ?? row.state;
   return row.faults ? `faulty (${row.faults})` : row.silent ? "silent" : "running";
+}
+
+/** The same, with the time for which it stays away, if an end is set. */
+export function stateWithTime(row, world) {
+  const left = row.away && world.rows("gauges").get("machine")?.[row.name]?.left;
+  return left ? `${stateText(row)}, ${left} left` : stateText(row);
 }
 
 /** How far the store's log has come: as far as the leader's. Members are asked a moment apart, so a follower may seem ahead. */

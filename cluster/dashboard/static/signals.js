@@ -24,9 +24,9 @@ export function signalButtons(name, refusal) {
 export function fillSignalButtons(node, row, world) {
   node.hidden = !world.about.isOwner;
   for (const button of node.children) {
-    if (button.dataset.verb !== "kill") button.dataset.verb = row.state === "paused" ? "resume" : "pause";
+    if (button.dataset.verb !== "kill") button.dataset.verb = row.resumable || row.state === "paused" ? "resume" : "pause";
     setText(button, VERBS[button.dataset.verb][0]);
     button.setAttribute("aria-label", `${button.textContent} ${row.name}`);
-    button.disabled = !world.isLive || !row.pid;
+    button.disabled = !world.isLive || !(row.pid || button.dataset.verb === "resume");
   }
 }

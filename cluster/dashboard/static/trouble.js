@@ -8,7 +8,7 @@ export function trouble(world) {
   const running = (component) => processes.filter((row) => row.component === component && row.state === "running" && !row.silent);
   if (!processes.length || !world.isLive) return "";
   if (!world.about.isStoreOnly && !running("apiserver").length) return "No API server runs. Pods go on, but nobody hears of them.";
-  const members = processes.filter((row) => row.component === "store").length;
+  const members = processes.filter((row) => row.component === "store" && row.state !== "stopped").length;
   if (running("store").length <= members / 2) {
     return `The store has no majority: ${running("store").length} of ${members} members run. Nothing can be changed until more do.`;
   }

@@ -100,6 +100,7 @@ def test_for_programs(sim):
         "code": {"stamp": "1", "digest": "1"},
         "by_load": [],
         "standby_pid": 6000000,
+        "helper_pids": {},
         "ip_family": "ipv4",
         "supervisor_memory_bytes": 3145728,
         "absent": [],
@@ -115,20 +116,19 @@ def test_a_store_without_a_majority(sim):
     sim.balsa("pause store-1")
     sim.balsa("chaos inject kill store-2")
     assert sim.balsa("status") == (
-        "NAME          ROLE     STATE        PID       PORT    UPTIME   RESTARTS   LAST EXIT   MEMORY\n"
-        "store-1       -        paused       5000001   20002   10s      0          -           1.5 "
+        "NAME          ROLE     STATE       PID       PORT    UPTIME   RESTARTS   LAST EXIT   MEMORY\n"
+        "store-1       -        paused      5000001   20002   10s      0          -           1.5 "
         "MiB\n"
-        "store-2       -        restarting   -         20004   0s       0          SIGKILL     0.0 "
+        "store-2       -        held down   -         20004   0s       0          SIGKILL     0.0 "
         "MiB\n"
-        "store-3       -        running      5000003   20006   10s      0          -           1.5 "
+        "store-3       -        running     5000003   20006   10s      0          -           1.5 "
         "MiB\n"
-        "apiserver-1   active   running      5000004   20001   10s      0          -           1.5 "
+        "apiserver-1   active   running     5000004   20001   10s      0          -           1.5 "
         "MiB\n"
-        "scheduler-1   -        running      5000005   20008   10s      0          -           1.5 "
+        "scheduler-1   -        running     5000005   20008   10s      0          -           1.5 "
         "MiB\n"
         "\n"
         "network: netns (network namespaces, as root)\n"
-        "store-2 has the fault kill; `balsa chaos heal` ends it\n"
         "supervisor: pid SELF, standby 6000000, 3.0 MiB; all: 9.0 MiB\n"
         "2> balsa: The store has no majority: 1 of 3 members run. store-1 is paused; `balsa resume "
         "store` ends that. store-2 is held down for another 1 min; `balsa resume store` ends that.\n"

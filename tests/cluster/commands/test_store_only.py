@@ -65,9 +65,7 @@ def test_it_takes_only_the_settings_of_the_store(store):
     assert "--snapshot-count=5" in store.row("store-3")["argv"]
 
 
-@pytest.mark.parametrize(
-    "flags", ["--store-only --apiservers 1", "--nodes 2 --store-only", "--store-only --cluster-reset"]
-)
+@pytest.mark.parametrize("flags", ["--store-only --apiservers 1", "--nodes 2 --store-only"])
 def test_a_contradiction_makes_no_cluster(sim, flags):
     assert "does not apply to a cluster made with --store-only" in sim.balsa(f"up {flags}")
     assert sim.spec is None
@@ -89,7 +87,7 @@ def test_why_names_the_members_that_do_not_work(store):
     assert store.balsa("why") == (
         "the store works, but not all its members do\n"
         "   2 of 3 members know a leader\n"
-        "└─ store-2 is cut off\n"
+        "└─ store-2 is cut off for another 1 min\n"
         "      it has the fault partition\n"
         "\n"
         "next:\n"

@@ -300,8 +300,8 @@ def test_what_keeps_a_stopped_cluster_from_starting(sim):
         "starting the cluster in HOME\n"
         "2> balsa: the supervisor ended: the data of store-1 and store-3 is missing from "
         "HOME/store, and the store needs the data of most of its 3 members. Nothing was changed. "
-        "Restore the missing data, or save that of the other members with `balsa store snapshot save`, as "
-        "docs/guides/store-recovery.md describes under 'Lost quorum'\n"
+        "Restore the missing data, or go on without it: `balsa up --cluster-reset` makes a new store from the "
+        "newest data that is left\n"
         "exit 1\n"
     )
     (sim.home.pki / "ca.key").write_text("?")

@@ -133,6 +133,9 @@ def test_the_processes(sim, members, board):
             ("standby", "ok", False, ""),
             ("", "bad", False, "kill"),
         ]
+        held = board.rows["processes"]["scheduler-2"]
+        assert (held["away"], held["resumable"]) == ("held down", True)
+        assert board.rows["gauges"]["machine"]["scheduler-2"]["left"] == "1 min"
         assert shown(board, "started") == [
             (1800000000.0,),
             (1800000000.0,),
@@ -165,7 +168,8 @@ def test_the_processes(sim, members, board):
         await asyncio.sleep(9)
         assert shown(board, "role")[4] == ("leader",)
         assert [(each.at_ms, each.kind) for each in board.past if each.kind != "processes"] == [
-            (12000, "gauges")
+            (12000, "gauges"),
+            (22000, "gauges"),  # the time left of scheduler-2 has changed
         ]
         sim.balsa("down")
         await asyncio.sleep(1)

@@ -259,7 +259,7 @@ def test_a_paused_node_is_resumed_so_that_its_pods_can_end(sim):
 
 def test_a_node_that_is_cut_off_is_not_drained(sim, monkeypatch):
     sim.up(f"{SMALL} --nodes 2")
-    monkeypatch.setattr(health, "_is_cut_off", lambda row: row["name"] == "node-2")
+    monkeypatch.setattr(health.absences, "_is_cut_off", lambda row: row["name"] == "node-2")
     assert "node-2 is cut off, and nothing was changed; type `balsa chaos heal`" in sim.balsa("up --nodes 1")
     assert sim.spec.counts["nodes"] == 2
 

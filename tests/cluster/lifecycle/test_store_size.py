@@ -180,7 +180,7 @@ def test_a_member_is_joining_until_it_votes_or_is_removed(make) -> None:
         Progress(store.output, 0),
     )
     store.states = [[each | {"isLearner": True} for each in store.members]] * 2
-    assert (store_size._join(store.home, spec, "store-2", 0, quiet).joining, store.states) == (
+    assert (store_size.await_join(store.home, spec, "store-2", 0, quiet).joining, store.states) == (
         ["store-3"],
         [],
     )

@@ -103,7 +103,7 @@ class Servers:
         if path.endswith("/status"):
             return {"leader": self.leader[6:] or "0", "header": {"member_id": member.plan.name[6:]}}
         names = [each for each in self.processes.names() if each.startswith("store-")]
-        members = [{"name": each} for each in names if self.processes[each].is_ready]
+        members = [_as_member(self.processes[each]) for each in names if self.processes[each].is_ready]
         return {"health": "true" if self.leader else "false", "members": members}
 
     def _register(self, process: Running) -> None:
@@ -135,6 +135,17 @@ class _Connection:
         return SimpleNamespace(status=self._answer.status, read=lambda: self._answer.body)
 
     def close(self) -> None: ...
+
+
+def _as_member(process: Running) -> dict:
+    flags = dict(each.partition("=")[::2] for each in process.argv)
+    peers, clients = flags["--initial-advertise-peer-urls"], flags["--advertise-client-urls"]
+    return {
+        "ID": process.plan.name[6:],
+        "name": process.plan.name,
+        "peerURLs": [peers],
+        "clientURLs": [clients],
+    }
 
 
 def _response(status: int, body: Any) -> Any:

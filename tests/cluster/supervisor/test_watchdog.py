@@ -14,14 +14,14 @@ from cluster.supervisor.loop import Supervisor
 from cluster.supervisor.watchdog import POLL_INTERVAL_S, Silence
 from tests.waiting import stretched, until
 
-LOOKS = 10  # more than a stopped process gets
+LOOKS = 16  # more than a stopped process gets
 
 
 @pytest.mark.parametrize(
     ("state", "computes", "slowdown", "after_s"),
     [
-        ("T", False, 1, 14),
-        ("T", False, 20, 14),
+        ("T", False, 1, 30),
+        ("T", False, 20, 30),
         ("S", False, 1, 30),
         ("S", False, 4, 120),
         ("S", True, 1, 120),

@@ -4,7 +4,7 @@ import { element, keyed, setPill, setText } from "../dom.js";
 import { number, size, sortable } from "../format.js";
 import { icon } from "../icons.js";
 import { freshIncidents } from "../news.js";
-import { newestIndex, stateText } from "../processes.js";
+import { newestIndex, stateText, stateWithTime } from "../processes.js";
 import { fillSignalButtons, signal, signalButtons } from "../signals.js";
 
 const LOG_CELLS = 16; // the newest entries of the leader's log
@@ -49,7 +49,8 @@ export class Members {
     else if (election?.terms[1] === term) setPill(this.term, "busy", `term ${election.terms[0]} → ${term}`);
     else setPill(this.term, "done", `term ${term}`);
     const revision = logs.length ? ` · revision ${number(Math.max(...logs.map((log) => log.revision)))} · ${size(logs[0].size)}` : "";
-    setText(this.summary, members.length ? `${logs.length} of ${members.length} answer, quorum ${Math.floor(members.length / 2) + 1}${revision}` : "");
+    const listed = members.filter((row) => row.state !== "stopped").length; // the others were removed
+    setText(this.summary, listed ? `${logs.length} of ${listed} answer, quorum ${Math.floor(listed / 2) + 1}${revision}` : "");
     this.kill.hidden = !this.world.about.isOwner;
     this.kill.disabled = !this.leader?.pid || !this.world.isLive;
   }
@@ -73,7 +74,7 @@ export class Members {
     const { role, mark, index, lag, cells, signals } = tile.parts;
     const isWell = stateText(row) === "running";
     tile.dataset.state = !isWell ? "down" : row === this.leader ? "leader" : incident ? "hit" : "follower";
-    setText(role, !isWell ? stateText(row) : `${log?.learner ? "learner" : row.role}${log ? ` · term ${log.term}` : ""}`);
+    setText(role, !isWell ? stateWithTime(row, this.world) : `${log?.learner ? "learner" : row.role}${log ? ` · term ${log.term}` : ""}`);
     mark.hidden = !incident || !isWell;
     if (incident) setPill(mark, "bad", incident.cause);
     setText(index, log ? number(log.index) : "–");

@@ -2,7 +2,7 @@
 
 import { element, keyed, setPill, setText } from "../dom.js";
 import { duration, number, size } from "../format.js";
-import { newestIndex, stateText } from "../processes.js";
+import { newestIndex, stateWithTime } from "../processes.js";
 import { fillSignalButtons, signalButtons } from "../signals.js";
 
 // Columns marked `true` are left out on a narrow screen.
@@ -55,7 +55,7 @@ export class ProcessesView {
     keyed(this.store, members, (row) => row.name, (row) => this.#line(row, MEMBER, 1), (tr, row) => {
       const log = gauges[row.name]?.log;
       if (log && row.role) setPill(tr.cells[1].firstChild, ROLES[row.role] ?? "done", row.role);
-      else setPill(tr.cells[1].firstChild, "bad", row.state === "running" ? "does not answer" : row.state);
+      else setPill(tr.cells[1].firstChild, "bad", row.state === "running" ? "does not answer" : row.away ?? row.state);
       fill(tr, 2, log ? [log.term, number(log.index), Math.max(0, newest - log.index) || "–", number(log.applied), number(log.revision), size(log.size)] : Array(6).fill(""));
     });
   }
@@ -77,7 +77,7 @@ export class ProcessesView {
   #fillProcess(tr, row, gauges = {}) {
     const uptime = row.started ? duration(this.world.now() / 1000 - row.started) : "";
     setPill(tr.cells[1].firstChild, ROLES[row.role] ?? "done", row.role);
-    setPill(tr.cells[2].firstChild, row.silent ? "bad" : row.tone, stateText(row));
+    setPill(tr.cells[2].firstChild, row.silent ? "bad" : row.tone, stateWithTime(row, this.world));
     fill(tr, 3, [size(gauges.memory), gauges.cpu ? `${(gauges.cpu * 100).toFixed(0)} %` : "–", uptime, row.restarts || "–", row.lastExit || "–"]);
     tr.cells[7].dataset.tone = row.lastExit ? "bad" : "";
     fillSignalButtons(tr.lastChild.firstChild, row, this.world);

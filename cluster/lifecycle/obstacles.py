@@ -1,0 +1,61 @@
+"""Deals with what kills, pauses, deleted files and `etcdctl member` have put in the way of `balsa up`.
+
+The store's membership is repaired. A fault is left in force, since somebody has asked for it: the command fails if
+the cluster lacks a service because of it, and otherwise warns.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from cluster import health
+from cluster.cluster_spec import ClusterSpec
+from cluster.errors import NotRunning, Unavailable
+from cluster.health import absences
+from cluster.health.absences import Absence
+from cluster.home import Home
+from cluster.lifecycle import changes, crash_loop, membership, store_repair
+from cluster.lifecycle.changes import ChangeRequest
+from cluster.lifecycle.progress import Progress
+from cluster.state import intents
+
+_AWAITED_S = 15.0  # a fault that ends within this time is no reason to fail
+
+
+def repair_store(home: Home, spec: ClusterSpec, request: ChangeRequest, progress: Progress) -> ClusterSpec:
+    """Repair the members of the store that are to stay, and return the specification. Raises ClusterError."""
+    count, resize = changes.apply(spec, request).counts["stores"], intents.Resize.read(home)
+    if resize is not None and "stores" not in (*request.chosen, *request.reset):
+        count = resize.stores
+    with suppress(NotRunning):  # another command is starting the cluster
+        return store_repair.repair(home, spec, count, progress)
+    return spec
+
+
+def check_store(home: Home, spec: ClusterSpec) -> None:
+    """Raise Unavailable, with the remedy, if waiting gives the store no leader."""
+    with suppress(NotRunning):
+        if dead_end := membership.survey(home, spec).dead_end:
+            raise Unavailable(dead_end)
+
+
+def check_services(home: Home, spec: ClusterSpec) -> None:
+    """Raise Unavailable, with the remedy, if the cluster lacks a service that does not come back by waiting."""
+    rows = health.with_signals(crash_loop.rows(home))
+    if spec.other_servers():  # they may run all but this machine's nodes
+        rows = [row for row in rows if row["component"] == "node"]
+    lasting = [each for each in absences.find(rows) if _lasts(each)]
+    if missed := absences.unreplaced(rows, among=lasting):
+        raise Unavailable(health.diagnose(rows) or f"The cluster is not ready: {absences.describe(missed)}")
+
+
+def warn(home: Home, progress: Progress) -> None:
+    """Name the processes that stay away though the cluster is ready."""
+    for each in absences.find(health.with_signals(crash_loop.rows(home))):
+        if each.state != absences.DOWN:
+            progress.warn(absences.describe([each]))
+
+
+def _lasts(absence: Absence) -> bool:
+    ends_soon = absence.remaining_s is not None and absence.remaining_s <= _AWAITED_S
+    return absence.state != absences.DOWN and not ends_soon

@@ -1,0 +1,137 @@
+"""`balsa up --cluster-reset` on a single machine: make a new store from the newest data that is left.
+
+The revision is raised and the history dropped, so that every client lists again. No data is deleted. In `store/`:
+
+    store-N.rescued            a snapshot of a member that ran without its files
+    store-reset.part/          the new members, being written; the next attempt begins again
+    store-reset/               they are complete; the store does not start until all are in their places
+    store-N.before-reset-K     what was there before
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+
+from cluster import health, stop
+from cluster.cluster_spec import ClusterSpec
+from cluster.errors import ClusterError
+from cluster.health import absences
+from cluster.home import Home
+from cluster.lifecycle import membership
+from cluster.lifecycle.progress import Progress
+from cluster.state import spec_file
+from cluster.supervisor import store_members
+from component_base.program import durability
+from store.api import etcd_restore, recovery, snapshot_command, snapshot_file
+from store.api.machine import StoreMachine
+from store.mvcc.snapshot import Damaged
+from store.raft.errors import StorageError
+from store.raft.membership import Membership
+
+# This exceeds the revisions that the lost members can have written unseen by the others.
+REVISION_BUMP = 1_000_000_000
+_NEEDLESS = "--cluster-reset: the store has not lost its majority for good; nothing was changed"
+
+
+@dataclass(frozen=True, slots=True)
+class _Copy:
+    name: str
+    machine: StoreMachine
+    index: int = 0  # of its last log entry
+    has_wrong_urls: bool = False  # it lists a voter at a URL where no process of the cluster listens for it
+
+
+def reset(home: Home, spec: ClusterSpec, progress: Progress) -> None:
+    """Replace a store that cannot recover, and leave the cluster stopped. Raises ClusterError."""
+    if home.is_running():
+        if not membership.survey(home, spec).dead_end:
+            raise ClusterError(_NEEDLESS)
+        _rescue(home, spec)
+        with progress.during("stopping"):
+            stop.stop(home)
+    lock = home.take_lock()
+    try:
+        if not store_members.reset_directory(home).exists():
+            _build(home, spec, _newest_copy(home, spec, progress))
+        _install(home, spec, progress)
+    except (OSError, StorageError, Damaged, snapshot_file.BadSnapshot) as error:
+        raise ClusterError(f"cannot reset the store: {error}; see docs/guides/store-recovery.md") from error
+    finally:
+        os.close(lock)
+    progress.done("store reset")
+
+
+def _rescue(home: Home, spec: ClusterSpec) -> None:
+    """Save the data of the members that run without their files, since it ends with them. Raises ClusterError."""
+    rows = health.processes(home)
+    running = (row["name"] for row in health.store_rows(rows) if row["pid"])
+    wiped = [name for name in running if not store_members.has_data(home.stores / name)]
+    if away := absences.describe(each for each in absences.find(rows) if each.name in wiped):
+        raise ClusterError(f"--cluster-reset cannot save a member's data, and nothing was changed. {away}")
+    pki = home.pki
+    tls = (f"--cacert={pki}/store-ca.crt", f"--cert={pki}/store-client.crt", f"--key={pki}/store-client.key")
+    for name in wiped:
+        (home.stores / name).mkdir(
+            mode=0o700, parents=True, exist_ok=True
+        )  # for the member's temporary files
+        file, url = store_members.rescued(home, name), spec.store_members()[name]
+        if snapshot_command.main(["save", str(file), f"--endpoints={url}", *tls]):
+            raise ClusterError(
+                f"--cluster-reset cannot save the data of {name}, and nothing was changed. To go on without that "
+                f"data, type `balsa kill {name}` first"
+            )
+        durability.sync_directory(home.stores)
+
+
+def _newest_copy(home: Home, spec: ClusterSpec, progress: Progress) -> StoreMachine:
+    """Load the copy with the highest revision. Raises ClusterError if there is none, or no need for a reset."""
+    loss = store_members.loss(home, spec)
+    newest = max(_copies(home, spec), key=lambda it: (it.machine.store.revision, it.index), default=None)
+    if newest is None:
+        raise ClusterError(loss or _NEEDLESS)
+    if not (loss or newest.has_wrong_urls):
+        raise ClusterError(_NEEDLESS)
+    revision = newest.machine.store.revision
+    progress.say(
+        f"the new store has the data of {newest.name} at revision {revision}; any later write is lost"
+    )
+    return newest.machine
+
+
+def _copies(home: Home, spec: ClusterSpec) -> Iterator[_Copy]:
+    urls = membership.peer_urls(spec)
+    for name in urls:
+        if (file := store_members.rescued(home, name)).exists():
+            yield _Copy(name, snapshot_file.load(file))
+        if store_members.has_data(home.stores / name):
+            machine, status, _ = recovery.load(home.stores / name)
+            voters = (each for each in status.members if each.started and not each.is_learner)
+            has_wrong_urls = any(urls.get(each.name) not in each.peer_urls for each in voters)
+            yield _Copy(name, machine, status.applied_index, has_wrong_urls)
+
+
+def _build(home: Home, spec: ClusterSpec, machine: StoreMachine) -> None:
+    etcd_restore.bump_revision(machine, REVISION_BUMP)
+    peers = {name: [url] for name, url in membership.peer_urls(spec).items()}
+    ready = store_members.reset_directory(home)
+    shutil.rmtree(draft := ready.with_suffix(".part"), ignore_errors=True)
+    for name in peers:
+        snapshot_command.write_member(draft / name, machine, Membership.initial(peers, spec.store_token()))
+    durability.sync_directory(draft)
+    draft.rename(ready)
+    durability.sync_directory(home.stores)
+
+
+def _install(home: Home, spec: ClusterSpec, progress: Progress) -> None:
+    ready = store_members.reset_directory(home)
+    for new in sorted(ready.iterdir()):
+        for old in (home.stores / new.name, store_members.rescued(home, new.name)):
+            if kept := store_members.set_aside(old, "before-reset"):
+                progress.say(f"the previous data of {new.name} is kept in {kept}")
+        new.rename(home.stores / new.name)
+    spec_file.write(home, replace(spec, joining=[]))
+    durability.sync_directory(home.stores)
+    ready.rmdir()

@@ -1,0 +1,38 @@
+"""Which services the cluster lacks, because their processes are away. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+
+from cluster import health
+from cluster.health import absences
+from cluster.why.cause import Cause
+from cluster.why.world import of_absence
+
+_EFFECTS = {
+    "scheduler": "new pods get no node",
+    "controller-manager": "no workload is reconciled",
+    "cloud-controller-manager": "new load balancers get no address",
+    "ingress-controller": "no Ingress is served",
+    "node": "its node starts and stops no pods",
+    "registry": "no image can be pushed to it or pulled from it",
+}
+
+
+def explain(
+    rows: Sequence[health.Row], holders: Collection[str], elsewhere: Collection[str] = ()
+) -> tuple[list[Cause], list[str]]:
+    """Return a diagnosis for each absent process whose work nobody does, and a remark for each other one. `holders`
+    hold a leader's Lease, and other machines run the components `elsewhere`. The store has its own module."""
+    causes, remarks = [], []
+    missed = absences.unreplaced(rows, elsewhere)
+    for each in absences.find([row for row in rows if row["component"] != "store"]):
+        if each in missed:
+            fact = _EFFECTS.get(each.component, "no other process does its work")
+        elif each.name in holders:
+            fact = "it still holds the Lease, and a standby takes over when that ends"
+        else:
+            remarks.append(absences.describe([each]))
+            continue
+        causes.append(of_absence(each, fact))
+    return causes, remarks

@@ -1,0 +1,93 @@
+"""`up --cluster-reset` on the files of a stopped store of one machine."""
+
+import io
+from pathlib import Path
+
+import pytest
+
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.lifecycle import store_reset
+from cluster.lifecycle.membership import peer_urls
+from cluster.lifecycle.progress import Progress
+from cluster.lifecycle.store_reset import REVISION_BUMP
+from cluster.state import spec_file
+from cluster.supervisor import store_members
+from store.api import etcd_restore, recovery, snapshot_command
+from store.raft.membership import Membership
+
+
+class Stopped:
+    """A store of five members, of which the first have data at these revisions."""
+
+    def __init__(self, directory, *revisions, url=""):
+        self.home, self.spec = Home(directory), spec_file.create(stores=5)
+        self.home.create()
+        self.home.good_spec.touch()
+        peers = {name: [own] for name, own in peer_urls(self.spec).items()} | (
+            {"store-1": [url]} if url else {}
+        )
+        for name, revision in zip(peers, revisions, strict=False):
+            machine = etcd_restore.of_values({}, revision - 1)
+            snapshot_command.write_member(self.home.stores / name, machine, Membership.initial(peers, "t"))
+
+    def reset(self):
+        store_reset.reset(self.home, self.spec, Progress(io.StringIO(), 0))
+
+    def revisions(self, pattern="store-?"):
+        return [recovery.load(each)[0].store.revision for each in sorted(self.home.stores.glob(pattern))]
+
+
+@pytest.mark.parametrize(
+    ("revisions", "url"), [((7, 9), ""), ((9, 7), ""), ((7, 9, 8), "https://127.0.0.1:1")]
+)
+def test_all_members_get_the_newest_data_and_the_old_is_kept(tmp_path, revisions, url):
+    store = Stopped(tmp_path, *revisions, url=url)
+    store.reset()
+    assert store.revisions() == [9 + REVISION_BUMP] * 5
+    assert store.revisions("*.before-reset-1") == list(revisions)
+
+
+def test_data_that_was_saved_from_a_running_member_counts(tmp_path):
+    store, other = Stopped(tmp_path / "a"), Stopped(tmp_path / "b", 9)
+    store.home.stores.mkdir(exist_ok=True)
+    file = store_members.rescued(store.home, "store-3")
+    assert snapshot_command.main(["save", str(file), f"--data-dir={other.home.stores}/store-1"]) == 0
+    assert "--cluster-reset" in store_members.loss(store.home, store.spec)
+    store.reset()
+    assert (store.revisions(), file.exists()) == ([9 + REVISION_BUMP] * 5, False)
+
+
+@pytest.mark.parametrize(("revisions", "why"), [((7, 7, 7), "has not lost its majority"), ((), "is missing")])
+def test_a_reset_needs_a_reason_and_data(tmp_path, revisions, why):
+    store = Stopped(tmp_path, *revisions)
+    with pytest.raises(ClusterError, match=why):
+        store.reset()
+    assert store.revisions("*") == list(revisions)
+
+
+def test_a_damaged_copy_is_not_passed_over(tmp_path):
+    store = Stopped(tmp_path, 7, 9)
+    next(store.home.stores.glob("store-2/member/snap/*.snap")).write_bytes(b"?")
+    with pytest.raises(ClusterError, match="cannot reset the store"):
+        store.reset()
+    assert store.revisions("store-1*") == [7]
+
+
+@pytest.mark.parametrize("last", ["store-reset", "store-1", "store-2.before-reset-1", "store-5"])
+def test_an_interrupted_reset_keeps_the_store_stopped_until_it_is_repeated(tmp_path, monkeypatch, last):
+    store, rename = Stopped(tmp_path, 9, 7), Path.rename
+
+    def interrupt(path, target):
+        if target.name == last:
+            raise KeyboardInterrupt
+        return rename(path, target)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Path, "rename", interrupt)
+        with pytest.raises(KeyboardInterrupt):
+            store.reset()
+    assert "--cluster-reset" in store_members.loss(store.home, store.spec)
+    store.reset()
+    assert (store.revisions(), store.revisions("*.before-*")) == ([9 + REVISION_BUMP] * 5, [9, 7])
+    assert not store_members.loss(store.home, store.spec)
