@@ -38,6 +38,7 @@ class Cluster:
         self.on_container_start: Callable[[str, SandboxConfig], None] = lambda *_: None
         self._lifecycles: dict[str, Lifecycle] = {}
         self._away_s: dict[str, float] = {}  # for how long a process that was told to stop stays away
+        self._releasers: dict[str, Process] = {}  # the helper that gives back a dead candidate's Lease
         programs.adapt(self._make_member)
         nodes.adapt()
 
@@ -47,14 +48,18 @@ class Cluster:
     def start(self, name: str) -> None:
         if self.is_running(name):
             return
+        if helper := self._releasers.pop(name, None):
+            self.loop.kill(helper)
+            self.loop.network.disconnect(helper)
         before = self.processes.get(name)
+        as_standby = before is not None and self._has_standby(before)
         made = self.processes[name] = Process(name, self.loop.rng.choice(_CLOCK_RATES) if before else 1.0)
         made.skew_s = before.skew_s if before else 0.0
         self._lifecycles[name] = Lifecycle()
         if name in self.disks:
             self.disks[name].is_dead = False
         self.journal.note(f"{name} starts")
-        self.loop.create_task(self._live(made), context=made.context)
+        self.loop.create_task(self._live(made, as_standby), context=made.context)
 
     def stop(self, name: str, away_s: float) -> None:
         """Send SIGTERM to a process, and start it again some time after it has ended."""
@@ -62,14 +67,15 @@ class Cluster:
             self._away_s[name] = away_s
             self._lifecycles[name].stopping.set()
 
-    def kill(self, name: str, away_s: float, loses_power: bool = False) -> None:
-        """End a process at once, and with a loss of power also its containers and its unsynced writes."""
+    def kill(self, name: str, away_s: float, loses_power: bool = False, is_silent: bool = False) -> None:
+        """End a process at once, and with a loss of power also its containers and its unsynced writes. With
+        `is_silent` its peers do not notice, so they still serve what it has sent."""
         if not self.is_running(name):
             return
         victim = self.processes[name]
         self.journal.note(f"{name} {'loses power' if loses_power else 'ends'}")
         self.loop.kill(victim)
-        self.loop.network.disconnect(victim, away_s if loses_power else 0.0)
+        self.loop.network.disconnect(victim, away_s if loses_power or is_silent else 0.0)
         self._away_s.pop(name, None)
         if name in self.disks:
             self.disks[name].is_dead = True
@@ -78,18 +84,24 @@ class Cluster:
                 self.disks[name].power_lost()
         if name in self.runtimes and loses_power:
             self.runtimes[name].kill_sandbox()
+        if self._has_standby(victim) and not loses_power:
+            helper = self._releasers[name] = Process(f"releaser-of-{name}")
+            self.loop.create_task(programs.release_lease(name), context=helper.context)
         self.later(away_s, self.start, name)
+
+    def _has_standby(self, dead: Process) -> bool:
+        return any(self.is_running(each) for each in programs.CANDIDATES if each.startswith(dead.kind))
 
     def later(self, delay_s: float, callback, *args) -> None:
         self.loop.at(now.time_s + delay_s, USER.context, callback, *args)
 
-    async def _live(self, process: Process) -> None:
+    async def _live(self, process: Process, as_standby: bool) -> None:
         name = process.name
         try:
             if name in self.runtimes:
                 main = partial(nodes.run_agent, name, self.runtimes[name])
             else:
-                main = programs.main_of(name, self.member_names)
+                main = programs.main_of(name, self.member_names, as_standby)
             await main(self._lifecycles[name])
         except FatalError as error:
             if not any(each in str(error) for each in _HEALTHY_EXITS):

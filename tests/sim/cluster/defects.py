@@ -53,6 +53,10 @@ OF_CLUSTER = {
     "lease-is-taken-early": Defect(
         LeaderElector._saw, "min(now_s - self._looked_at_s, longest_s)", "longest_s"
     ),
+    "late-binding-is-applied": Defect(Objects._guarded_txn, "fencing.TOKEN.get()", "False"),
+    "release-hits-the-successor": Defect(
+        LeaderElector._try_release, "record.holder != self.identity", "False"
+    ),
     # The API server and a controller.
     "quota-is-not-charged": Defect(ResourceQuota._charge_with_retries, "request.dry_run", "True"),
     "eviction-is-not-counted": Defect(eviction._spend, "change, dry_run)", "change, True)"),

@@ -25,6 +25,7 @@ _DELAYS_S = (0.05, 0.3, 1.0, 2.5)
 _SLOW_DELAYS_S = (0.28, 0.35)  # the round trip is beyond the retry of a read, and within the election timeout
 _SKEWS_S = (-300.0, -20.0, -2.0, 2.0, 20.0, 300.0)
 _AIM_S = 5.0  # for how long an aimed crash waits for its moment
+_CROWDING_S = 1.0  # in which the user creates more pods than fit, and the scheduler places them
 _FOR_GOOD_S = 1e6
 _LEASES = "/apis/coordination.k8s.io/"
 
@@ -108,6 +109,13 @@ class Faults:
         self._fuses[name] = _Fuse(rng.randrange(8), rng.random() < 0.7, length_s)
         await asyncio.sleep(_AIM_S)
         self._fuses.pop(name, None)
+        await asyncio.sleep(length_s)
+
+    async def _handover_on_full_nodes(self, name: str, length_s: float, rng: random.Random) -> None:
+        """Kill a scheduler whose bindings are still on their way. They arrive around the takeover, or after it."""
+        late_s = rng.choice(_DELAYS_S)
+        self._cluster.later(_CROWDING_S, partial(self._cluster.kill, name, length_s, is_silent=True))
+        await self._hold_back([(name, each) for each in APISERVERS], _CROWDING_S + late_s)
         await asyncio.sleep(length_s)
 
     def _intercept_writes(self) -> None:

@@ -9,6 +9,7 @@ from tests.sim.cluster.programs import APISERVERS, CANDIDATES, MEMBERS, NODES
 
 SLOW_STORE = "slow-store"
 SLOW_STORE_S = 6.0
+HANDOVER = "handover-on-full-nodes"
 _CLUSTER_S, _ACTIONS, _PROBES, _FAULTS = 16.0, 11, 6, 6
 _STALLS = 4
 _STALLED = (*["leader-of-controller-manager"] * 5, "leader-of-scheduler", *APISERVERS[:2], NODES[0])
@@ -60,6 +61,8 @@ def of_cluster(seed: int) -> list[Step]:
         drawn.append((max(begin_s, rng.choice(moments) + rng.uniform(-0.3, 0.3)), *_fault(rng)))
     for at_s in rng.sample(moments, _STALLS):
         drawn.append((max(begin_s, at_s - 0.05), "stall", rng.choice(_STALLED), rng.choice(_LENGTHS_S)))
+    if rng.random() < 0.3:
+        drawn.append((rng.choice(moments), HANDOVER, "leader-of-scheduler", rng.choice(_LENGTHS_S)))
     return _numbered(drawn)
 
 

@@ -13,6 +13,8 @@ from types import SimpleNamespace
 from prometheus_client import REGISTRY
 
 from certs import tls
+from cluster.components import leased
+from cluster.supervisor import handover
 from component_base.program import overload
 from component_base.program.process import Lifecycle
 from component_base.transport import tls_layer
@@ -52,10 +54,10 @@ def url_of(name: str) -> str:
     return f"https://127.0.0.1:{_port(name)}"
 
 
-def main_of(name: str, members: list[str]) -> Main:
+def main_of(name: str, members: list[str], as_standby: bool = False) -> Main:
     """Return the entry point of a member, an API server, a scheduler or a controller manager."""
     kind = name.rpartition("-")[0]
-    kubeconfig = [f"--kubeconfig={PKI}/{kind}.kubeconfig", f"--leader-elect-identity={name}"]
+    kubeconfig = [*_candidate_flags(name), *([leased.AS_STANDBY] if as_standby else [])]
     match kind:
         case "store":
             main, args = store.serve, store_flags.parser().parse(_member_flags(name, members))
@@ -70,6 +72,15 @@ def main_of(name: str, members: list[str]) -> Main:
             flags = [*kubeconfig, f"--root-ca-file={PKI}/ca.crt"]
             main, args = controller_manager._main, controller_manager.parser().parse(flags)
     return lambda lifecycle: main(args, lifecycle)
+
+
+async def release_lease(name: str) -> None:
+    """Do the work of the supervisor's helper for a dead scheduler or controller manager."""
+    await handover.release(name.rpartition("-")[0], _candidate_flags(name))
+
+
+def _candidate_flags(name: str) -> list[str]:
+    return [f"--kubeconfig={PKI}/{name.rpartition('-')[0]}.kubeconfig", f"--leader-elect-identity={name}"]
 
 
 def store_context() -> ssl.SSLContext:

@@ -125,7 +125,10 @@ class WholeCluster(Simulation):
         await self._settle()
 
     async def _take(self, step: Step, rng: random.Random) -> None:
-        if step.target:
+        if step.kind == plan.HANDOVER:
+            await asyncio.gather(super()._take(step, rng), self._user.crowd())
+            await self._user.remove_crowd()
+        elif step.target:
             await super()._take(step, rng)
         elif probe := getattr(self._probes, step.kind.replace("-", "_"), None):
             await probe(step.number, rng)
@@ -137,6 +140,7 @@ class WholeCluster(Simulation):
         while stable_s <= _STABLE_S:
             await self._user.uncordon()
             await self._user.release_claims()
+            await self._user.remove_crowd()
             left = list(convergence.unfinished(self.history, self.cluster.runtimes))
             if left and stable_s == 0:
                 self.journal.trace(f"waits, since {left[0]}")

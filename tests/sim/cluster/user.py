@@ -25,6 +25,7 @@ from tests.sim.cluster.workloads import DOOMED, GUARDED, named
 FAILURES = (StatusError, ClientError)
 _MOST_WORKLOADS = 5  # their pods fit on the nodes, and those with devices get one
 _DRAIN_ROUNDS = 3
+_CROWD, _CROWD_PODS = "crowd", 27  # the nodes have room for 24
 
 
 class User:
@@ -49,6 +50,25 @@ class User:
             if node["spec"].get("unschedulable"):
                 with suppress(*FAILURES):
                     await self.client.patch(gvr.NODES, meta.name_of(node), {"spec": {"unschedulable": None}})
+
+    async def crowd(self) -> None:
+        """Create more pods than fit. They come in another order than a list has, so two schedulers choose
+        differently among them."""
+
+        async def create(number: int) -> None:
+            pod = workloads.template(_CROWD)
+            pod["metadata"]["name"] = f"{_CROWD}-{number:02}"
+            with suppress(*FAILURES):
+                await self.client.create(gvr.PODS, pod, "default")
+
+        await asyncio.gather(*map(create, reversed(range(_CROWD_PODS))))
+
+    async def remove_crowd(self) -> None:
+        """Delete the pods of `crowd`, those without a node first."""
+        for pod in sorted(self._history.list(gvr.PODS), key=lambda each: "nodeName" in each["spec"]):
+            if meta.name_of(pod).startswith(_CROWD) and not meta.is_deleting(pod):
+                with suppress(*FAILURES):
+                    await self.client.delete(gvr.PODS, meta.name_of(pod), "default")
 
     async def _create(self, number: int, rng: random.Random) -> None:
         if len(self._used) < _MOST_WORKLOADS:
