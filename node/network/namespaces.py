@@ -11,6 +11,8 @@ import asyncio
 import contextlib
 import json
 import os
+import select
+import signal
 import socket
 import threading
 from collections.abc import Callable, Iterator
@@ -28,6 +30,7 @@ T = TypeVar("T")
 MAX_VISITS = 8  # the most threads at a time
 LISTEN_BACKLOG = 1024
 HOLDER_TIMEOUT_S = 10.0
+_SILENCE_MS = 200
 
 
 def _visit(path: str, work: Callable[[], T]) -> T:
@@ -184,6 +187,7 @@ class HolderClient:
 
 def _call_holder(connection: socket.socket, request: dict[str, Any]) -> dict[str, Any]:
     connection.send(json.dumps(request).encode())
+    _resume_if_silent(connection)
     data = connection.recv(MAX_MESSAGE_BYTES)
     if not data:
         raise HolderGone("the holder of the cluster's namespaces has ended")
@@ -191,3 +195,12 @@ def _call_holder(connection: socket.socket, request: dict[str, Any]) -> dict[str
     if "error" in answer:
         raise NetworkError(answer["error"])
     return answer
+
+
+def _resume_if_silent(connection: socket.socket) -> None:
+    """Send SIGCONT to a holder that does not answer. Its callers block, and a restart would end every pod."""
+    answer = select.poll()
+    answer.register(connection, select.POLLIN)
+    if not answer.poll(_SILENCE_MS) and (pid := linux.peer_pid(connection)):  # 0 in another PID namespace
+        with contextlib.suppress(OSError):
+            os.kill(pid, signal.SIGCONT)

@@ -288,7 +288,7 @@ class Networks:
             assert holder._serve_one(theirs, self.holder)
 
         with ours, theirs:
-            yield SimpleNamespace(send=send, recv=ours.recv, getsockopt=ours.getsockopt)
+            yield SimpleNamespace(send=send, recv=ours.recv, fileno=ours.fileno, getsockopt=ours.getsockopt)
 
 
 @pytest.fixture

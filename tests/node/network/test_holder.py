@@ -47,6 +47,7 @@ def test_a_holder_answers_until_it_is_ended_and_has_no_second(
                 stranger.connect(holder.SOCKET_NAME)
                 stranger.send(b"{")
                 assert stranger.recv(9) == b""
+            first.send_signal(signal.SIGSTOP)  # its client resumes it
             assert (client.pid, client.list()) == (first.pid, {})
             assert {each.stat().st_mode & 0o777 for each in tmp_path.iterdir()} == {0o600}
             assert len(set(resource.prlimit(first.pid, resource.RLIMIT_NOFILE))) == 1
