@@ -147,7 +147,8 @@ class ReplaceableSupervisor(Supervisor):
             afterwards()
 
     def _status(self) -> control.Status:
-        return {**super()._status(), "standby_pid": self._standby.pid}
+        helpers = {each.process.name: each.pid for each in self.helpers}
+        return {**super()._status(), "standby_pid": self._standby.pid, "helper_pids": helpers}
 
     def _handle_fault_request(self, request: control.Inject) -> dict[str, Any]:
         """Inject a fault into the requested processes, which may include the supervisor itself if the fault
