@@ -45,6 +45,7 @@ GROUPS = (
     Group("others", INTEGRATION, "", ""),
     Group("conformance", E2E, "conformance/", "control_plane/ node/"),
     Group("servers", E2E, _e2e("high_availability"), f"cluster/machines/ node/machine/ {_LIFECYCLE}"),
+    Group("kills", E2E, _e2e("kill_matrix"), "cluster/supervisor/ cluster/health/ cluster/chaos/ node/dns/"),
     Group("killed-commands", E2E, _e2e("killed_commands"), f"cluster/machines/ cluster/saved/ {_LIFECYCLE}"),
     Group(
         "machines",

@@ -1,0 +1,50 @@
+"""Every kind of process is killed, held down and paused, alone and in ordered pairs, beside a client.
+
+BALSA_TEST_KILLS chooses the cases in place of the sample: `singles`, `pairs`, `all`, or patterns such as
+`pause-agent+*`. With `-s`, each prints what the client saw beside what the commands said.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Callable, Iterator
+from contextlib import AsyncExitStack
+
+import pytest
+
+from tests import kubectl, leftovers
+from tests.e2e.conftest import Cluster
+from tests.failover import matrix, verdict
+from tests.failover.stage import Stage
+
+pytestmark = [pytest.mark.core, pytest.mark.timeout(300)]
+Play = Callable[[matrix.Case], verdict.Record]
+
+
+@pytest.fixture(scope="module")
+def play(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Play]:
+    kubectl.newest()
+    cluster, running = Cluster(tmp_path_factory.mktemp("kills") / "home"), AsyncExitStack()
+    try:
+        cluster.balsa("up", "--apiservers=2")
+        if cluster.status()["network"] != "netns":
+            pytest.skip("network namespaces are not available")
+        stage = Stage(cluster)
+        with asyncio.Runner() as runner:
+            runner.run(running.enter_async_context(stage.running()))
+            yield lambda case: runner.run(stage.play(case))
+            runner.run(running.aclose())
+    finally:
+        cluster.balsa("down", check=False)
+    assert leftovers.of_cluster(cluster.home) == []
+
+
+@pytest.mark.parametrize(
+    "case", matrix.cases(os.environ.get("BALSA_TEST_KILLS") or matrix.SAMPLE), ids=matrix.name_of
+)
+def test_clients_notice_what_the_guide_and_the_commands_say(play: Play, case: matrix.Case) -> None:
+    record = play(case)
+    faults = verdict.faults(record)
+    print("", verdict.summary(record), *(f"  ✗ {each}" for each in faults), sep="\n")
+    assert not faults, "\n".join([*faults, *record.explained.values()])

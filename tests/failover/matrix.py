@@ -1,0 +1,165 @@
+"""The matrix of kills: the kinds of process, what is done to them, and what a client may notice. Pure.
+
+The table in docs/guides/restarts.md says the same, which test_matrix.py checks.
+"""
+
+from __future__ import annotations
+
+import itertools
+import random
+from collections.abc import Sequence
+from dataclasses import dataclass
+from fnmatch import fnmatch
+from typing import NamedTuple
+
+KILL, HOLD, PAUSE = ACTIONS = ("kill", "hold", "pause")
+STORE, API, KUBECTL = "store writes", "the API", "kubectl"
+SCHEDULING, RECONCILING, STARTING, BALANCERS = (
+    "scheduling",
+    "reconciling",
+    "starting pods",
+    "new load balancers",
+)
+BY_NAME, EGRESS, NODE_PORT, INGRESS = "Services by name", "egress", "NodePorts", "Ingresses"
+WORK = (SCHEDULING, RECONCILING, STARTING, BALANCERS)
+THROUGH_API = (API, KUBECTL, *WORK)
+SERVICES = (STORE, *THROUGH_API, BY_NAME, EGRESS, NODE_PORT, INGRESS)
+
+LIMIT_S = 15.0  # for any request or command
+LEASE_S = 15.0
+NO_MAJORITY = "no majority of its members has answered"
+_BROKEN = "Disconnected|reset|Broken pipe|EOF|connection lost|not completed"
+_NO_LEADER = "etcdserver: (no leader|leader changed|request timed out)"
+
+
+@dataclass(frozen=True)
+class Kind:
+    """A kind of process. `title` is its row in the guide."""
+
+    name: str
+    title: str
+    component: str = ""  # empty for those that `balsa status` has no row for
+    gives: tuple[str, ...] = ()  # these stop while more than `spare` of the component are away
+    spare: int = 0
+    connections: tuple[str, ...] = ()  # those of these services break at its death, and wait in its pause
+    has_lease: bool = False
+    count: int = 1  # how many processes are struck
+
+
+_MEMBER = {"component": "store", "gives": (STORE, *THROUGH_API), "spare": 1, "connections": (STORE,)}
+KINDS = (
+    Kind("store_leader", "a member of the store", **_MEMBER),
+    Kind("store_follower", "a member of the store", **_MEMBER),
+    Kind("store_majority", "a majority of the store", **_MEMBER, count=2),
+    _API_SERVER := Kind("apiserver", "an API server", "apiserver", THROUGH_API, 1, THROUGH_API),
+    Kind("scheduler", "a scheduler", "scheduler", (SCHEDULING,), 1, has_lease=True),
+    Kind("controllers", "a controller manager", "controller-manager", (RECONCILING,), 1, has_lease=True),
+    Kind("cloud", "the cloud controller manager", "cloud-controller-manager", (BALANCERS,)),
+    Kind("agent", "a node's agent", "node", (STARTING, EGRESS), 0, (EGRESS, NODE_PORT)),
+    Kind("ingress", "the ingress controller", "ingress-controller", (INGRESS,), 0, (INGRESS,)),
+    Kind("supervisor", "the supervisor, or its standby"),
+    Kind("supervisor_standby", "the supervisor, or its standby"),
+    DNS_STANDBY := Kind("dns_standby", "`dns-standby`"),
+    NETNS := Kind("netns", "`balsa-netns`, which holds the network namespaces"),
+)
+
+
+class Strike(NamedTuple):
+    action: str
+    kind: Kind
+
+    def __str__(self) -> str:
+        return f"{self.action}-{self.kind.name}"
+
+
+Case = tuple[Strike, ...]
+SAMPLE = "kill-store_leader pause-store_majority hold-scheduler+kill-apiserver hold-agent+kill-supervisor"
+
+
+def name_of(case: Case) -> str:
+    return "+".join(map(str, case))
+
+
+def cases(wanted: str) -> list[Case]:
+    """Select cases by `singles`, `pairs`, `all` or patterns of names. Any run of the pairs is a fair sample."""
+    strikes = [
+        Strike(action, kind) for kind in KINDS for action in ACTIONS if kind.component or action != HOLD
+    ]
+    singles = [(each,) for each in strikes]
+    pairs = [each for each in itertools.product(strikes, repeat=2) if _is_possible(*each)]
+    random.Random(0).shuffle(pairs)
+    groups, found = {"singles": singles, "pairs": pairs, "all": [*singles, *pairs]}, []
+    for word in wanted.split():
+        if not (more := groups.get(word) or [each for each in groups["all"] if fnmatch(name_of(each), word)]):
+            raise ValueError(f"no case is called {word!r}; examples: {SAMPLE}")
+        found += more
+    return list(dict.fromkeys(found))
+
+
+def _is_possible(first: Strike, second: Strike) -> bool:
+    """Tell whether the first strike leaves processes for the second."""
+    has_more = first.kind.name not in ("store_majority", "cloud", "ingress")
+    return first.action == KILL or first.kind != second.kind or has_more
+
+
+def stopped(case: Sequence[Strike]) -> set[str]:
+    """Return the services that give nothing until the processes are resumed."""
+    return _lacking([each.kind for each in case if each.action != KILL])
+
+
+def _lacking(away: Sequence[Kind]) -> set[str]:
+    return {
+        service
+        for kind in away
+        if sum(each.count for each in away if each.component == kind.component) > kind.spare
+        for service in kind.gives
+    }
+
+
+def in_doubt(case: Case) -> set[str]:
+    """Return the services that may stop too, depending on the moment."""
+    kinds, found = [each.kind for each in case], set[str]()
+    if Strike(PAUSE, _API_SERVER) in case:  # a component may be connected to it
+        found |= set(WORK)
+    if DNS_STANDBY in kinds and EGRESS in stopped(case):
+        found.add(BY_NAME)
+    if Strike(KILL, NETNS) in case and (found | stopped(case)) & {
+        API,
+        STARTING,
+    }:  # the pods cannot start again
+        found |= {BY_NAME, EGRESS, NODE_PORT, INGRESS}
+    if API in stopped(case):  # a restarted process needs the API
+        found |= {service for kind in kinds for service in kind.connections}
+    return found - stopped(case) - {STORE}
+
+
+def may_wait(case: Case) -> set[str]:
+    """Return the services of which a request may last until the processes are resumed."""
+    waiting = stopped(case) | in_doubt(case)
+    if STORE in waiting and API not in stopped([each for each in case if each.kind.component != "store"]):
+        waiting -= {API, KUBECTL}  # an API server says what is wrong
+    return waiting | {service for each in case if each.action == PAUSE for service in each.kind.connections}
+
+
+def limit_s(case: Case, service: str) -> float:
+    """Return how long a request may take, beyond the wait that `may_wait` allows."""
+    keeps_lease = any(
+        each.action == PAUSE and each.kind.has_lease and service in each.kind.gives for each in case
+    )
+    return LIMIT_S + LEASE_S * keeps_lease
+
+
+def causes(case: Case, service: str) -> list[str]:
+    """List patterns for the errors that a service may give. Each names what has happened."""
+    found = [_BROKEN for each in case if service in each.kind.connections]
+    if service == STORE and found:
+        found += [_NO_LEADER, "Connect call failed"]
+    if STORE in _lacking([each.kind for each in case]) and service in THROUGH_API:
+        found += [NO_MAJORITY, "the store is not available"]
+    if Strike(PAUSE, _API_SERVER) in case and service in THROUGH_API:
+        found.append("timeout")
+    if service == BY_NAME and service in in_doubt(case):
+        found.append("name resolution")
+    if Strike(KILL, NETNS) in case and service != STORE:
+        found.append(f"{_BROKEN}|refused|Connect call failed|No route|^50[234]")
+    return found
