@@ -14,9 +14,8 @@ import asyncio
 import importlib
 import signal
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any
 
 from certs.kubeconfig import KubeConfig
 from cluster.components import COMPONENTS, cloud_controller_manager, leased
@@ -30,10 +29,10 @@ from component_base.program import logs
 log = logs.get("supervisor")
 
 
+@dataclass
 class HandingOverSupervisor(StoppingSupervisor):
-    def __init__(self, *args: Any, **fields: Any) -> None:
-        super().__init__(*args, **fields)
-        self._releasers: dict[str, Child | None] = {}  # the helper of each candidate that is down
+    # The helper of each candidate that is down.
+    _releasers: dict[str, Child | None] = field(init=False, default_factory=dict)
 
     def _start_due(self) -> None:
         super()._start_due()
