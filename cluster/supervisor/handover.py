@@ -14,7 +14,7 @@ import asyncio
 import importlib
 import signal
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from functools import partial
 
 from certs.kubeconfig import KubeConfig
@@ -29,11 +29,7 @@ from component_base.program import logs
 log = logs.get("supervisor")
 
 
-@dataclass
 class HandingOverSupervisor(StoppingSupervisor):
-    # The helper of each candidate that is down.
-    _releasers: dict[str, Child | None] = field(init=False, default_factory=dict)
-
     def _start_due(self) -> None:
         super()._start_due()
         for name, child in self.children.items():

@@ -71,6 +71,7 @@ class RestartingSupervisor:
     # This recreates a lost network, and returns whether it did.
     repair_network: Callable[[], bool] = lambda: False
     helpers: list[Child] = field(default_factory=list)  # they are not restarted
+    _releasers: dict[str, Child | None] = field(init=False, default_factory=dict)  # see handover.py
     _watchdog: Watchdog = field(init=False, default_factory=Watchdog)
     _freezers: list[int] = field(init=False, default_factory=list)  # pidfds of commands that stop processes
     _spare: reserves.SpareDescriptors = field(init=False, default_factory=reserves.SpareDescriptors)
