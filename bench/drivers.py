@@ -48,6 +48,11 @@ DRIVERS = {  # name: module or module:function, and what it measures
         "bench.failover.table",
         "what plain clients feel of every single fault, beside kube-apiserver and etcd from the PATH",
     ),
+    "handover": (
+        "bench.cluster.handover:run",
+        "from the kill of a leading scheduler or controller manager to its successor's work, beside Kubernetes",
+    ),
+    "handover-large": ("bench.cluster.handover:run_large", "the same among 6,000 pods"),
     "store": (
         "bench.store.go_client:run_requests",
         "puts, reads and watches by etcd's Go client, beside etcd 3.7; it needs Go, as do the next two",

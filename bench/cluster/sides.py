@@ -18,8 +18,7 @@ from cluster.home import Home
 from cluster.state import spec_file
 
 KUBERNETES_PROGRAMS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler")
-# A component that loses its lease on a busy machine exits, and nothing here would start it again.
-_ALONE = ("--kube-api-qps=5000", "--kube-api-burst=5000", "--leader-elect=false")
+_UNLIMITED = ("--kube-api-qps=5000", "--kube-api-burst=5000")
 
 
 @dataclass(frozen=True)
@@ -46,7 +45,7 @@ def kubernetes(code: Code, nodes: int) -> Iterator[Cluster]:
 
 
 @contextmanager
-def kubernetes_in(home: Home, code: Code, nodes: int) -> Iterator[Cluster]:
+def kubernetes_in(home: Home, code: Code, nodes: int, elects: bool = False) -> Iterator[Cluster]:
     """Start a new Kubernetes. The first in a directory leaves its certificates and ports there for the next."""
     if spec_file.load(home) is None:
         code.balsa(home, "up", "--stores=1", "--nodes=0", "--hollow-nodes=1")
@@ -56,7 +55,7 @@ def kubernetes_in(home: Home, code: Code, nodes: int) -> Iterator[Cluster]:
         spec, hollow, began_s = spec_file.load(home), hollow_node.PROCESS, time.monotonic()
         assert spec is not None
         pids = servers.start_servers(stack, home, spec)
-        pids |= {command[0]: servers.start(stack, command) for command in _controllers(home)}
+        pids |= {command[0]: servers.start(stack, command) for command in controllers(home, elects)}
         if nodes:
             pids[hollow] = servers.start(stack, _hollow_nodes(code, home, nodes, spec.ports[hollow]))
             servers.wait_ready(home, spec, hollow)
@@ -64,14 +63,16 @@ def kubernetes_in(home: Home, code: Code, nodes: int) -> Iterator[Cluster]:
         yield Cluster(home, lambda: pids, time.monotonic() - began_s)
 
 
-def _controllers(home: Home) -> Iterator[list[str]]:
-    pki = home.pki
+def controllers(home: Home, elects: bool) -> Iterator[list[str]]:
+    """Yield the commands of kube-controller-manager and kube-scheduler. With `elects`, one that loses its lease on
+    a busy machine exits, and nothing here starts it again."""
+    pki, shared = home.pki, (*_UNLIMITED, f"--leader-elect={str(elects).lower()}")
     yield [
-        *("kube-controller-manager", f"--kubeconfig={pki}/controller-manager.kubeconfig", *_ALONE),
+        *("kube-controller-manager", f"--kubeconfig={pki}/controller-manager.kubeconfig", *shared),
         *("--secure-port=0", "--use-service-account-credentials", f"--root-ca-file={pki}/ca.crt"),
         *(f"--service-account-private-key-file={pki}/sa.key", f"--flex-volume-plugin-dir={home.root}/flex"),
     ]
-    yield ["kube-scheduler", f"--kubeconfig={pki}/scheduler.kubeconfig", "--secure-port=0", *_ALONE]
+    yield ["kube-scheduler", f"--kubeconfig={pki}/scheduler.kubeconfig", "--secure-port=0", *shared]
 
 
 def _hollow_nodes(code: Code, home: Home, count: int, port: int) -> list[str]:

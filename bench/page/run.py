@@ -34,6 +34,8 @@ _DRIVERS: dict[str, tuple[str, dict[str, str]]] = {
     "commands": ("commands", {}),
     "real-pods": ("pods", {}),
     "faults": ("failover", {"BENCH_TRIES": "3", "BENCH_FAULTS": ""}),
+    "handover": ("handover", {}),
+    "handover-large": ("handover-large", {}),
     "store": ("store", {}),
     "dns": ("dns", {}),
     "services": ("services", {}),

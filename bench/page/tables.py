@@ -22,6 +22,7 @@ _GROUPS = ("pods", "others", "requests")
 # The parts that fill each block, unless it is one of the loads.
 _FILLED_BY = {
     **{each: (each,) for each in ("cores", "store", "faults", "growth")},
+    "handover": ("handover", "handover-large"),
     "cluster": ("start", "commands", "real-pods", "envtest"),
     "network": ("dns", "services", "egress", "ingress"),
 }
@@ -50,6 +51,7 @@ def blocks(saved: Saved) -> dict[str, str]:
         "requests": _requests(requests),
         "store": _store(drivers.get("store", {})),
         "faults": _faults(drivers.get("faults", {})),
+        "handover": _handover([drivers[each] for each in _FILLED_BY["handover"] if each in drivers]),
         "cluster": _listed(
             drivers, {"start": _start, "commands": _commands, "real-pods": _real_pods, "envtest": _envtest}
         ),
@@ -286,8 +288,25 @@ def _faults(figures: Figures) -> str:
     cells = (
         (name, f"{row['requests']:,}", *outcome(row), *outcome(figures["Kubernetes"].get(name)))
         for name, row in figures.get("Balsa", {}).items()
+        if not name.startswith("kill the leading ")  # these clients need none of them; see `_handover`
     )
     return _table(("fault", "requests", "failed", "pause, s", "Kubernetes: failed", "its pause, s"), cells)
+
+
+def _handover(runs: Sequence[Figures]) -> str:
+    def row(run: Figures, component: str) -> Cells:
+        sides = run["Balsa"], run["Kubernetes"]
+        ours, theirs = (each[component] for each in sides)
+        return (
+            component + (f", among {run['pods']:,} pods" if run["pods"] else ""),
+            str(ours["n"]),
+            *(f"{_number(ours[each])} / {_number(theirs[each])}" for each in ("p50", "max")),
+            _gain(theirs["p50"] / ours["p50"]),
+            " / ".join(f"{each['load average']['p50']:.1f}" for each in sides),
+        )
+
+    header = ("killed leader", "kills", "median, s", "worst, s", "× as fast", "load average")
+    return _table(header, (row(run, each) for run in runs for each in ("scheduler", "controller-manager")))
 
 
 def _growth(figures: Figures) -> str:

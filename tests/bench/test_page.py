@@ -115,6 +115,16 @@ def test_a_run_of_some_parts_names_its_commit_and_leaves_the_other_tables() -> N
     assert "| puts | 3.0 | 2.0 | 1.50 | 1.40, 1.60 |\n\nThis is of commit abc1234, on Some CPU" in rewritten
 
 
+def test_a_handover_is_shown_beside_that_of_kubernetes() -> None:
+    def side(seconds: float) -> dict:
+        taken = {"n": 3, "p50": seconds, "max": seconds + 1}
+        return {"scheduler": taken, "controller-manager": taken, "load average": {"p50": 1}}
+
+    drivers = {"handover-large": {"pods": 6000, "Balsa": side(2), "Kubernetes": side(16)}}
+    found = tables.blocks({"stamp": STAMP, "rounds": {}, "drivers": drivers})["handover"]
+    assert "| scheduler, among 6,000 pods | 3 | 2.0 / 16.0 | 3.0 / 17.0 | 8.00 | 1.0 / 1.0 |" in found
+
+
 def test_the_page_names_the_build_of_python() -> None:
     assert "Python 3.11.2 (the package of Some Linux)" in blocks()["stamp"]
 
