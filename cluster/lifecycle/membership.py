@@ -52,6 +52,11 @@ class Survey:
     mismatches: tuple[Mismatch, ...] = ()
     unlisted: tuple[str, ...] = ()  # they run, and are about to join or to learn of their removal
     dead_end: str = ""  # why neither waiting nor a plain `balsa up` helps, with the remedy
+    stalled: str = ""  # why there is no majority until a fault ends, though enough members run
+
+    @property
+    def trouble(self) -> str:
+        return self.dead_end or self.stalled
 
 
 def survey(home: Home, spec: ClusterSpec) -> Survey:
@@ -85,8 +90,8 @@ def naming_dead_end(home: Home) -> Iterator[None]:
             raise NotRunning(f"no cluster is running in {home.root}, and none can start: {loss}") from error
         raise
     except Unavailable as error:
-        if (spec := spec_file.load(home)) and (dead_end := survey(home, spec).dead_end):
-            raise Unavailable(dead_end) from error
+        if (spec := spec_file.load(home)) and (trouble := survey(home, spec).trouble):
+            raise Unavailable(trouble) from error
         raise
 
 
@@ -116,10 +121,22 @@ def _look(home: Home, spec: ClusterSpec) -> tuple[Survey, bool]:
     is_complete = statuses.keys() | removed.keys() >= urls.keys()
     causes = [each for each in mismatches if each.kind in (Kind.MISADDRESSED, Kind.FOREIGN)]
     if not (is_complete and causes):
-        return Survey(mismatches=mismatches), True
+        empty = [it for it in urls if it not in statuses and not store_members.has_data(home.stores / it)]
+        return Survey(mismatches=mismatches, stalled=_stalled(len(urls), away, empty)), True
     named = "; ".join(f"{each.name} {each.says}" for each in causes)
     text = f"the store elects no leader, and so cannot change its members: {named}. {store_members.RESET}"
     return Survey(dead_end=text), False
+
+
+def _stalled(count: int, away: Sequence[absences.Absence], empty: Sequence[str]) -> str:
+    """Say so if the members without data cannot rejoin until others are back, or else return "". Pure."""
+    removed = {each.name for each in away if each.state == absences.REMOVED}
+    held = [each for each in away if each.state not in (absences.DOWN, absences.REMOVED)]
+    waiting = sorted(set(empty) - removed - {each.name for each in held})
+    if not (held and waiting) or 2 * (len(held) + len(waiting)) < count - len(removed):
+        return ""
+    cause = f"the data of {' and '.join(waiting)} is missing, and only a majority can replace it"
+    return f"The store has no majority: {cause}. {absences.describe(held)}"
 
 
 def _compare(

@@ -35,8 +35,8 @@ def repair_store(home: Home, spec: ClusterSpec, request: ChangeRequest, progress
 def check_store(home: Home, spec: ClusterSpec) -> None:
     """Raise Unavailable, with the remedy, if waiting gives the store no leader."""
     with suppress(NotRunning):
-        if dead_end := membership.survey(home, spec).dead_end:
-            raise Unavailable(dead_end)
+        if trouble := membership.survey(home, spec).trouble:
+            raise Unavailable(trouble)
 
 
 def check_services(home: Home, spec: ClusterSpec) -> None:

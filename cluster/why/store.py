@@ -19,6 +19,8 @@ def explain(rows: Sequence[health.Row], statuses: _Statuses, survey: Survey | No
     survey = survey or Survey()
     if survey.dead_end:
         return Cause("the store", "does not recover by itself", (survey.dead_end,))
+    if survey.stalled:
+        return Cause("the store", "does not work", (survey.stalled,))
     members, own = health.store_rows(rows), [row for row in rows if row["component"] == "store"]
     away = {each.name: each for each in absences.find(own)}
     wrong = [each for each in survey.mismatches if each.kind is not Kind.REMOVED]

@@ -125,6 +125,15 @@ def test_a_member_without_files_is_replaced_only_while_the_others_are_a_majority
     assert store.row("store-2")["pid"] != pid
 
 
+def test_a_member_without_data_cannot_rejoin_while_another_is_paused(store):
+    store.leader, store.processes["store-2"].is_ready = "", False
+    shutil.rmtree(store.home.stores / "store-2")
+    store.balsa("pause store-3")
+    for output in map(store.balsa, ("status", "why", "up")):
+        assert "the data of store-2 is missing" in output
+        assert commands_in(output) == ["resume store"]
+
+
 def test_a_removed_member_does_not_count_for_the_majority_of_the_data(store):
     remove(store, "store-2")
     shutil.rmtree(store.home.stores / "store-3")
