@@ -7,10 +7,10 @@ export function stateText(row) {
   return row.faults ? `faulty (${row.faults})` : row.silent ? "silent" : "running";
 }
 
-/** The same, with the time for which it stays away, if an end is set. */
-export function stateWithTime(row, world) {
+/** For how long a process stays away; empty if no end is set. */
+export function timeLeft(row, world) {
   const left = row.away && world.rows("gauges").get("machine")?.[row.name]?.left;
-  return left ? `${stateText(row)}, ${left} left` : stateText(row);
+  return left ? `${left} left` : "";
 }
 
 /** How far the store's log has come: as far as the leader's. Members are asked a moment apart, so a follower may seem ahead. */

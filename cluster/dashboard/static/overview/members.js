@@ -4,7 +4,7 @@ import { element, keyed, setPill, setText } from "../dom.js";
 import { number, size, sortable } from "../format.js";
 import { icon } from "../icons.js";
 import { freshIncidents } from "../news.js";
-import { newestIndex, stateText, stateWithTime } from "../processes.js";
+import { newestIndex, stateText, timeLeft } from "../processes.js";
 import { fillSignalButtons, signal, signalButtons } from "../signals.js";
 
 const LOG_CELLS = 16; // the newest entries of the leader's log
@@ -74,11 +74,11 @@ export class Members {
     const { role, mark, index, lag, cells, signals } = tile.parts;
     const isWell = stateText(row) === "running";
     tile.dataset.state = !isWell ? "down" : row === this.leader ? "leader" : incident ? "hit" : "follower";
-    setText(role, !isWell ? stateWithTime(row, this.world) : `${log?.learner ? "learner" : row.role}${log ? ` · term ${log.term}` : ""}`);
+    setText(role, !isWell ? stateText(row) : `${log?.learner ? "learner" : row.role}${log ? ` · term ${log.term}` : ""}`);
     mark.hidden = !incident || !isWell;
     if (incident) setPill(mark, "bad", incident.cause);
     setText(index, log ? number(log.index) : "–");
-    setText(lag, !log ? "no answer" : newest > log.index ? `${number(newest - log.index)} behind` : "up to date");
+    setText(lag, !log ? timeLeft(row, this.world) || "no answer" : newest > log.index ? `${number(newest - log.index)} behind` : "up to date");
     [...cells.children].forEach((cell, at) => {
       const entry = newest - LOG_CELLS + 1 + at;
       cell.className = !log || entry > log.index ? "" : entry > log.applied ? "held" : "applied";

@@ -2,7 +2,7 @@
 
 import { element, keyed, setPill, setText } from "../dom.js";
 import { duration, number, size } from "../format.js";
-import { newestIndex, stateWithTime } from "../processes.js";
+import { newestIndex, stateText, timeLeft } from "../processes.js";
 import { fillSignalButtons, signalButtons } from "../signals.js";
 
 // Columns marked `true` are left out on a narrow screen.
@@ -77,7 +77,7 @@ export class ProcessesView {
   #fillProcess(tr, row, gauges = {}) {
     const uptime = row.started ? duration(this.world.now() / 1000 - row.started) : "";
     setPill(tr.cells[1].firstChild, ROLES[row.role] ?? "done", row.role);
-    setPill(tr.cells[2].firstChild, row.silent ? "bad" : row.tone, stateWithTime(row, this.world));
+    setPill(tr.cells[2].firstChild, row.silent ? "bad" : row.tone, [stateText(row), timeLeft(row, this.world)].filter(Boolean).join(", "));
     fill(tr, 3, [size(gauges.memory), gauges.cpu ? `${(gauges.cpu * 100).toFixed(0)} %` : "–", uptime, row.restarts || "–", row.lastExit || "–"]);
     tr.cells[7].dataset.tone = row.lastExit ? "bad" : "";
     fillSignalButtons(tr.lastChild.firstChild, row, this.world);
