@@ -51,7 +51,7 @@ def run(args: Namespace) -> int:
         with membership.naming_dead_end(home):
             leading, displaced, problem = _ask(home, spec)
         store = membership.survey(home, spec)
-        problem = store.trouble or problem
+        problem = store.problem or problem
         servers = machine_status.survey(ClusterClient(home, spec)) if spec.role.is_server else []
         if spec.listen:
             displaced.append(f"other machines reach the cluster at {spec.listen}")

@@ -55,7 +55,7 @@ class Survey:
     stalled: str = ""  # why there is no majority until a fault ends, though enough members run
 
     @property
-    def trouble(self) -> str:
+    def problem(self) -> str:
         return self.dead_end or self.stalled
 
 
@@ -90,8 +90,8 @@ def naming_dead_end(home: Home) -> Iterator[None]:
             raise NotRunning(f"no cluster is running in {home.root}, and none can start: {loss}") from error
         raise
     except Unavailable as error:
-        if (spec := spec_file.load(home)) and (trouble := survey(home, spec).trouble):
-            raise Unavailable(trouble) from error
+        if (spec := spec_file.load(home)) and (problem := survey(home, spec).problem):
+            raise Unavailable(problem) from error
         raise
 
 

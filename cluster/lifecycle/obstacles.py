@@ -35,8 +35,8 @@ def repair_store(home: Home, spec: ClusterSpec, request: ChangeRequest, progress
 def check_store(home: Home, spec: ClusterSpec) -> None:
     """Raise Unavailable, with the remedy, if waiting gives the store no leader."""
     with suppress(NotRunning):
-        if trouble := membership.survey(home, spec).trouble:
-            raise Unavailable(trouble)
+        if problem := membership.survey(home, spec).problem:
+            raise Unavailable(problem)
 
 
 def check_services(home: Home, spec: ClusterSpec) -> None:
