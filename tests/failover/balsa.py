@@ -98,6 +98,10 @@ class Balsa:
             "renew the certificates": self._renew,
         }
 
+    def unwell(self) -> str:
+        """Say which process is not at work, or return ""."""
+        return steady.unwell(self._client, [row["name"] for row in self._status()["processes"]])
+
     def _nothing(self, begins: Begins) -> None:
         begins()
         time.sleep(KILLED_S)

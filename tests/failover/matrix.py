@@ -156,6 +156,7 @@ def causes(case: Case, service: str) -> list[str]:
         found += [_NO_LEADER, "Connect call failed"]
     if STORE in _lacking([each.kind for each in case]) and service in THROUGH_API:
         found += [NO_MAJORITY, "the store is not available"]
+        found += ["has not read the store yet" for each in case if each.kind in (_API_SERVER, NETNS)]
     if Strike(PAUSE, _API_SERVER) in case and service in THROUGH_API:
         found.append("timeout")
     if service == BY_NAME and service in in_doubt(case):

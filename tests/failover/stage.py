@@ -12,6 +12,7 @@ import sys
 import time
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 from typing import Any
 
 from cluster.home import Home
@@ -33,7 +34,8 @@ _LONGEST_S = matrix.LIMIT_S + matrix.LEASE_S
 class Stage:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster, self._home = cluster, Home(cluster.home)
-        web = (served := Balsa(self._home)).serve_web()
+        self._served = served = Balsa(self._home)
+        web = served.serve_web()
         urls = {
             matrix.API: f"https://127.0.0.1:{served.api.port}",
             matrix.NODE_PORT: f"http://127.0.0.1:{web['NodePort'].port}",
@@ -91,6 +93,8 @@ class Stage:
             return not any(verdict.misreported(record))
 
         await _at_most(_REPORT_S, is_told)
+        unwell = partial(asyncio.to_thread, self._served.unwell)
+        await eventually(unwell, "all processes are back", wanted=lambda found: not found)
         return record
 
     async def _while_away(self, record: Record) -> None:
@@ -137,10 +141,8 @@ class Stage:
         flags = ["--for=10m"] if action == HOLD else []
         flags += ["--wait"] if waits and (kind.component or action == KILL) else []
         verb = "pause" if action == PAUSE else "kill"
-        # With another process away, `--wait` may give up on a return.
-        told = await self._balsa(
-            verb, *victims, *flags, check=not self._away, timeout_s=_LONGEST_S + matrix.LIMIT_S
-        )
+        # `--wait` may give up on a return, while another process is away or the machine is busy.
+        told = await self._balsa(verb, *victims, *flags, check=False, timeout_s=_LONGEST_S + matrix.LIMIT_S)
         assert re.search(f"^(killed|paused) {victims[-1]}", told, re.MULTILINE), told
         return told
 

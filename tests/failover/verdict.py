@@ -19,6 +19,7 @@ _WORDS = {
 }
 _PROBED_BY_KILL = {"store": matrix.STORE, "apiserver": matrix.API}
 _SHARE, _TOLERANCE_S = 0.1, 0.2
+_JITTER_S = 0.4  # by which two clients' latencies differ, for each further process that waits for a core
 _LATENCY_S = 1.0  # a command need not mention a shorter outage
 
 
@@ -50,6 +51,8 @@ def faults(record: Record) -> list[str]:
 def _request_faults(record: Record, service: str) -> Iterator[str]:
     case, requests = record.case, record.of(service)
     not_before_s = record.resumed_s if service in matrix.may_wait(case) else -math.inf
+    if service == matrix.EGRESS:  # TCP doubles the pause between its attempts to connect
+        not_before_s += record.resumed_s - record.struck_s
     took_s = max((each.ended_s - max(each.sent_s, not_before_s) for each in requests), default=0)
     if took_s > matrix.limit_s(case, service) * record.stretch:
         yield f"{service}: a request took {took_s:.1f} s"
@@ -95,7 +98,7 @@ def misreported(record: Record) -> Iterator[str]:
         if service in matrix.in_doubt(record.case):  # it may serve one client, and not the other
             continue
         least_s, most_s = outage_s(record.of(service))
-        tolerance_s = max(_SHARE * least_s, _TOLERANCE_S) * record.stretch
+        tolerance_s = max(_SHARE * least_s, _TOLERANCE_S) + _JITTER_S * (record.stretch - 1)
         # `--wait` follows only the struck component, and does not wait for a resume.
         waits_for_it = len(record.case) == 1 and _PROBED_BY_KILL.get(record.case[0].kind.component) == service
         for command, text, is_whole in (
