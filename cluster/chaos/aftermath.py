@@ -82,9 +82,9 @@ class Aftermath:
                 with suppress(ClusterError):  # the supervisor is being replaced
                     await asyncio.to_thread(self._poll, logs)
                     is_over = all(map(self._is_over, self._struck.values()))
-            told = ["; ".join(self._clauses(each)) for each in self._struck.values()]
+            lines = ["; ".join(self._clauses(each)) for each in self._struck.values()]
         away = absences.find([row for row in self._rows if row["component"] in self._struck])
-        return list(filter(None, [*told, self._trouble() or absences.describe(away)])), is_over
+        return list(filter(None, [*lines, self._trouble() or absences.describe(away)])), is_over
 
     async def _begin_probing(self, opened: AsyncExitStack) -> None:
         for each in self._struck.values():
@@ -108,8 +108,8 @@ class Aftermath:
         return "" if self._cluster.spec.other_servers() else health.diagnose(self._rows)
 
     def _leader(self, component: str) -> str:
-        ask = COMPONENTS[component].leader if component in COMPONENTS else None
-        return ask(self._cluster) if ask and (component == "store" or not self._trouble()) else ""
+        find = COMPONENTS[component].leader if component in COMPONENTS else None
+        return find(self._cluster) if find and (component == "store" or not self._trouble()) else ""
 
     def _poll(self, logs: LogReader) -> None:
         for event in sorted(logs.news(), key=lambda each: each.at):

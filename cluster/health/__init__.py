@@ -9,7 +9,7 @@ the members of the store say whether they have a leader.
 
 With `api=False` they ask only for the store.
 
-`absences` knows which processes are away, and for how long still.
+`absences` knows which processes are away, and for how long still. `monitor` measures outages.
 `machine_status` gathers the status of the control-plane machines, `store_damage` describes damaged members, and
 `shortages` finds out what the host has run out of.
 """

@@ -58,7 +58,7 @@ def watch(request, seconds, stall_at_s=1e9, hurry_at_s=1e9, **options):
         zero_s = loop.time()
 
         def clock():
-            return (now_s := loop.time() - zero_s) + 2 * (now_s > stall_at_s)
+            return (now_s := loop.time() - zero_s) + (2 if now_s > stall_at_s else 0)
 
         async with Monitor(Probe(outages.STORE, lambda: request(clock()), **options), clock) as watching:
             loop.call_later(hurry_at_s, watching.hurry)

@@ -93,7 +93,7 @@ def test_a_lost_majority_and_its_cost_are_told():
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "told"),
+    ("before", "after", "reported"),
     [
         ({}, {"pid": 0}, []),
         ({}, {"pid": 2}, ["started again"]),
@@ -106,8 +106,8 @@ def test_a_lost_majority_and_its_cost_are_told():
         ({"name": "store-9"}, {}, ["added"]),
     ],
 )
-def test_what_no_log_has_is_told(before, after, told):
+def test_what_no_log_has_is_told(before, after, reported):
     news = list(changes(members(before), members(after), 0))
     assert [text for _, text in Narrator("store-2", 1).tell(news, 9)] == [
-        f"store-1 was {each}" for each in told
+        f"store-1 was {each}" for each in reported
     ]
