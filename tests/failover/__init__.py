@@ -9,5 +9,5 @@ The matrix of kills, which tests/e2e/test_kill_matrix.py runs:
 matrix.py      the cases, and what a client may notice in each
 user.py        that client, which shares no code with Balsa
 stage.py       plays a case on a cluster
-verdict.py     judges it
+verdict.py     checks it
 """

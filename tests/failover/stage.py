@@ -54,7 +54,7 @@ class Stage:
         """Run the client and `balsa chaos --observe`, which must have found no violation at the end."""
         with self._observed.open("w") as output:
             observer = await asyncio.create_subprocess_exec(
-                sys.executable, "-m", "cluster.cli", "chaos", "--observe",
+                sys.executable, "-m", "cluster.cli", "chaos", "--observe", f"--report={self._observed}.html",
                 env=self._variables, stdout=output, stderr=subprocess.STDOUT,
             )  # fmt: skip
         try:
@@ -71,10 +71,10 @@ class Stage:
     async def play(self, case: Case) -> Record:
         record, self._began_s = Record(case), time.monotonic()
         await eventually(lambda: self._serves(matrix.SERVICES, self._began_s), "the cluster is well")
-        told_before = len(self._observed.read_text())
+        read_before = len(self._observed.read_text())
         try:
             for number, strike in enumerate(case, 1):  # the second does not wait for what follows the first
-                record.told += await self._strike(strike, waits=number == len(case))
+                record.reported += await self._strike(strike, waits=number == len(case))
             record.struck_s, record.away = time.monotonic(), list(self._away)
             await self._while_away(record)
         finally:
@@ -88,11 +88,11 @@ class Stage:
             each for each in requests if each.sent_s < record.resumed_s or each.ended_s < time.monotonic()
         ]
 
-        def is_told() -> bool:
-            record.observed = self._observed.read_text()[told_before:]
+        def is_reported() -> bool:
+            record.observed = self._observed.read_text()[read_before:]
             return not any(verdict.misreported(record))
 
-        await _at_most(_REPORT_S, is_told)
+        await _at_most(_REPORT_S, is_reported)
         unwell = partial(asyncio.to_thread, self._served.unwell)
         await eventually(unwell, "all processes are back", wanted=lambda found: not found)
         return record
@@ -142,9 +142,11 @@ class Stage:
         flags += ["--wait"] if waits and (kind.component or action == KILL) else []
         verb = "pause" if action == PAUSE else "kill"
         # `--wait` may give up on a return, while another process is away or the machine is busy.
-        told = await self._balsa(verb, *victims, *flags, check=False, timeout_s=_LONGEST_S + matrix.LIMIT_S)
-        assert re.search(f"^(killed|paused) {victims[-1]}", told, re.MULTILINE), told
-        return told
+        reported = await self._balsa(
+            verb, *victims, *flags, check=False, timeout_s=_LONGEST_S + matrix.LIMIT_S
+        )
+        assert re.search(f"^(killed|paused) {victims[-1]}", reported, re.MULTILINE), reported
+        return reported
 
     async def _victims(self, kind: Kind) -> list[str] | int | None:
         """Choose processes by name, or one that the commands do not take by its PID."""

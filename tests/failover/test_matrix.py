@@ -104,7 +104,7 @@ DEFECTS = {
     "kubectl: no request was told": without(KUBECTL, 2, 3),
     "--observe says 8.5 s": {"observed": SOUND.observed.replace("10.1", "8.5", 1)},
     "--observe says 0 s": {"observed": SOUND.observed.partition(";")[2]},
-    "--wait says 11.2 s": {"told": "no write for 11.2 s"},
+    "--wait says 11.2 s": {"reported": "no write for 11.2 s"},
     "does not say that store-1 is away": {"explained": {"why": "store-2 is paused"}},
     "calls the dead store-1 leader": {"explained": {"status": "store-1   leader   held down   -   2379"}},
     "sees no problem": {"explained": {"why": "the cluster has no problem\nstore-1 is paused"}},

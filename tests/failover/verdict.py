@@ -1,4 +1,4 @@
-"""Judges a case by the client's requests and the commands' words. It imports nothing of Balsa's."""
+"""Checks a case against the client's requests and the commands' words. It imports nothing of Balsa's."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class Record:
     resuming_s: float = 0.0
     resumed_s: float = 0.0
     requests: Sequence[Request] = ()
-    told: str = ""  # by `--wait`, of the last strike
+    reported: str = ""  # by `--wait`, of the last strike
     observed: str = ""  # by `balsa chaos --observe`
     away: Sequence[str] = ()
     explained: dict[str, str] = field(default_factory=dict)  # by `status` and `why`, while those were away
@@ -103,7 +103,7 @@ def misreported(record: Record) -> Iterator[str]:
         waits_for_it = len(record.case) == 1 and _PROBED_BY_KILL.get(record.case[0].kind.component) == service
         for command, text, is_whole in (
             ("--observe", record.observed, True),
-            ("--wait", record.told, waits_for_it and service not in matrix.stopped(record.case)),
+            ("--wait", record.reported, waits_for_it and service not in matrix.stopped(record.case)),
         ):
             said_s = max(map(float, re.findall(rf"{words} for ([\d.]+) s(?! so far)", text)), default=0)
             is_short = is_whole and least_s > _LATENCY_S * record.stretch and said_s < least_s - tolerance_s
@@ -126,7 +126,7 @@ def summary(record: Record) -> str:
     """Put what the client saw beside what the commands said."""
     lines = [
         f"{matrix.name_of(record.case)} (limits times {record.stretch:.1f})",
-        record.told,
+        record.reported,
         record.observed,
     ]
     for service in matrix.SERVICES:
