@@ -37,7 +37,7 @@ SHOW := awk -v moves="$$(test -t 2 && echo 1)" ' \
 	moves && /^ *(Collecting|Downloading|Building|Installing|Preparing)/ { printf "\r\033[K  %.70s", $$0; fflush() } \
 	END { if (moves) printf "\r\033[K"; if (status) for (i = NR - 20; i < NR; i++) print said[i]; exit status }'
 INSTALL = { PIP_CONSTRAINT=$(PINS) PIP_BUILD_CONSTRAINT=$(PINS) \
-	$(BIN)/python -m pip install --disable-pip-version-check --progress-bar off $(2) --editable $(1) 2>&1; \
+	$(BIN)/python -m pip install --disable-pip-version-check --progress-bar off $(1) 2>&1; \
 	echo "exit $$?"; } | $(SHOW)
 
 # Debian and Ubuntu have ensurepip and the headers in packages of their own, one for each version of Python.
@@ -48,31 +48,40 @@ WITHOUT_VENV = { $(PYTHON) -c 'import ensurepip, venv' 2>/dev/null || printf '%s
 WITHOUT_EXTENSION = set -- control_plane/api/native/*.so; test -e "$$1" || \
 	echo "note: Balsa runs without its optional C extension; $(BIN)/balsa doctor says what to type for it"
 
-# .venv/.unfinished is there while something is installed. What was interrupted is begun again, and so is what belongs to
-# another place since the directory was moved or copied.
-$(shell test -e .venv/.unfinished || test ! -e .venv/.run || grep -qsF "$$(pwd -P)/.venv/" .venv/bin/balsa \
-	|| touch .venv/.unfinished; test ! -e .venv/.unfinished || rm -f .venv/.run .venv/.dev)
+# An installation is a transaction. One runs at a time, .venv/.before has hard links to what worked, and that comes back
+# after a failure, or with the next installation after a kill.
+PARTS := bin lib pyvenv.cfg
+ROLL_BACK = for each in $(PARTS); do test ! -e .venv/.before/$$each || { rm -rf .venv/.scrap; \
+	mv .venv/$$each .venv/.scrap 2>/dev/null; mv .venv/.before/$$each .venv/; }; done; rm -rf .venv/.before .venv/.scrap
+BEGIN = exec 9<.; if command -v flock >/dev/null && ! flock -n 9; then echo "waiting for another make"; flock 9; fi; \
+	$(ROLL_BACK); if $(IS_HERE) && test -e $@ && test -z "$$(find $(filter-out again,$^) -newer $@)"; then exit; fi; \
+	trap 'trap "" HUP INT TERM; $(ROLL_BACK)' EXIT; trap 'exit 130' HUP INT TERM; mkdir -p .venv/.scrap; \
+	for each in $(PARTS); do test ! -e .venv/$$each || cp -al .venv/$$each .venv/.scrap/ 2>/dev/null \
+		|| cp -a .venv/$$each .venv/.scrap/ || exit; done; mv .venv/.scrap .venv/.before
+COMMIT = mv .venv/.before .venv/.scrap && touch $@
+# A virtual environment cannot be moved or copied. Releases up to 0.5 left .unfinished in one that was interrupted.
+IS_HERE = grep -qsF "$$(pwd -P)/.venv/" .venv/bin/balsa && test ! -e .venv/.unfinished
+EXTRA = import sys, tomllib; print(*tomllib.load(sys.stdin.buffer)["project"]["optional-dependencies"][sys.argv[1]], sep="\n")
 
-.venv/.run: pyproject.toml $(wildcard $(LOCK) control_plane/api/native/*.[ch])
+.PHONY: again
+.venv/.run: pyproject.toml $(wildcard $(LOCK) control_plane/api/native/*.[ch]) $(shell $(IS_HERE) || echo again)
 	@test -n "$(PYTHON)" || { printf '%s\n' "Balsa needs Python 3.11 to 3.15, and none is on the PATH. uv fetches one; type:" \
 		$(if $(shell command -v uv),,'  curl -LsSf https://astral.sh/uv/install.sh | sh && export PATH="$$HOME/.local/bin:$$PATH"') \
 		'  uv python install 3.13 && make $(MAKECMDGOALS) PYTHON="$$(uv python find 3.13)"' >&2; exit 1; }
-	@echo "installing into .venv: this takes about a minute"
-	@if [ -e .venv/.unfinished ] || ! $(BIN)/python -m pip --version >/dev/null 2>&1; then \
-		rm -rf .venv && mkdir .venv && touch .venv/.unfinished && $(PYTHON) -m venv .venv >/dev/null || $(WITHOUT_VENV); fi
-	@touch .venv/.unfinished
-	@$(BIN)/python -m pip uninstall --yes balsa >/dev/null 2>&1; rm -rf balsa.egg-info  # how it was called before
-	@$(if $(filter lowest,$(VERSIONS)),$(PIN_LOWEST))
-	@$(call INSTALL,.)
-	@$(WITHOUT_EXTENSION)
-	@rm .venv/.unfinished && touch $@
+	@$(BEGIN); echo "installing into .venv: this takes about a minute"; \
+	$(IS_HERE) && $(BIN)/python -m pip --version >/dev/null 2>&1 || \
+		{ rm -rf $(addprefix .venv/,$(PARTS)) && $(PYTHON) -m venv .venv >/dev/null; } || $(WITHOUT_VENV); \
+	$(BIN)/python -m pip uninstall --yes balsa >/dev/null 2>&1; rm -rf balsa.egg-info; \
+	if $(if $(filter lowest,$(VERSIONS)),$(PIN_LOWEST) &&) $(call INSTALL,--editable .); then \
+		$(WITHOUT_EXTENSION); rm -f .venv/.unfinished; $(COMMIT); \
+	else $(ROLL_BACK); test -e $@ && $(IS_HERE) && $(BIN)/balsa --version >/dev/null 2>&1 && \
+		echo "warning: .venv could not be updated; going on with what was installed before" >&2; fi
 
-# Tests import few of the tools' files, and compiling all of them takes longer than the rest of their installation.
-.venv/.dev: .venv/.run
-	@echo "installing the test tools into .venv"
-	@touch .venv/.unfinished
-	@$(call INSTALL,'.[dev]',--no-compile)
-	@rm .venv/.unfinished && touch $@
+# Only the tools are installed, so Balsa goes on working meanwhile. Few of their files are imported, and compiling all of
+# them takes longer than the rest.
+.venv/.dev .venv/.docs: .venv/.%: .venv/.run
+	@$(BEGIN); echo "installing the $(if $(filter dev,$*),test,manual's) tools into .venv"; \
+	$(BIN)/python -c '$(EXTRA)' $* <pyproject.toml >$@.txt && $(call INSTALL,--no-compile --requirement $@.txt) && $(COMMIT)
 
 up: .venv/.run ## install Balsa and start a three-node cluster
 	@$(BIN)/balsa up $(ARGS)
@@ -174,11 +183,6 @@ fuzz: .venv/.dev ## test the C extension under AddressSanitizer, then fuzz the p
 mutants: .venv/.dev ## measure how many random mutants the quick tests kill (ARGS="--seed N --count 200 store")
 	@$(BIN)/pip install --quiet --disable-pip-version-check 'cosmic-ray~=8.9'
 	@$(BIN)/python -m tests.mutation $(ARGS)
-
-.venv/.docs: .venv/.run
-	@echo "installing the manual's tools into .venv"
-	@$(call INSTALL,'.[docs]',--no-compile)
-	@touch $@
 
 # An incremental build would miss a link that a change of another page has broken.
 docs: .venv/.docs ## build the manual as a site with search, in build/docs; a broken link fails it

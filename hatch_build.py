@@ -46,8 +46,8 @@ class NativeHook(BuildHookInterface):
         if why := compile_extension(sources, binary):
             self.app.display_warning(f"Balsa will run without its C extension: {why}")
         elif version == "editable":
-            (sources / BINARY).unlink(missing_ok=True)  # a running cluster has it mapped
-            shutil.copy(binary, sources)
+            # A running cluster has the old one mapped, and an interrupted copy must not take its place.
+            Path(shutil.copy(binary, sources / f".{BINARY}")).replace(sources / BINARY)
         else:
             platform = sysconfig.get_platform().replace("-", "_").replace(".", "_")
             build_data.update(pure_python=False, tag=f"cp311-abi3-{platform}")

@@ -28,6 +28,9 @@ case "$*" in
 "-m venv .venv") test ! -e without-venv && mkdir -p .venv/bin && cp "$0" .venv/bin/python ;;
 "-m pip --version") test -e .venv/pip || test ! -e .venv/without-pip ;;
 "-m pip install"*)
+    test ! -e meanwhile || sh meanwhile
+    rm -f .venv/bin/balsa
+    test ! -e signal || kill "-$(cat signal)" 0
     if test -e {broken}; then echo "ERROR: no space left"; exit 3; fi
     printf '#!/bin/sh\\nexec "%s/.venv/bin/python" "$0" "$@"\\n' "$(pwd -P)" > .venv/bin/balsa
     chmod +x .venv/bin/balsa ;;
@@ -59,6 +62,7 @@ class Checkout:
             text=True,
             timeout=stretched(TIMEOUT_S),
             check=False,
+            start_new_session=True,
         )
 
     def asked(self) -> list[str]:
@@ -107,6 +111,39 @@ def test_why_an_installation_fails_is_shown(checkout: Checkout) -> None:
     assert "ERROR: no space left" in done.stdout
     checkout.broken.unlink()
     assert checkout.make("up").returncode == 0
+
+
+@pytest.mark.parametrize("target", ["test", "docs", "up"])
+@pytest.mark.parametrize("ending", ["", "INT", "KILL"])
+def test_an_installation_that_does_not_end_well_leaves_the_earlier_one(checkout, target, ending):
+    checkout.make("up")
+    if target == "up":  # as after `git pull`
+        os.utime(checkout.directory / ".venv/.run", (1, 1))
+    checkout.broken.touch()
+    if ending:
+        (checkout.directory / "signal").write_text(ending)
+    checkout.make(target)
+    (checkout.directory / "signal").unlink(missing_ok=True)
+    assert (checkout.directory / ".venv/bin/balsa").exists() == (ending != "KILL")
+    done = checkout.make("up")
+    assert (done.returncode, checkout.asked()[-1]) == (0, ".venv/bin/balsa up"), done.stderr
+    assert ("could not be updated" in done.stderr) == (target == "up")
+
+
+def test_up_works_while_another_make_installs_the_tools(checkout):
+    checkout.make("up")
+    (checkout.directory / "meanwhile").write_text("rm meanwhile; make up")
+    checkout.make(".venv/.dev")
+    assert checkout.asked()[-2:] == ["pip install", ".venv/bin/balsa up"]
+
+
+@pytest.mark.skipif(shutil.which("flock") is None, reason="flock is not installed")
+def test_two_makes_install_once(checkout):
+    second = "make up 9<&- >second & until grep -qs 'waiting\\|installing' second; do sleep 0.01; done"
+    (checkout.directory / "meanwhile").write_text(f"rm meanwhile; exec 2>&-; {second}")
+    checkout.make(".venv/.run")
+    until(lambda: "balsa up" in checkout.log.read_text())
+    assert checkout.asked() == INSTALLED
 
 
 def test_what_to_type_without_venv_or_python(checkout: Checkout) -> None:
