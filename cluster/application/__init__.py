@@ -4,6 +4,7 @@ converge     the order of the steps; `converge` is the way in
 inventory    applied.json: what `balsa up` has applied from each file, and whether it has made it
 applying     apply manifests, and replace the objects that cannot be changed
 releases     install and upgrade Helm's releases; `helm` runs that program, `release_names` finds a moved chart's
+moves        hand a chart's running objects to the manifests that replace it
 pruning      delete what a file no longer has, once the rest works
 uses         what still refers to an object: pods, revisions, and what those need
 collisions   which old object a new one cannot work beside

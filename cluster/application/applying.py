@@ -19,6 +19,7 @@ from control_plane.api import meta
 from control_plane.api.meta import Object
 
 TO_AGREE = "`balsa up --delete-data` agrees to that"
+_OF_HELM, _GENERATOR = (helm.FIELD_MANAGER, helm.ADOPTER), "earlier-chart"
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,20 +37,24 @@ class Run:
 def apply(run: Run, manifests: Sequence[Manifest]) -> list[Object]:
     """Apply manifests in order, and return the resulting objects. Raises ClusterError for the first that fails."""
     present = [run.objects.find(each.content) for each in manifests]
+    entries = []
     for each, live in zip(manifests, present, strict=True):
         if live and not meta.is_deleting(live):
             run.inventory.put(each.content, meta.uid_of(live), is_own=run.inventory.has_made(live))
         else:
             run.inventory.put(each.content, "", is_own=True)
+        entries.append(run.inventory.objects[Key.of(each.content)])
     run.inventory.save()
-    return [_apply_and_record(run, each, live) for each, live in zip(manifests, present, strict=True)]
+    return [_apply_and_record(run, *each) for each in zip(manifests, present, entries, strict=True)]
 
 
-def _apply_and_record(run: Run, manifest: Manifest, live: Object | None) -> Object:
-    wanted, entry = manifest.content, run.inventory.objects[Key.of(manifest.content)]
+def _apply_and_record(run: Run, manifest: Manifest, live: Object | None, entry: inventory.Entry) -> Object:
+    wanted = manifest.content
     if live and meta.is_deleting(live):
         run.objects.await_gone(live)
         live = None
+    if live and entry.release:
+        live = _take_from_helm(run, live, entry.is_generated)
     try:
         try:
             if live:
@@ -70,6 +75,16 @@ def _apply_and_record(run: Run, manifest: Manifest, live: Object | None) -> Obje
     is_own = is_new or (entry.is_own and (entry.uid == meta.uid_of(made) or inventory.is_only_applied(made)))
     run.inventory.put(wanted, meta.uid_of(made), is_own=is_own)
     return made
+
+
+def _take_from_helm(run: Run, live: Object, is_generated: bool) -> Object | None:
+    """Have the next apply remove the fields that only an object's chart had, and return the object. Generated
+    values count as somebody else's from now on, and so they stay."""
+    managers = {each.get("manager") for each in live["metadata"].get("managedFields") or ()}
+    if managers.isdisjoint(_OF_HELM) or losses.holds_data(live):  # a claim's fields are immutable
+        return live
+    run.objects.transfer_fields(live, _OF_HELM, _GENERATOR if is_generated else MANAGER)
+    return run.objects.find(live)
 
 
 def _remedy(live: Object | None, wanted: Object, error: Refusal) -> str:

@@ -7,10 +7,21 @@ that fails and a command that is killed delete nothing. Only what is in the way 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
-from cluster.application import applying, doubts, helm, other_clusters, pruning, release_names, releases
+from cluster.application import (
+    applying,
+    doubts,
+    helm,
+    moves,
+    other_clusters,
+    pruning,
+    release_names,
+    releases,
+)
 from cluster.application.applying import Run
 from cluster.application.inventory import Inventory
 from cluster.application.outlines import Outline
@@ -62,12 +73,12 @@ def converge(
     charts, wanted = _with_release_names(run, charts), [each.content for each in listed]
     run.inventory.outlines |= {name: each for name, each in run.doubts.outlines.items() if each.spans}
     declared = [*wanted, *(each for it in charts.values() for each in it or ())]
-    held = _held_routes(run, declared, listed) if wait and None not in charts.values() else []
+    held = _held_routes(run, declared) if wait and None not in charts.values() else []
     other_clusters.provide_classes(run.objects, declared, run.progress)
-    installed, made = _add(run, charts, listed, rebuilt, vet, [each for each, _ in held])
+    installed, made = _add(run, charts, listed, rebuilt, vet, held)
     pruning.lift_restrictions(run, wanted, list(charts), installed)
     try:
-        made += _switch(run, held, wait) if wait else ()
+        made += _switch(run, held, listed, installed, wait) if wait else ()
         is_ready = works([*installed, *made])
     except ClusterError:
         pruning.postpone(run, wanted, list(charts))
@@ -79,9 +90,15 @@ def converge(
     return [*installed, *made]
 
 
-def _held_routes(
-    run: Run, declared: Sequence[Object], listed: Sequence[Manifest]
-) -> list[tuple[Manifest, list[Object]]]:
+class _Held(NamedTuple):
+    """A Service or an Ingress that leads where it did until some workloads are ready."""
+
+    wanted: Object
+    earlier: Object | None
+    awaited: list[Object]
+
+
+def _held_routes(run: Run, declared: Sequence[Object]) -> list[_Held]:
     """Return the Services and Ingresses that are to wait for workloads, each with those. Raises ClusterError if one
     that serves would become a dead end."""
     routes = Routes(run.objects, declared)
@@ -90,19 +107,40 @@ def _held_routes(
             f"nothing was applied, since the application would no longer answer: {damage}; --wait=0s applies it "
             "all the same"
         )
-    return [(each, awaited) for each in listed if (awaited := routes.awaited_by(each.content))]
+    return [
+        _Held(each, run.objects.find(each), awaited)
+        for each in declared
+        if (awaited := routes.awaited_by(each))
+    ]
 
 
 def _switch(
-    run: Run, held: Sequence[tuple[Manifest, list[Object]]], wait: Callable[[list[Object]], None]
+    run: Run,
+    held: Sequence[_Held],
+    listed: Sequence[Manifest],
+    installed: Sequence[Object],
+    wait: Callable[[list[Object]], None],
 ) -> Iterator[Object]:
-    for manifest, awaited in held:
+    for route in held:
+        key = Key.of(route.wanted)
         try:
-            wait(awaited)
+            wait(route.awaited)
         except ClusterError:
-            run.progress.warn(f"{Key.of(manifest.content)} still leads to the earlier pods")
+            run.progress.warn(f"{key} still leads to the earlier pods")
             raise
-        yield from applying.apply(run, [manifest])
+        for each in installed:
+            if Key.of(each) == key and (live := run.objects.find(each)):
+                releases.reroute(run, helm.release_of(live), each)
+        yield from applying.apply(run, [each for each in listed if each.content is route.wanted])
+
+
+def _switch_back(run: Run, chart: Chart, preview: Sequence[Object], held: Sequence[_Held]) -> None:
+    """Undo the switch of a chart's held routes, which Helm makes at once, also if it then fails."""
+    name = helm.name_of(chart)
+    for route in (each for each in held if each.wanted in preview):
+        with suppress(objects.Refusal):  # Helm has reported what is wrong with it
+            if (live := run.objects.find(route.wanted)) and helm.release_of(live) == name:
+                releases.reroute(run, name, route.wanted, route.earlier)
 
 
 def _with_release_names(run: Run, charts: Previews) -> Previews:
@@ -116,14 +154,16 @@ def _add(
     listed: Sequence[Manifest],
     rebuilt: Collection[str],
     vet: Callable[[list[Object]], None],
-    held: Sequence[Manifest],
+    held: Sequence[_Held],
 ) -> tuple[list[Object], list[Object]]:
     """Install the charts and apply the manifests but for those `held`, and return the objects of each."""
     wanted = [each.content for each in listed]
     previewed = [each for it in charts.values() for each in it or ()]
     make_room = partial(pruning.make_room, run, wanted, list(charts))
+    if not run.doubts.of_all:
+        moves.begin(run, pruning.stale(run.inventory, wanted, charts)[1], wanted, previewed)
     for chart, preview in charts.items():
-        releases.adopt(run, chart, pruning.moved(run, wanted, list(charts), preview or ()))
+        releases.adopt(run, chart, pruning.moved(run, wanted, list(charts), preview or ()), preview or ())
     if charts and None not in charts.values():
         make_room(previewed, previewed)
     _remove_stand_ins(run, wanted, previewed)
@@ -134,12 +174,17 @@ def _add(
     _await_definitions(run, made)
     installed: list[Object] = []
     for chart, preview in charts.items():
-        installed += releases.install(
-            run, chart, preview, rebuilt, vet, lambda it: make_room(previewed + it, it)
-        )
+        try:
+            installed += releases.install(
+                run, chart, preview, rebuilt, vet, lambda it: make_room(previewed + it, it)
+            )
+        finally:
+            _switch_back(run, chart, preview or (), held)
     # What needs room comes last, so that nothing has gone if another manifest is refused.
     blocked = pruning.blocked(run, wanted, list(charts), installed)
-    rest = [each for each in listed if each not in first and each not in held]
+    rest = [
+        each for each in listed if each not in first and all(each.content is not it.wanted for it in held)
+    ]
     made += applying.apply(run, [each for each in rest if each.content not in blocked])
     if late := [each for each in rest if each.content in blocked]:
         make_room(installed, [each.content for each in late])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -18,6 +19,8 @@ from control_plane.api import meta
 from control_plane.api.meta import Object
 
 MARK = "balsa up"  # this begins the description of each revision that Balsa makes
+FIELD_MANAGER = "helm"
+ADOPTER = "balsa-adopt"  # this field manager has only the marks by which Helm adopts an object
 _OWNER = "meta.helm.sh/release-"
 _SERVER_DRY_RUN_SINCE, _SERVER_SIDE_SINCE = (3, 13), (4, 0)
 
@@ -85,9 +88,23 @@ def owned(home: Home, name: str, last: Release) -> list[Object]:
     good revision are among them. Raises ClusterError."""
     if last.status == "deployed":
         return last.objects
-    history = orjson.loads(_run_helm_on_release(home, name, "history", "--output=json"))
-    good = [status(home, name, each["revision"]) for each in history if each["status"] == "deployed"]
+    good = [
+        status(home, name, each["revision"]) for each in _history(home, name) if each["status"] == "deployed"
+    ]
     return [*(each for release in good if release for each in release.objects), *last.objects]
+
+
+def revisions(home: Home, name: str) -> list[int]:
+    """List the revisions of which a release has records, from the oldest on. Raises ClusterError."""
+    return sorted(each["revision"] for each in _history(home, name))
+
+
+def record(name: str, revision: int) -> Object:
+    """Identify the object in which Helm keeps a revision of a release."""
+    namespace, _, release = name.partition("/")
+    kind = "ConfigMap" if os.environ.get("HELM_DRIVER", "").startswith("configmap") else "Secret"
+    metadata = {"namespace": namespace, "name": f"sh.helm.release.v1.{release}.v{revision}"}
+    return {"apiVersion": "v1", "kind": kind, "metadata": metadata}
 
 
 def plan(home: Home, chart: Chart) -> Release:
@@ -109,6 +126,10 @@ def upgrade(home: Home, chart: Chart, last: Release | None, description: str, lo
 def uninstall(home: Home, name: str, lock: int) -> None:
     """Uninstall a Helm release, which deletes its objects. Raises ClusterError."""
     _run_helm_on_release(home, name, "uninstall", inherited=[lock])
+
+
+def _history(home: Home, name: str) -> list[Object]:
+    return list(orjson.loads(_run_helm_on_release(home, name, "history", "--output=json")))
 
 
 def _run_helm_on_release(home: Home, name: str, *words: str, inherited: Iterable[int] = ()) -> bytes:

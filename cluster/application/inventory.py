@@ -124,8 +124,12 @@ class Inventory:
         """Record that an object was applied. One with an unchanged UID keeps its release."""
         key = Key.of(obj)
         entry = Entry(obj["apiVersion"], key.kind, key.namespace, key.name, uid, is_own)
-        if (before := self.objects.get(key)) and before.uid == uid:
-            entry.release, entry.is_generated = before.release, before.is_generated
+        # An object of a kind without namespaces may have had another key.
+        for known, before in [(it, each) for it, each in self.objects.items() if each.uid == uid]:
+            if uid or known == key:
+                entry.release, entry.is_generated = before.release, before.is_generated
+            if uid and known != key:
+                del self.objects[known]
         self.objects[key] = entry
 
     def is_generated(self, live: Object) -> bool:

@@ -11,14 +11,14 @@ from functools import partial
 from http import HTTPStatus
 from typing import NamedTuple
 
-from cluster.application import collisions, helm, losses, releases, routes, uses
+from cluster.application import collisions, helm, losses, moves, releases, routes, uses
 from cluster.application.applying import TO_AGREE, Run
 from cluster.application.inventory import Inventory
 from cluster.application.losses import Losses
 from cluster.application.uses import Uses
 from cluster.cluster_file.description import Chart
 from cluster.errors import ClusterError
-from cluster.lifecycle.objects import Key, Refusal
+from cluster.lifecycle.objects import Key, Refusal, manifests_of
 from cluster.wording import counted, some
 from control_plane.api import meta
 from control_plane.api.meta import Object
@@ -51,7 +51,7 @@ def moved(
 ) -> list[Object]:
     """Return the live objects that have moved from the manifests into a chart. Raises ClusterError."""
     found = _Pruner(run, listed, charts, of_chart).own_objects()
-    return [live for _, live in found if _matching_objects(live, of_chart)]
+    return [live for _, live in found if manifests_of(live, of_chart)]
 
 
 def make_room(
@@ -92,6 +92,7 @@ def prune(run: Run, listed: Sequence[Object], charts: Sequence[Chart], of_charts
     elif dead_end := _dead_end(run, listed, charts, of_charts):
         run.progress.warn(f"nothing is deleted, because {dead_end}")
     elif run.inventory.may_delete:
+        moves.finish(run, stale(run.inventory, listed, charts)[1], listed)
         _Pruner(run, listed, charts, of_charts).prune()
         run.inventory.outlines = run.doubts.outlines
 
@@ -136,12 +137,6 @@ def _is_adopted(live: Object) -> bool:
     return live["kind"] == "ReplicaSet" and meta.controller_of(live) is not None
 
 
-def _is_same(live: Object, obj: Object) -> bool:
-    """Tell whether a manifest stands for a live object. It may give a namespace to a kind that has none."""
-    key = Key.of(obj)
-    return Key.of(live) == (key if meta.namespace_of(live) else key._replace(namespace="default"))
-
-
 class _Blocker(NamedTuple):
     """Something that is in the way of `rivals`, and the function that removes it if that is allowed."""
 
@@ -184,30 +179,34 @@ class _Pruner:
             live = self._run.objects.find(self._run.inventory.objects[key].stub())
             if not live or _is_adopted(live) or not self._is_own(key, live):
                 continue
-            if not _matching_objects(live, [*self._listed, *self._of_others]):
+            if not manifests_of(live, [*self._listed, *self._of_others]):
                 yield key, live
 
     def in_the_way(self, newcomers: Sequence[Object]) -> Iterator[_Blocker]:
         for key, live in self.own_objects():
-            if not _matching_objects(live, self._of_charts):
+            if not manifests_of(live, self._of_charts):
                 yield from self._find_rivals(live, newcomers, key)
-            elif helm.release_of(live) not in self._charts and (rivals := _matching_objects(live, newcomers)):
+            elif helm.release_of(live) not in self._charts and (rivals := manifests_of(live, newcomers)):
                 yield _Blocker(rivals, partial(self._clear, live, rivals, key))  # Helm would not adopt it
         for name in self._names:
             doomed = self._objects_of(name, is_quiet=True) or []
-            if rivals := [each for live in doomed for each in _matching_objects(live, newcomers)]:
+            left = self._unmoved(name, doomed)
+            if rivals := [each for live in left for each in manifests_of(live, newcomers)]:
                 yield _Blocker(rivals, partial(self._uninstall, name, doomed, rivals))
             else:
-                yield from (each for live in doomed for each in self._find_rivals(live, newcomers, None))
+                yield from (each for live in left for each in self._find_rivals(live, newcomers, None))
+
+    def _unmoved(self, name: str, of_release: Sequence[Object]) -> list[Object]:
+        return [each for each in of_release if not moves.has_moved(self._run, name, each, self._listed)]
 
     def _find_rivals(self, live: Object, newcomers: Sequence[Object], key: Key | None) -> Iterator[_Blocker]:
         rivals = [each for each in newcomers if collisions.collides(self._run.objects, live, each)]
-        if rivals and not _matching_objects(live, self._of_others):
+        if rivals and not manifests_of(live, self._of_others):
             yield _Blocker(rivals, partial(self._clear, live, rivals, key))
 
     def _clear(self, live: Object, rivals: Sequence[Object], key: Key | None) -> None:
         """Get one object out of the way. Without a `key` it is part of a release, which stays for now."""
-        is_replaced = bool(_matching_objects(live, rivals))
+        is_replaced = bool(manifests_of(live, rivals))
         if not is_replaced and (smaller := collisions.without_node_ports(live, rivals)):
             if not self._run.doubts.about(Key.of(live)):
                 self._run.objects.update(smaller)
@@ -220,7 +219,7 @@ class _Pruner:
         live = self._run.objects.find(entries[key].stub())
         if live is None or meta.is_deleting(live) or _is_adopted(live):
             del entries[key]
-        elif _matching_objects(live, self._all_declared_objects()):
+        elif manifests_of(live, self._all_declared_objects()):
             del entries[key]  # the same object is still wanted, under another key
         elif not self._is_own(key, live):
             self._run.progress.warn(
@@ -265,7 +264,9 @@ class _Pruner:
         if last and releases.is_own(run.inventory.releases[name], last):
             deleted = (each for each in helm.owned(run.home, name, last) if not helm.is_kept(each))
             doomed = list(filter(None, map(run.objects.find, deleted)))
-            other = next((each for each in doomed if helm.release_of(each) != name), None)
+            other = next(
+                (each for each in self._unmoved(name, doomed) if helm.release_of(each) != name), None
+            )
             if other and not is_quiet:
                 self._warn_release_stays(
                     name, f"helm would delete {Key.of(other)}, which somebody else has made"
@@ -278,10 +279,8 @@ class _Pruner:
         return None
 
     def _uninstall(self, name: str, doomed: Sequence[Object], rivals: Sequence[Object] = ()) -> None:
-        """Uninstall a release, unless there is a reason against it. `rivals` make some of its objects again."""
-        replaced = [
-            each for each in doomed if rivals and _matching_objects(each, [*self._listed, *self._of_charts])
-        ]
+        """Uninstall a release, unless something speaks against it. `rivals` are its objects in other charts."""
+        replaced = [each for each in doomed if rivals and manifests_of(each, self._of_charts)]
         going = self._deleted | set(map(meta.uid_of, doomed))
         if used := next((each for each in doomed if self._is_needed(each, going, replaced)), None):
             why = f"helm would delete {Key.of(used)}, which is still in use"
@@ -295,7 +294,7 @@ class _Pruner:
             self._run.progress.done(f"{helm.shown(name)} uninstalled")
         elif not rivals:
             self._warn_release_stays(name, why)
-        elif any(each in self._of_charts for each in rivals):
+        else:
             raise ClusterError(
                 f"{helm.shown(name)} is no longer in the file, and has {Key.of(rivals[0])}, which another chart "
                 f"needs. To go on with that release, give the chart `name: {name.partition('/')[2]}`. If it is "
@@ -307,7 +306,7 @@ class _Pruner:
 
     def _is_needed(self, live: Object, going: set[str], replaced: Sequence[Object]) -> bool:
         if live in replaced:
-            return bool(_matching_objects(live, self._of_others))
+            return bool(manifests_of(live, self._of_others))
         return self._is_wanted(live) or self._uses.user_of(live, going) is not None
 
     def _obstacle(self, doomed: Sequence[Object], replaced: Sequence[Object]) -> str:
@@ -337,10 +336,5 @@ class _Pruner:
             each.partition("/")[0] for each in self._releases_of_others
         }
         return (key[:2] == losses.NAMESPACE and key.name in places) or bool(
-            _matching_objects(live, self._all_declared_objects())
+            manifests_of(live, self._all_declared_objects())
         )
-
-
-def _matching_objects(live: Object, objects: Iterable[Object]) -> list[Object]:
-    name = meta.name_of(live)
-    return [each for each in objects if meta.name_of(each) == name and _is_same(live, each)]

@@ -7,14 +7,13 @@ entry in the inventory, by which it is pruned like that of a manifest.
 
 from __future__ import annotations
 
-import os
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from cluster.application import applying, helm, losses
+from cluster.application import applying, helm, losses, routes
 from cluster.application.applying import TO_AGREE, Run
 from cluster.application.helm import Release
 from cluster.application.inventory import ReleaseEntry
@@ -22,24 +21,26 @@ from cluster.application.losses import Losses
 from cluster.cluster_file.description import Chart
 from cluster.errors import ClusterError
 from cluster.lifecycle import builds, tools
-from cluster.lifecycle.objects import MANAGER, Key, Refusal
+from cluster.lifecycle.objects import MANAGER, Key, Refusal, manifests_of
 from control_plane.api import meta
 from control_plane.api.meta import Object
 
-_MANAGER = "helm"
+_MANAGER = helm.FIELD_MANAGER
 _KEEPER = "balsa-keep"  # this field manager has nothing but the annotation that Helm keeps an object for
-_ADOPTER = "balsa-adopt"  # and this one has the marks by which Helm adopts it
 
 
-def adopt(run: Run, chart: Chart, moved: Sequence[Object]) -> None:
+def adopt(run: Run, chart: Chart, moved: Sequence[Object], rendered: Sequence[Object] = ()) -> None:
     """Mark objects that have moved into a chart as its release's, so that Helm takes them over as they run. Until
     it has, they count as dropped by that release. Raises ClusterError."""
     name = helm.name_of(chart)
     for live in moved:
-        if helm.release_of(live) != name and (entry := run.inventory.objects.get(Key.of(live))):
-            entry.release = name
+        if helm.release_of(live) != name:
+            # For a kind without namespaces, the chart may give another one than the manifest did.
+            as_rendered = [*manifests_of(live, rendered), live][0]
+            run.inventory.put(as_rendered, meta.uid_of(live), is_own=True)
+            run.inventory.objects[Key.of(as_rendered)].release = name
             run.inventory.save()
-            run.objects.apply(helm.marked(_identity(live), name), _ADOPTER)
+            run.objects.apply(helm.marked(_identity(live), name), helm.ADOPTER)
 
 
 def install(
@@ -123,6 +124,12 @@ def _identity(live: Object, **more: object) -> Object:
     return {key: live[key] for key in ("apiVersion", "kind")} | {"metadata": metadata | more}
 
 
+def reroute(run: Run, name: str, rendered: Object, earlier: Object | None = None) -> None:
+    """Make a release's Service or Ingress lead where it did `earlier`, or without that, where its chart says."""
+    wanted = routes.leading_like(rendered, earlier) if earlier else rendered
+    run.objects.apply(helm.marked(wanted, name), _MANAGER)
+
+
 def is_own(entry: ReleaseEntry, release: Release) -> bool:
     """Tell whether a Helm release is the very one that `balsa up` installed and recorded in `entry`, and not
     another of the same name."""
@@ -154,11 +161,8 @@ def _last_revision(run: Run, name: str) -> Release | None:
     earlier = helm.status(run.home, name, last.revision - 1) if last.revision > 1 else None
     known = set(map(Key.of, earlier.objects if earlier else ()))
     made = ((each, run.objects.find(each)) for each in last.objects if Key.of(each) not in known)
-    _note_dropped(run, name, [(each, live) for each, live in made if live and helm.release_of(live) == name])
-    namespace, _, release = name.partition("/")
-    kind = "ConfigMap" if os.environ.get("HELM_DRIVER", "").startswith("configmap") else "Secret"
-    metadata = {"namespace": namespace, "name": f"sh.helm.release.v1.{release}.v{last.revision}"}
-    run.objects.delete({"apiVersion": "v1", "kind": kind, "metadata": metadata})
+    note_dropped(run, name, [(each, live) for each, live in made if live and helm.release_of(live) == name])
+    run.objects.delete(helm.record(name, last.revision))
     return helm.status(run.home, name)
 
 
@@ -269,12 +273,12 @@ def _keep_dropped(run: Run, chart: Chart, dropped: Sequence[Object]) -> None:
             whose = "somebody else has made" if is_foreign else "another cluster file lists"
             keep = f"kubectl annotate {key} -n {key.namespace} helm.sh/resource-policy=keep"
             raise ClusterError(f"upgrading {chart} would delete {key}, which {whose}; first: {keep}")
-    _note_dropped(run, name, doomed)
+    note_dropped(run, name, doomed)
     for _, live in doomed:
         _apply_annotations(run, live, {"helm.sh/resource-policy": "keep"})
 
 
-def _note_dropped(run: Run, name: str, dropped: Sequence[tuple[Object, Object]]) -> None:
+def note_dropped(run: Run, name: str, dropped: Sequence[tuple[Object, Object]]) -> None:
     """Give objects of a release entries of their own. Each comes as it was rendered, and as it is."""
     for rendered, live in dropped:
         if not helm.is_kept(rendered):

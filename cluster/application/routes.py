@@ -124,3 +124,17 @@ def _items(parent: Any, *path: str) -> list[Any]:
 def _stub(ingress: Key, backend: Object) -> Object:
     metadata = {"namespace": ingress.namespace, "name": str(backend["name"])}
     return {"apiVersion": "v1", "kind": "Service", "metadata": metadata}
+
+
+def leading_like(wanted: Object, earlier: Object) -> Object:
+    """Return a Service or an Ingress that still leads to the pods or the backends of its earlier form."""
+    spec, old = wanted["spec"], earlier["spec"]
+    kept = {field: old[field] for field in ("selector", "rules", "defaultBackend") if field in old}
+    targets = {
+        each["port"]: {"targetPort": each["targetPort"]}
+        for each in old.get("ports", ())
+        if "targetPort" in each
+    }
+    if spec.get("ports"):
+        kept["ports"] = [each | targets.get(each["port"], {}) for each in spec["ports"]]
+    return wanted | {"spec": spec | kept}

@@ -4,7 +4,8 @@ object."""
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Iterable
+from functools import reduce
 from typing import NamedTuple, TypeVar
 from urllib.parse import quote
 
@@ -52,6 +53,15 @@ class Key(NamedTuple):
 
     def __str__(self) -> str:
         return f"{self.kind.lower()}/{self.name}"
+
+
+def manifests_of(live: Object, manifests: Iterable[Object]) -> list[Object]:
+    """Return the manifests that stand for a live object. They may give a namespace to a kind that has none."""
+    key, is_namespaced = Key.of(live), bool(meta.namespace_of(live))
+    named = ((each, Key.of(each)) for each in manifests if meta.name_of(each) == key.name)
+    return [
+        each for each, its in named if key == (its if is_namespaced else its._replace(namespace="default"))
+    ]
 
 
 class Refusal(ClusterError):
@@ -105,6 +115,21 @@ class Objects:
         self._retry_transient_refusals(
             changed, lambda: self._send_request("PUT", f"{self._api_path(changed)}?{query}", changed)
         )
+
+    def transfer_fields(self, live: Object, managers: Collection[str], heir: str) -> None:
+        """Give the fields of these managers to `heir`, whose next apply then removes those that it leaves out."""
+
+        def send() -> None:
+            found = self._send_request("GET", path := self._api_path(live))[1]
+            entries = _transferred(found["metadata"].get("managedFields") or [], {*managers, heir}, heir)
+            try:
+                self._send_request(
+                    "PUT", path, found | {"metadata": found["metadata"] | {"managedFields": entries}}
+                )
+            except Refusal as error:
+                raise Refusal(_UNAVAILABLE, str(error)) if error.status == _CONFLICT else error from None
+
+        self._retry_transient_refusals(live, send)
 
     def check_creation(self, obj: Object) -> None:
         """Raise Refusal unless the object could be created once the present one of its name is gone."""
@@ -195,6 +220,17 @@ class Objects:
         if status >= HOPELESS:
             raise _refusal_from_status(method, status, answer)
         return status, answer
+
+
+def _transferred(entries: list[Object], managers: Collection[str], heir: str) -> list[Object]:
+    given = [each for each in entries if each.get("manager") in managers and not each.get("subresource")]
+    fields = reduce(_union, (each.get("fieldsV1") or {} for each in given), dict[str, Object]())
+    merged = [each | {"manager": heir, "operation": "Apply", "fieldsV1": fields} for each in given[:1]]
+    return [*merged, *(each for each in entries if each not in given)]
+
+
+def _union(first: Object, second: Object) -> Object:
+    return {key: _union(first.get(key, {}), second.get(key, {})) for key in first | second}
 
 
 def _refusal_from_status(method: str, status: int, answer: Object) -> Refusal:

@@ -116,11 +116,7 @@ class Helm:
             return self.version.encode()
         name, *source = words[words.index("--") + 1 :]
         history = self.releases.setdefault(name, [])
-        if (
-            history
-            and history[-1]["info"]["status"].startswith("pending")
-            and not self.project.uid(self._secret(name))
-        ):
+        while history and not self.project.uid(self._secret(name)):
             history.pop()
         if source:
             rendered = json.loads(Path(source[0], "rendered").read_text())

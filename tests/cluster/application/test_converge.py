@@ -327,8 +327,8 @@ def test_helm_deletes_no_claim_without_a_yes(project):
         "! chart db is no longer in the file, but stays: persistentvolumeclaim/data would"
     )
     project.agrees = True
-    assert "persistentvolumeclaim/data, which is still in use" in project.up(data)[0]
-    assert project.up()[-1] == "chart db uninstalled"
+    assert (project.up(data), bool(project.uid(data))) == (["chart db replaced by manifests"], True)
+    assert project.up() == ["persistentvolumeclaim/data deleted"]
     assert (project.uid(data), bool(project.uid(kept))) == (None, True)
 
 
@@ -391,7 +391,7 @@ def test_an_object_moves_into_a_chart_and_back(project):
     uid, project.helm.before_applying = project.uid(moved := settings(project)), check_marks
     assert project.up(project.chart(moved)) == ["chart db"]
     assert (project.uid(moved), project.objects.find(moved)["data"]) == (uid, {"a": "b"})
-    assert (project.up(moved), bool(project.uid(moved))) == (["chart db uninstalled"], True)
+    assert (project.up(moved), project.uid(moved)) == (["chart db replaced by manifests"], uid)
 
 
 def test_a_chart_that_cannot_be_rendered_deletes_nothing(project, monkeypatch):

@@ -69,15 +69,14 @@ def test_a_release_that_another_file_lists_or_that_is_uninstalled_is_only_forgot
     )
 
 
-@pytest.mark.parametrize("is_shared", [False, True], ids=["it has data", "another file lists its object"])
-def test_a_release_that_is_in_the_way_and_has_to_stay_is_named_once(project, is_shared):
+@pytest.mark.parametrize("is_shared", [False, True], ids=["without a yes", "another file lists it"])
+def test_the_claim_of_a_chart_that_manifests_replace_stays(project, is_shared):
     project.up(project.chart(moved := settings(project), claim(project)))
     if is_shared:
         project.agrees = True
-        project.up(moved, file="other.yaml")
-    (line,) = project.up(moved)
-    assert (line.startswith("! chart db is no longer in the file"), "db" in project.helm.releases) == (
-        True,
+        project.up(claim(project), file="other.yaml")
+    assert (project.up(moved)[0], bool(project.uid(claim(project)))) == (
+        "chart db replaced by manifests",
         True,
     )
 

@@ -110,7 +110,9 @@ def test_an_upgrade_whose_helm_was_killed_is_finished(project, monkeypatch, driv
     monkeypatch.setenv("HELM_DRIVER", driver)
     record = project.make({"secret": "Secret", "configmap": "ConfigMap"}[driver], "sh.helm.release.v1.db.v2")
     project.up(project.chart(settings(project)))
-    project.helm._secret, project.helm.before_applying = lambda _: record, Mock(side_effect=[Killed, None])
+    first, history = project.helm._secret("db"), project.helm.releases["db"]
+    project.helm._secret = lambda _: record if history[1:] else first
+    project.helm.before_applying = Mock(side_effect=[Killed, None])
     with pytest.raises(Killed):
         project.up(chart := project.chart(settings(project, "b")))
     assert project.up(chart) == [*UPGRADED, "configmap/a deleted"]

@@ -61,7 +61,11 @@ class Model:
             return 200, {"items": self.of_kind(kind)}
         if name not in self.objects:
             raise Refused(404, "not found")
-        if method == "PUT":  # always of a Service that becomes one of the type ClusterIP
+        if method == "PUT" and not query:
+            return 200, self._transfer_fields(
+                name, [each["manager"] for each in body["metadata"]["managedFields"]]
+            )
+        if method == "PUT":  # of a Service that becomes one of the type ClusterIP
             body["spec"]["ports"][0].pop("nodePort")
             return 200, self.apply(
                 {key: body[key] for key in ("apiVersion", "kind", "spec")} | _only_name(body), "put"
@@ -105,6 +109,12 @@ class Model:
         if not is_dry:
             self.objects[name], self._applied[name] = made, applied
         return made
+
+    def _transfer_fields(self, name: Name, managers: list[str]) -> Object:
+        applied, fields = self._applied[name], {}
+        for each in [it for it in applied if it not in managers[1:]]:
+            fields = merge(fields, applied.pop(each), strategic=False)
+        return self.apply(fields, managers[0])
 
     def delete(self, name: Name) -> Object:
         self._applied.pop(name, None)

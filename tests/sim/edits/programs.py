@@ -42,7 +42,7 @@ class Programs:
 
     def _helm(self, verb: str, flags: dict[str, str], name: str, source: str = "") -> object:
         history = self._releases.setdefault(name, [])
-        if history and _record(name, len(history)) not in self._model.objects:
+        while history and _record(name, len(history)) not in self._model.objects:
             history.pop()
         if verb == "template":
             return self._render(name, Path(source), {})

@@ -175,6 +175,7 @@ def _add(rng: Random, project: Project, home: str = "") -> Project:
         token=f"{label}-token" if rng.random() < 0.4 else "",
         has_claim=rng.random() < 0.25,
         ingress="web" if rng.random() < 0.4 else "",
+        has_plain_names=rng.random() < 0.5,
     )
     return replace(project, apps=(*project.apps, app))
 
@@ -210,6 +211,19 @@ def _renamed_ingress(rng: Random, app: App) -> dict:
     return {"ingress": f"i{_fresh(rng)}", "typo": rng.choice((app.typo, "backend"))}
 
 
+def _moved(rng: Random, app: App, home: str) -> dict:
+    """Half of the moves have a mistake in the new form."""
+    return {"home": home, "has_plain_names": True} | (_typo(rng, app) if rng.random() < 0.5 else {})
+
+
+def _out_of_chart(rng: Random, project: Project) -> Project:
+    """Mostly all applications move, so that the chart goes."""
+    for app in project.apps:
+        if app.home == CHART and rng.random() < 0.85:
+            project = project.with_app(app, **_moved(rng, app, rng.choice((PLAIN, OVERLAY))))
+    return project
+
+
 def _move_folder(rng: Random, project: Project) -> Project:
     moved, name = rng.choice((0, 1, 2, 2)), f"{rng.choice(('', 'deploy/'))}f{_fresh(rng)}"
     return replace(
@@ -235,7 +249,8 @@ EDITS: dict[str, Callable[[Random, Project], Project]] = {
     "renamed application": _of_one(lambda rng, _: {"name": f"n{_fresh(rng)}"}),
     "renamed file": _of_one(lambda rng, _: {"file": f"f{_fresh(rng)}.yaml"}),
     "moved application": _of_one(lambda rng, _: {"home": rng.choice(HOMES)}),
-    "moved into the chart": _of_one(lambda _, app: {"home": CHART, "has_plain_names": True}),
+    "moved into the chart": _of_one(lambda rng, app: _moved(rng, app, CHART)),
+    "moved out of the chart": _out_of_chart,
     "new selector": _of_one(_new_selector),
     "renamed ingress": _of_one(_renamed_ingress),
     "account": _of_one(lambda _, app: {"has_account": not app.has_account}),

@@ -68,7 +68,9 @@ class Simulation:
             self._up(what, project)
             for _ in range(STEPS):
                 self._fill_secrets()
-                what = self._rng.choice([*EDITS, *MISHAPS, "typo", "typo", "another branch"])
+                what = self._rng.choice(
+                    [*EDITS, *MISHAPS, "typo", "typo", "another branch", "moved out of the chart"]
+                )
                 project = self._step(what, project)
                 self._report.outlines.append(self._state.outline())
             self._up(what := "everything removed", Project(()), Command(agrees=True))

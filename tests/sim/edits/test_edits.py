@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cluster.application import collisions, doubts, losses, pruning, releases, routes, uses
+from cluster.application import collisions, doubts, losses, moves, pruning, releases, routes, uses
 from cluster.commands import application
 from tests.sim.edits.simulation import modelled
 from tests.tiers import later_cases_slow
@@ -13,6 +13,7 @@ DEFECTS = {
     "no wait": (application, "wait", lambda *_: None),
     "no references": (uses.Uses, "user_of", lambda *_: None),
     "no adoption": (releases, "adopt", lambda *_: None),
+    "no moves": (moves, "has_moved", lambda *_: False),
     "no dead ends": (pruning, "_dead_end", lambda *_: ""),
     "no damage": (routes.Routes, "damage", lambda *_: ""),
     "no orphans": (collisions, "can_run_twice", lambda _: False),
