@@ -15,6 +15,7 @@ from cluster.commands import targets
 from cluster.commands.hints import as_typed
 from cluster.errors import NO_OWN_STORE, ClusterError
 from cluster.faults.kinds import MAX_LEASE_S, Fault
+from cluster.faults.leases import end_timed_absence
 from cluster.home import Home
 from cluster.state import spec_file
 from component_base.program.flags import parse_duration
@@ -91,7 +92,7 @@ def _signal(
     if for_s:
         _inject(client, name, _FAULTS[signal_name], for_s)
         return f"{_pid_suffix(row['pid'] if row else 0)} for {for_s:g} s"
-    if signal_name == "SIGCONT" and row and _end_faults(client.home, row):
+    if signal_name == "SIGCONT" and row and row.get("faults") and end_timed_absence(client.home, name):
         return _pid_suffix(row["pid"])
     return _pid_suffix(_send(client, name, signal_name))
 
@@ -171,18 +172,6 @@ def _inject(client: ClusterClient, name: str, kind: str, for_s: float) -> None:
     fault = asdict(Fault(kind))
     request: control.Inject = {"op": "inject", "fault": fault, "processes": [process], "for_s": for_s}
     other_servers.call(client, machine, request)
-
-
-def _end_faults(home: Home, row: health.Row) -> bool:
-    """End a process's timed kill or pause (`--for`), and report whether it had one. Raises ClusterError."""
-    if set(row.get("faults", ())).isdisjoint(_FAULTS.values()):
-        return False
-    ids = [
-        each["id"]
-        for each in control.call(home, {"op": "faults"})["faults"]
-        if each["fault"] in _FAULTS.values() and each["processes"] == [row["name"]]
-    ]
-    return bool(control.call(home, {"op": "heal", "ids": ids})["faults"])
 
 
 def _pid_suffix(pid: int) -> str:

@@ -274,12 +274,13 @@ def _measure_memory_meanwhile(home: Home) -> Callable[[], dict[int, int]]:
 
 
 def _memory_bytes(status: control.Status, known: dict[int, int]) -> dict[str, int]:
-    """Return the memory (PSS) of each process, by name. The supervisor's figure includes its standby."""
+    """Return the memory (PSS) of each process, by name. The supervisor's figure includes its standby and helpers."""
 
     def pss(pid: int) -> int:
         return known.get(pid) or process_table.pss_bytes(pid)
 
     own = pss(status["supervisor_pid"]) + pss(status.get("standby_pid", 0))
+    own += sum(map(pss, status.get("helper_pids", {}).values()))
     return {row["name"]: pss(row["pid"]) for row in status["processes"]} | {control.SUPERVISOR: own}
 
 
