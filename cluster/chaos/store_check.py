@@ -5,7 +5,6 @@ that a long run needs no more memory than a short one. An existing etcd gets no 
 from __future__ import annotations
 
 import asyncio
-import gc
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -22,6 +21,7 @@ from cluster.chaos.outcome import Outcome
 from cluster.chaos.planned import Plan
 from cluster.client import ClusterClient
 from cluster.errors import ClusterError
+from component_base.program import trimming
 
 PAUSE_S = 0.05
 FULL_OPERATIONS = 20_000  # a history is verified after the round in which it has grown beyond this
@@ -70,7 +70,7 @@ class StoreCheck:
             if self._finished is not None:
                 await self._check_finished()
                 # Cancelled tasks hold a history in cycles, and its untracked records trigger no collection.
-                gc.collect()
+                trimming.release_now()
 
     async def keep_bounded(self, full_operations: int) -> None:
         """Begin a new history whenever one is full, also in the middle of a round, until cancelled."""

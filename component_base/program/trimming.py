@@ -36,6 +36,15 @@ def keep_freed_memory() -> None:
         mallopt(_M_MMAP_THRESHOLD, _MAPPED_FROM_BYTES)
 
 
+def release_now() -> None:
+    """Return all unused memory at once, for a program that never comes to rest and can afford the pause."""
+    for forget in before_release:
+        forget()
+    gc.collect()
+    if _malloc_trim is not None:
+        _malloc_trim(0)
+
+
 class Trimmer:
     def __init__(self) -> None:
         self._freezer = Freezer(sys.getallocatedblocks)
