@@ -11,7 +11,7 @@ from typing import Any
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.past import history_text, journals, kinds, moment, source
-from cluster.past.change_filter import ChangeFilter
+from cluster.past.change_filter import ChangeFilter, differences
 from component_base.program import output
 from control_plane.journal import BadJournal, Change, Journal, Moment, Reference
 from control_plane.journal.journal import NOW, START
@@ -38,7 +38,7 @@ def arguments(parser: ArgumentParser) -> None:
         metavar="TIME",
         help=f"only later changes; TIME is like {moment.FORMS.lstrip('-')}",
     )
-    parser.add_argument("--no-status", action="store_true", help="hide changes of nothing but the status")
+    parser.add_argument("--no-status", action="store_true", help="hide all changes to the status")
     output.add_flag(parser, "text")
     parser.add_argument("-f", "--follow", action="store_true", help="go on with changes as they happen")
 
@@ -63,29 +63,32 @@ def run(args: Namespace) -> int:
 def _show_history(journal: Journal, wanted: ChangeFilter, args: Namespace) -> int:
     since = Moment(**moment.typed(args.since, begins=True)) if args.since else START
     until = Moment(**then) if (then := moment.inherited()) else NOW
-    names_objects = wanted.one() is None
     if not args.follow:
         found = wanted.of(journal.changes(since, until, wanted.one()))
         if not found:
             raise ClusterError(_nothing(journal, wanted, until, bool(args.since)))
-        _print_changes(journal, found, args.output, names_objects)
+        _print_changes(journal, found, args.output, wanted)
         return 0
     for news in journal.follow(since, of=wanted.one()):
-        _print_changes(journal, wanted.of(news), args.output, names_objects)
+        _print_changes(journal, wanted.of(news), args.output, wanted)
         time.sleep(FOLLOW_INTERVAL_S)
     return 0
 
 
-def _print_changes(journal: Journal, changes: Sequence[Change], form: str, names_objects: bool) -> None:
+def _print_changes(journal: Journal, changes: Sequence[Change], form: str, wanted: ChangeFilter) -> None:
     for change, cause in journal.with_causes(changes):
         if form in output.FOR_PROGRAMS:
-            output.print_document(document(change, cause), form, is_record=True)
+            output.print_document(document(change, cause, wanted.with_status), form, is_record=True)
         else:
-            print(history_text.lines(change, cause, with_object=names_objects))
+            print(
+                history_text.lines(
+                    change, cause, with_object=wanted.one() is None, with_status=wanted.with_status
+                )
+            )
     sys.stdout.flush()
 
 
-def document(change: Change, cause: Change | None) -> dict[str, Any]:
+def document(change: Change, cause: Change | None, with_status: bool = True) -> dict[str, Any]:
     """Convert one change of an object, and the change that caused it, to an entry of `balsa history -o json`
     or `-o yaml`."""
     found: dict[str, Any] = {
@@ -96,7 +99,7 @@ def document(change: Change, cause: Change | None) -> dict[str, Any]:
         "user": change.user,
         "verb": change.verb,
         "agent": change.agent,
-        "differences": [each._asdict() for each in change.differences()],
+        "differences": [each._asdict() for each in differences(change, with_status)],
     }
     if change.cause:
         found["cause"] = {"resourceVersion": str(change.cause)}

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from control_plane.journal import Change, Kind, Reference
+from control_plane.journal import Change, Difference, Kind, Reference
 
 NOISE = {("", "events"), ("coordination.k8s.io", "leases")}  # these are shown only when they are named
 _STATUS = re.compile(r"status($|[.\[])")
@@ -52,6 +52,15 @@ class ChangeFilter:
         return [each for each in covered if self.with_status or not _is_of_status(each)]
 
 
+def differences(change: Change, with_status: bool) -> list[Difference]:
+    """List the fields that a change has modified, with or without those of the status."""
+    return [each for each in change.differences() if with_status or not _STATUS.match(each.path)]
+
+
 def _is_of_status(change: Change) -> bool:
-    differences = change.differences() if change.kind == Kind.MODIFIED else []
-    return bool(differences) and all(_STATUS.match(each.path) for each in differences)
+    if change.kind != Kind.MODIFIED:
+        return False
+    others = differences(change, with_status=False)
+    if change.verb.endswith(" status"):  # the Deployment controller also notes its revision in such a write
+        return all(each.path.startswith("metadata.annotations") for each in others)
+    return not others and bool(change.differences())

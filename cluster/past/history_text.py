@@ -16,6 +16,7 @@ from typing import Any
 import orjson
 
 from cluster import object_names
+from cluster.past import change_filter
 from control_plane.journal import Change, Difference, Kind, Reference
 from control_plane.journal.format import UNDATED
 
@@ -28,7 +29,7 @@ _STAMPS = ("].lastTransitionTime", "].lastUpdateTime")
 _PAST = {Kind.ADDED: "created", Kind.MODIFIED: "changed", Kind.DELETED: "deleted"}
 
 
-def lines(change: Change, cause: Change | None, with_object: bool = False) -> str:
+def lines(change: Change, cause: Change | None, with_object: bool = False, with_status: bool = True) -> str:
     """Format one change of an object as the lines that `balsa history` prints. `cause` is the change that its
     author reacted to, if the journal has it."""
     day = (
@@ -37,7 +38,7 @@ def lines(change: Change, cause: Change | None, with_object: bool = False) -> st
     clock = time.strftime("%H:%M:%S", time.localtime(change.time_ms / 1000))
     what = f"{named(change.object)}  " if with_object else ""
     head = f"{day}{clock}  {what}{title(change)}  (rev {change.revision})"
-    return f"\n{INDENT}".join(map(printable, [head, *details(change, cause)]))
+    return f"\n{INDENT}".join(map(printable, [head, *details(change, cause, with_status)]))
 
 
 def named(obj: Reference) -> str:
@@ -55,16 +56,15 @@ def title(change: Change) -> str:
     return f"{who(change)}: {change.verb or _PAST[change.kind]}"
 
 
-def details(change: Change, cause: Change | None) -> list[str]:
+def details(change: Change, cause: Change | None, with_status: bool = True) -> list[str]:
     """Return the lines below a change's title: what has changed, and what caused it."""
     found = []
     if change.agent == UNDATED:
         found.append("its true time is not known: the journal was not being written")
     if change.kind == Kind.DELETED:  # this includes a patch that removes the last finalizer
         found.append("the object is gone")
-    differences = [
-        each for each in change.differences() if not each.path.endswith(_STAMPS)
-    ] or change.differences()
+    wanted = change_filter.differences(change, with_status)
+    differences = [each for each in wanted if not each.path.endswith(_STAMPS)] or wanted
     found += [difference(each) for each in differences[:MAX_DIFFERENCES]]
     if len(differences) > MAX_DIFFERENCES:
         found.append(f"… and {len(differences) - MAX_DIFFERENCES} more")

@@ -10,7 +10,9 @@ import pytest
 from cluster.chaos import changes
 from cluster.home import Home
 from cluster.past import history_text, journals
-from control_plane.journal.change import Difference
+from cluster.past.change_filter import ChangeFilter
+from control_plane.journal import Kind, Reference
+from control_plane.journal.change import Change, Difference
 from tests.cluster.past import recorded
 from tests.cluster.past.recorded import BEGINS_MS, Recorder
 from tests.cluster.simulated.cluster import SMALL, names_in
@@ -224,3 +226,22 @@ def test_a_copy_has_the_newest_files_in_place_of_the_earlier_ones(shop, monkeypa
         assert names_in(shop.directory / "copy") == expected
     journals.copy(shop.home, shop.home.journal)
     assert older.exists()
+
+
+@pytest.mark.parametrize("form", ["text", "json"])
+def test_no_status_also_holds_for_a_change_of_other_fields(shop, monkeypatch, form):
+    monkeypatch.setattr(
+        Change, "differences", lambda _: [Difference("spec.a", 1, 2), Difference("status.b", 1, 2)]
+    )
+    printed = shop.balsa(f"history --no-status -o {form}")
+    assert ("spec.a" in printed, "status.b" in printed) == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("verb", "field", "count"),
+    [("update status", "annotations", 0), ("update status", "labels", 1), ("update", "annotations", 1)],
+)
+def test_an_annotation_that_is_written_with_the_status_counts_as_status(verb, field, count):
+    states, web = ({"metadata": {}}, {"metadata": {field: {"a": "1"}}}), Reference("", "pods", "shop", "web")
+    change = Change(1, 0, web, Kind.MODIFIED, "", verb, "", 0, *states, lambda _, it: it)
+    assert len(ChangeFilter(None, "", with_status=False).of([change])) == count
