@@ -205,7 +205,7 @@ def explanations(home: Home, keys: Sequence[Key]) -> Iterable[str]:
     spec = spec_file.load(home)
     for each in keys[:MAX_EXPLAINED]:
         world = asyncio.run(fetch.fetch(home, KubeConfig.load(home.admin), each.namespace))
-        world.last_lines = partial(attempts.last_lines, home)
+        world.last_lines = partial(attempts.whole_last_lines if spec else attempts.last_lines, home)
         world.recent_lines = partial(attempts.recent_lines, home)
         world.failing_urls = partial(urls.failing, spec, "ingresses")
         try:

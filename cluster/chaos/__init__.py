@@ -16,6 +16,7 @@ outages              services.py probes the cluster's services, with work.py; ow
 --observe            observe.py; happenings.py reads kills and elections from the logs
 kill --wait          aftermath.py
 the store's tests    history.py, load.py and operations.py, with Balsa's own client; linearizability.py
+Secrets              masking.py keeps them out of what checks print
 helpers              user_function.py calls a user's check; elections.py reads the store's elections from its logs
 the result           outcome.py (pure); review.py, remedies.py and verdicts.py give each fault its verdict;
                      changes.py; junit.py; report.py with timeline.py, evidence.py and call_graph.py

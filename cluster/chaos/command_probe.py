@@ -14,29 +14,33 @@ from typing import IO
 
 from cluster.chaos import words
 from cluster.chaos.checks import Check
+from cluster.chaos.masking import WITHOUT_SECRETS, Masking
 from cluster.chaos.words import BadPlan
 from cluster.home import HOME_VARIABLE, Home
-from component_base.program.redaction import redacted
 
 _LEAST_TIMEOUT_S = 15.0  # longer than a cut link, so that a request which hangs is seen to
 _TIMEOUT_FACTOR = 3  # times the length of its first run that passed
-_TAIL_BYTES = 2000
+_TAIL_BYTES = 1 << 18
 
 
 @asynccontextmanager
-async def opened(check: Check, home: Home) -> AsyncIterator[Callable[[], Awaitable[str]]]:
+async def opened(
+    check: Check, home: Home, mask: Masking = WITHOUT_SECRETS
+) -> AsyncIterator[Callable[[], Awaitable[str]]]:
     """Yield a probe that runs the command once. Raises BadPlan if there is no such program."""
     argv = words.split(check.subject)
     if shutil.which(argv[0]) is None:
         raise BadPlan(f"the command {argv[0]} is not found, or is not executable")
-    yield _Command(argv, {**os.environ, "KUBECONFIG": str(home.kubeconfig), HOME_VARIABLE: str(home.root)})
+    yield _Command(
+        argv, {**os.environ, "KUBECONFIG": str(home.kubeconfig), HOME_VARIABLE: str(home.root)}, mask
+    )
 
 
 class _Command:
     """Runs a command in a process group of its own, of which nothing outlives the run."""
 
-    def __init__(self, argv: list[str], environment: dict[str, str]) -> None:
-        self._argv, self._environment = argv, environment
+    def __init__(self, argv: list[str], environment: dict[str, str], mask: Masking) -> None:
+        self._argv, self._environment, self._mask = argv, environment, mask
         self._timeout_s: float | None = None
 
     async def __call__(self) -> str:
@@ -51,7 +55,7 @@ class _Command:
                 return f"it did not end within {self._timeout_s:.0f} s"
             if status:
                 end = f"exit status {status}" if status > 0 else f"ended by signal {-status}"
-                return f"{end}: {_last_line(output)}".removesuffix(": ")
+                return f"{end}: {self._mask(_last_line(output))}".removesuffix(": ")
         self._timeout_s = self._timeout_s or max(_LEAST_TIMEOUT_S, _TIMEOUT_FACTOR * (clock() - began_s))
         return ""
 
@@ -73,5 +77,7 @@ class _Command:
 
 
 def _last_line(output: IO[bytes]) -> str:
-    output.seek(max(output.seek(0, os.SEEK_END) - _TAIL_BYTES, 0))
-    return redacted(output.read(_TAIL_BYTES).decode(errors="replace").strip().rpartition("\n")[2].strip())
+    """Return the last line whole or not at all, since a mask may miss a value that is cut."""
+    start = output.seek(max(output.seek(0, os.SEEK_END) - _TAIL_BYTES, 0))
+    _, newline, line = output.read(_TAIL_BYTES).decode(errors="replace").rstrip().rpartition("\n")
+    return line.strip() if newline or not start else "its last line is too long to show"

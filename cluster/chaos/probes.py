@@ -22,6 +22,7 @@ import aiohttp
 from certs.kubeconfig import KubeConfig
 from cluster.chaos import checks, command_probe, http_get, presence, service_probe, sockets, user_function
 from cluster.chaos.checks import Check
+from cluster.chaos.masking import WITHOUT_SECRETS, Masking, Relay
 from cluster.chaos.routing import Traffic
 from cluster.chaos.words import BadPlan
 from cluster.client import ClusterClient
@@ -35,6 +36,7 @@ from store.client import StoreError
 
 MAX_BODY_BYTES = http_get.MAX_BODY_BYTES
 LOAD_TIMEOUT_S = 60.0
+_MAX_ANSWER_BYTES = 16 * user_function.MAX_SENT_CHARS  # JSON takes up to 12 for a character
 _STORE_KEY = b"/balsa-chaos/probe"
 FAILURES = (aiohttp.ClientError, OSError, ClientError, StatusError)
 
@@ -42,7 +44,7 @@ Probe = Callable[[], Awaitable[str]]
 
 
 def opened(
-    check: Check, home: Home, client: Client, traffic: Traffic | None = None
+    check: Check, home: Home, client: Client, traffic: Traffic | None = None, mask: Masking = WITHOUT_SECRETS
 ) -> AbstractAsyncContextManager[Probe]:
     """Return a context manager that opens the probe of a check. Entering it raises BadPlan or FAILURES."""
     if check.kind == checks.HTTP:
@@ -52,8 +54,12 @@ def opened(
     if check.kind == checks.WORKLOAD:
         return presence.opened(check, client, traffic or Traffic())
     if check.kind == checks.COMMAND:
-        return command_probe.opened(check, home)
-    return _open_object_probe(check, client) if check.kind == checks.OBJECT else _Function(check, home)
+        return command_probe.opened(check, home, mask)
+    return (
+        _open_object_probe(check, client, mask)
+        if check.kind == checks.OBJECT
+        else _Function(check, home, mask)
+    )
 
 
 def without_api(check: Check, cluster: ClusterClient) -> AbstractAsyncContextManager[Probe]:
@@ -127,14 +133,13 @@ async def _http(check: Check, context: ssl.SSLContext | None = None) -> AsyncIte
 
 
 @asynccontextmanager
-async def _open_object_probe(check: Check, client: Client) -> AsyncIterator[Probe]:
+async def _open_object_probe(check: Check, client: Client, mask: Masking) -> AsyncIterator[Probe]:
     kind, _, name = check.subject.partition("/")
     resource = await _discover(client, kind.lower())
 
     async def probe() -> str:
-        return checks.unmet(
-            check, await client.get(resource, name, check.options.get("namespace", "default"))
-        )
+        found = await client.get(resource, name, check.options.get("namespace", "default"))
+        return mask(checks.unmet(check, found))
 
     yield probe
 
@@ -158,10 +163,12 @@ async def _discover(client: Client, kind: str) -> GVR:
 class _Function:
     """A user's function, in a process of its own: there it can hang, crash, and import modules named as ours."""
 
-    def __init__(self, check: Check, home: Home) -> None:
+    def __init__(self, check: Check, home: Home, mask: Masking = WITHOUT_SECRETS) -> None:
         self._subject, self._is_invariant = check.subject, check.is_invariant
         self._environment = {**os.environ, "KUBECONFIG": str(home.kubeconfig), HOME_VARIABLE: str(home.root)}
         self._process: asyncio.subprocess.Process | None = None
+        self._mask = mask
+        self._printed: Relay | None = None
 
     async def __aenter__(self) -> Probe:
         async with asyncio.timeout(LOAD_TIMEOUT_S):
@@ -169,23 +176,20 @@ class _Function:
         if why:
             await self._kill_child()
             raise BadPlan(f"the check {self._subject} cannot be loaded: {why}")
-        return self._run_check if self._is_invariant else lambda: self._ask_child(b"call\n")
+        return lambda: self._ask_child(b"verify\n" if self._is_invariant else b"call\n")
 
     async def __aexit__(self, *_: object) -> None:
         await self._kill_child()
 
-    async def _run_check(self) -> str:
-        problem = await self._ask_child(b"verify\n")
-        if problem.startswith(user_function.UNANSWERED):
-            raise ConnectionError(problem.removeprefix(user_function.UNANSWERED))
-        return problem
-
     async def _ask_child(self, line: bytes) -> str:
+        printed = self._printed = self._printed or Relay(self._mask)
         if self._process is None:
             self._process = await asyncio.create_subprocess_exec(
                 *(sys.executable, "-P", Path(__file__).with_name("user_function.py"), self._subject),
                 stdin=asyncio.subprocess.PIPE,
                 stdout=asyncio.subprocess.PIPE,
+                stderr=printed.file,
+                limit=_MAX_ANSWER_BYTES,
                 env=self._environment,
                 start_new_session=True,
             )
@@ -196,9 +200,14 @@ class _Function:
             self._process.stdin.write(line)
             answer = await self._process.stdout.readline()
         finally:
+            printed.pass_on()
             if not answer:
                 await self._kill_child()
-        return str(json.loads(answer)) if answer else "its process has ended"
+        problem = str(json.loads(answer)) if answer else "its process has ended"
+        shown = self._mask(problem.removeprefix(user_function.UNANSWERED))[: user_function.MAX_ANSWER_CHARS]
+        if problem.startswith(user_function.UNANSWERED):
+            raise ConnectionError(shown)
+        return shown
 
     async def _kill_child(self) -> None:
         process, self._process = self._process, None
@@ -206,3 +215,6 @@ class _Function:
             with suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
             await process.communicate()
+        printed, self._printed = self._printed, None
+        if printed is not None:
+            printed.close()

@@ -20,7 +20,8 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-MAX_ANSWER_CHARS = 1000
+MAX_ANSWER_CHARS = 1000  # the parent cuts an answer to this, after it has masked it
+MAX_SENT_CHARS = 1 << 18
 UNANSWERED = "unanswered: "
 _MAX_CAUSES = 16
 
@@ -35,11 +36,15 @@ def serve(subject: str) -> None:
             function = _import_function(subject)
             problem = _call_for_problem(function) if line != "load\n" else ""
         except (Exception, SystemExit) as error:
-            problem = f"{type(error).__name__}: {error}".removesuffix(": ")
+            problem = f"{type(error).__name__}: {_whole(str(error))}".removesuffix(": ")
             if line == "verify\n" and _is_outage(error):
                 problem = UNANSWERED + problem
         sys.stdout.flush()
-        print(json.dumps(problem[:MAX_ANSWER_CHARS]), file=answers, flush=True)
+        print(json.dumps(problem), file=answers, flush=True)
+
+
+def _whole(text: str) -> str:
+    return text if len(text) <= MAX_SENT_CHARS else "a text that is too long to show"
 
 
 def _is_outage(error: BaseException | None) -> bool:
@@ -70,7 +75,7 @@ def _call_for_problem(function: Any) -> str:
     result = function()
     if asyncio.iscoroutine(result):
         result = asyncio.run(result)
-    return "" if result is None or result else f"it returned {result!r}"
+    return "" if result is None or result else f"it returned {_whole(repr(result))}"
 
 
 def _die_when_stdin_closes() -> None:

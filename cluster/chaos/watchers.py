@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable, Collection, Coroutine
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 
-from cluster.chaos import aim, checks, probes, steady
+from cluster.chaos import aim, checks, masking, probes, steady
 from cluster.chaos.checks import Check
 from cluster.chaos.outcome import LOOK, REQUEST, RUN, Record
 from cluster.chaos.scene import Scene
@@ -28,6 +28,7 @@ class Watchers:
         self._opened, self._scene, self._violated = opened, scene, violated
         self._tasks: list[asyncio.Task[None]] = []
         self._checks: list[tuple[Record, asyncio.Task[None]]] = []
+        self._mask: masking.Masking | None = None
 
     async def add(self, check: Check, cluster: ClusterClient, client: Client | None) -> None:
         """Begin to try a check again and again. Raises BadPlan, and what a probe raises without an answer."""
@@ -36,7 +37,8 @@ class Watchers:
         if client is None:
             opening = probes.without_api(check, cluster)
         else:
-            opening = probes.opened(check, cluster.home, client, self._scene.traffic_of(workload))
+            mask = await self._mask_for(check, cluster, client)
+            opening = probes.opened(check, cluster.home, client, self._scene.traffic_of(workload), mask)
         probe = await self._opened.enter_async_context(opening)
         record = Record(
             check.name,
@@ -50,6 +52,14 @@ class Watchers:
         self._scene.outcome.checks.append(record)
         task = self.start(steady.watch(check, probe, record, self._scene.clock, self._violated))
         self._checks.append((record, task))
+
+    async def _mask_for(self, check: Check, cluster: ClusterClient, client: Client) -> masking.Masking:
+        """Return the mask of a check. The Secrets are read only for one that quotes a program or an object."""
+        if check is steady.API or check.kind not in (checks.COMMAND, checks.PYTHON, checks.OBJECT):
+            return masking.WITHOUT_SECRETS
+        if self._mask is None:
+            self._mask = await self._opened.enter_async_context(masking.opened(cluster.home, client))
+        return self._mask
 
     def start(self, work: Coroutine[object, object, None]) -> asyncio.Task[None]:
         """Run a coroutine that ends only if it crashes."""

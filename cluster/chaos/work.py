@@ -13,6 +13,7 @@ from http import HTTPStatus
 
 from cluster.chaos import owner
 from cluster.health.monitor import CannotProbe
+from cluster.why import chaos_probes
 from control_plane.api import meta
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
@@ -21,8 +22,8 @@ from control_plane.client.client import Client
 from control_plane.client.errors import ClientError
 from control_plane.client.informer import InformerFactory
 
-PREFIX = "balsa-chaos-"
-_SERIAL = "balsa.dev/probe"  # the label that numbers the objects
+PREFIX = chaos_probes.NAMESPACE_PREFIX
+_SERIAL = chaos_probes.LABEL  # the label that numbers the objects
 _NAME = "probe"  # of the service account; no ConfigMap, image or scheduler has it
 _FAILURES = (ClientError, StatusError, OSError)
 _REFUSALS = (HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN, HTTPStatus.UNPROCESSABLE_ENTITY)

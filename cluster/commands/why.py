@@ -17,7 +17,8 @@ from cluster.client import ApiClient, ClusterClient
 from cluster.cluster_spec import ClusterSpec
 from cluster.commands import targets
 from cluster.commands.hints import as_typed
-from cluster.evidence import explained
+from cluster.evidence import explained, mask
+from cluster.evidence.gather import Witness
 from cluster.health import machine_status
 from cluster.home import Home
 from cluster.lifecycle import membership
@@ -53,6 +54,11 @@ def arguments(parser: ArgumentParser) -> None:
     parser.add_argument(
         "-n", "--namespace", help="namespace of the object (default: that of your kubeconfig)"
     )
+    parser.add_argument(
+        "--fail-on-logs",
+        action="store_true",
+        help="exit with 1 also if a ready pod keeps logging a line that may report a failure",
+    )
     output.add_flag(parser, "text")
 
 
@@ -77,13 +83,13 @@ def _answer(args: Namespace) -> int:
         partial(explain, state, kind, name, namespace) if name else partial(_explain_whole_cluster, state)
     )
     if world.is_present:
-        cause = state.ask(
-            partial(explained.with_evidence, ClusterClient(*spec_file.existing()), world, cause)
-        )
-    return _print_cause(args, cause, world.complaints)
+        client = ClusterClient(*spec_file.existing())
+        fails_on_logs = getattr(args, "fail_on_logs", False)  # a calling program may omit it
+        cause = state.ask(partial(explained.with_evidence, client, world, cause, fails_on_logs=fails_on_logs))
+    return _print_cause(args, cause, world.complaints, is_masked=world.is_present)
 
 
-def _print_cause(args: Namespace, cause: Cause, complaints: Sequence[str]) -> int:
+def _print_cause(args: Namespace, cause: Cause, complaints: Sequence[str], is_masked: bool = False) -> int:
     left_open = explained.not_checked(cause)
     if args.output in output.FOR_PROGRAMS:
         more = {"not_checked": left_open} if left_open else {}
@@ -93,8 +99,8 @@ def _print_cause(args: Namespace, cause: Cause, complaints: Sequence[str]) -> in
         notes = cause.facts if cause.about == "the cluster" else ()
         shown = replace(cause, facts=()) if notes else cause
         lines = as_typed(render.text(shown, complaints, notes)).split("\n")
-        if "***" in "".join(lines):
-            lines.append("note: values of Secrets, and passwords, are shown as ***")
+        if is_masked and "***" in "".join(lines):
+            lines.append(f"note: {mask.NOTE}")
         lines += [f"not judged: {left_open}"] if left_open else []
         print(*map(history_text.printable, lines), sep="\n")
     return 0 if cause.healthy else 1
@@ -160,13 +166,17 @@ def _explain_other_kind(state: Source, kind: str, name: str, namespace: str) -> 
     # The claims that a PersistentVolume may serve are in any namespace.
     outside = "" if served.kind == "PersistentVolume" else "default"
     world = _fetch_world(state, namespace if served.resource.namespaced else outside)
+    if world.is_present and world.namespace:
+        world.masked = Witness(ClusterClient(*spec_file.existing()), world.namespace).masked
     return other_kinds.explain(world, obj, lookup.missing_owners(api, obj)), world
 
 
 def _fetch_world(state: Source, namespace: str) -> World:
     at_s = state.time_ms / 1000 if state.time_ms is not None else None
     world = asyncio.run(fetch.fetch(state.home, state.config, namespace, at_s))
-    world.last_lines = partial(attempts.last_lines, state.home)
+    world.last_lines = partial(
+        attempts.whole_last_lines if world.is_present else attempts.last_lines, state.home
+    )
     world.recent_lines = partial(attempts.recent_lines, state.home)
     if world.is_present and world.knows("pods"):
         world.failing_urls = partial(urls.failing, spec_file.load(state.home), "ingresses")

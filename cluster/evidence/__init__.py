@@ -5,5 +5,6 @@ log_lines  finds the lines of a log that are new, that report errors, or that ha
 statuses   words restarts, events and connections (pure)
 routes     words what lies between a pod and the Services that it names (pure)
 edits      chooses and words what people and programs have changed
+mask       takes Secrets out of all that is quoted, and masked_cause out of an explanation (pure)
 explained  adds evidence to an explanation of `balsa why`
 """

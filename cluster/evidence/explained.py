@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import partial
 
 from cluster.client import ClusterClient
 from cluster.evidence.gather import Witness
+from cluster.evidence.log_lines import has_error_level
+from cluster.evidence.masked_cause import masked
 from cluster.why import fetch, ingresses, render, services, target, workloads
 from cluster.why.cause import Cause
 from cluster.why.world import CannotSee, World
@@ -16,23 +19,39 @@ from control_plane.api.selectors import selects
 
 _MAX_PROBLEMS = 8  # of a namespace get evidence
 _MAX_NAMESPACES = 32  # that seem healthy have their logs read
-_NOISY, _HAS_PROBLEMS = "keeps logging an error", "is active, and some objects in it have problems"
+_HAS_PROBLEMS = "is active, and some objects in it have problems"
 _OF_PROGRAMS = (
     "whether the programs do their work and answer correctly; statuses, probes and ports were looked at"
 )
 _OF_OTHERS = "anything that its status and its events do not show"
 
 
-def with_evidence(client: ClusterClient, world: World, cause: Cause) -> Cause:
-    """Return the explanation with the evidence about each failing object, and with its logs masked."""
+def with_evidence(client: ClusterClient, world: World, cause: Cause, *, fails_on_logs: bool = False) -> Cause:
+    """Return the explanation with its evidence, and masked. The text of a log changes no verdict, unless
+    `fails_on_logs` is set."""
     if not world.namespace:
-        return _of_cluster(client, world, cause)
-    witness = Witness(client, world.namespace, world)
-    cause = _masked(witness, _doubted(witness, world, cause))
-    if cause.healthy:
-        return replace(
-            cause, evidence=tuple(witness.of_health(_pods_of(world, cause.about), render.text(cause)))
-        )
+        return _of_cluster(client, world, cause, fails_on_logs)
+    witness, pods = Witness(client, world.namespace, world), _pods_of(world, cause.about)
+    if cause.healthy and (broken := _unreachable(world, cause.about, pods)):
+        says = f"{cause.says}, but its Service has a problem"
+        cause = replace(cause, says=says, because=broken, healthy=False)
+    if fails_on_logs:
+        cause = _with_logs_checked(witness, pods, cause)
+    cause = masked(witness.mask, world, cause)
+    cause = _of_healthy(witness, pods, cause) if cause.healthy else _of_failing(witness, world, cause)
+    repeated = witness.repeated(pods, printed := render.text(cause))
+    return replace(cause, evidence=(*(it for it in repeated if it not in printed), *cause.evidence))
+
+
+def _of_healthy(witness: Witness, pods: list[Object], cause: Cause) -> Cause:
+    """Add evidence to a healthy verdict. A pod that repeats a suspicious line gets as much as one that fails."""
+    names, printed = {each.line.pod for each in witness.lasting_errors(pods)}, render.text(cause)
+    noisy = [each for each in pods if meta.name_of(each) in names]
+    found = witness.of_failure(noisy, printed) if noisy else witness.of_health(pods, printed)
+    return replace(cause, evidence=tuple(found))
+
+
+def _of_failing(witness: Witness, world: World, cause: Cause) -> Cause:
     printed, seen = render.text(cause), set[str]()
 
     def added(problem: Cause) -> Cause:
@@ -47,38 +66,42 @@ def with_evidence(client: ClusterClient, world: World, cause: Cause) -> Cause:
     )
 
 
-def _of_cluster(client: ClusterClient, world: World, cause: Cause) -> Cause:
-    """Add evidence to the namespaces that fail, and add those whose pods keep logging errors."""
+def _of_cluster(client: ClusterClient, world: World, cause: Cause, fails_on_logs: bool) -> Cause:
+    """Add evidence to the namespaces that fail, and the suspicious lines that pods of the others repeat."""
     worlds = {f"namespace/{each.namespace}": each for each in fetch.by_namespace(world)}
-    because = [
-        with_evidence(client, worlds.pop(it.about), it) if it.about in worlds else it for it in cause.because
-    ]
+    explained = partial(with_evidence, client, fails_on_logs=fails_on_logs)
+    because = [explained(worlds.pop(it.about), it) if it.about in worlds else it for it in cause.because]
     if cause.about != "the cluster":
         return replace(cause, because=tuple(because))
     inhabited = [(about, each) for about, each in worlds.items() if _pods_of(each, about)]
+    seen: list[str] = []
     for about, each in inhabited[:_MAX_NAMESPACES]:
-        if Witness(client, each.namespace).lasting_errors(_pods_of(each, about)):
-            because.append(with_evidence(client, each, Cause(about, _HAS_PROBLEMS)))
+        witness, pods = Witness(client, each.namespace), _pods_of(each, about)
+        if not fails_on_logs:
+            seen += [f"in {about}, {line}" for line in witness.repeated(pods)]
+        elif witness.lasting_errors(pods):
+            because.append(explained(each, Cause(about, _HAS_PROBLEMS)))
+    cause = replace(cause, evidence=tuple(seen[:_MAX_PROBLEMS]))
     return replace(cause, says="has problems", because=tuple(because), healthy=False) if because else cause
 
 
-def _doubted(witness: Witness, world: World, cause: Cause) -> Cause:
-    """Withdraw a healthy verdict if a pod keeps logging an error, or if no Service of a workload reaches it."""
-    is_namespace, pods = cause.about.startswith("namespace/"), _pods_of(world, cause.about)
-    if not cause.healthy and not is_namespace:
-        return cause
-    noisy = tuple(
-        Cause(f"pod/{it.line.pod}", f"is ready, but {_NOISY}") for it in witness.lasting_errors(pods)
-    )
-    if is_namespace:
+def _with_logs_checked(witness: Witness, pods: list[Object], cause: Cause) -> Cause:
+    """Count it as a problem if a ready pod repeats a line that may report a failure."""
+    noisy = [(f"pod/{it.line.pod}", _keeps_logging(it.line.text)) for it in witness.lasting_errors(pods)]
+    if noisy and cause.about.startswith("namespace/"):
+        more = tuple(Cause(pod, f"is ready, but {does}") for pod, does in noisy)
         says = _HAS_PROBLEMS if cause.healthy else cause.says
-        return replace(cause, says=says, because=cause.because + noisy, healthy=False) if noisy else cause
-    if broken := _unreachable(world, cause.about, pods):
-        return replace(
-            cause, says=f"{cause.says}, but its Service has a problem", because=broken, healthy=False
-        )
-    who = "it" if cause.about.startswith("pod/") or not noisy else noisy[0].about
-    return replace(cause, says=f"{cause.says}, but {who} {_NOISY}", healthy=False) if noisy else cause
+        return replace(cause, says=says, because=cause.because + more, healthy=False)
+    if not noisy or not cause.healthy:
+        return cause
+    pod, does = noisy[0]
+    return replace(
+        cause, says=f"{cause.says}, but {'it' if pod == cause.about else pod} {does}", healthy=False
+    )
+
+
+def _keeps_logging(line: str) -> str:
+    return f"keeps logging {'an error' if has_error_level(line) else 'a line that may report a failure'}"
 
 
 def _unreachable(world: World, about: str, pods: list[Object]) -> tuple[Cause, ...]:
@@ -102,15 +125,6 @@ def not_checked(cause: Cause) -> str:
     resource = target.resource_of(cause.about.partition("/")[0])
     has_programs = cause.about == "the cluster" or resource not in ("", "nodes", "persistentvolumeclaims")
     return _OF_PROGRAMS if has_programs else _OF_OTHERS
-
-
-def _masked(witness: Witness, cause: Cause) -> Cause:
-    """Mask the logs, and the facts that quote a program: its last words, and the output of its probes."""
-    facts = (witness.masked(it) if "exit code" in it or "probe failed" in it else it for it in cause.facts)
-    because = (_masked(witness, each) for each in cause.because)
-    return replace(
-        cause, facts=tuple(facts), log=tuple(map(witness.masked, cause.log)), because=tuple(because)
-    )
 
 
 def _suspects(world: World, cause: Cause) -> list[Object]:

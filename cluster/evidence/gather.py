@@ -19,6 +19,7 @@ import orjson
 from cluster.client import ClusterClient
 from cluster.evidence import edits, log_lines, routes, statuses
 from cluster.evidence.log_lines import Logged, Quote
+from cluster.evidence.mask import Mask, values_of
 from cluster.evidence.statuses import workload
 from cluster.log_view import sources
 from cluster.past.history_text import printable
@@ -26,7 +27,6 @@ from cluster.why import pods as pod_rules
 from cluster.why.containers import failing, given
 from cluster.why.world import CannotSee, World, event_time_s
 from cluster.wording import some
-from component_base.program.redaction import redacted
 from control_plane.api import meta
 from control_plane.api.meta import Object
 from control_plane.api.selectors import selects
@@ -38,7 +38,7 @@ from node.runtime.leftovers import BUILT_IN
 RECENT_S = 3600.0
 _MAX_OBJECTS = 2000  # of each kind
 _MAX_WORKLOADS, _MAX_PODS, _MAX_LOG_FILES, _TAIL_LINES = 8, 4, 6, 2000  # each within the one before
-_MAX_READ_CHARS, _MAX_QUOTED_CHARS = 4000, 240
+_MAX_QUOTED_CHARS = 240
 _OF_A_KIND, _MAX_QUOTES, _MAX_LINES = 2, 3, 10
 _MAX_HOPS = 2  # how far the Services that pods name are followed
 _LATELY_S = 120.0  # how far back the log of a pod counts that seems to work
@@ -96,9 +96,13 @@ class Witness:
         )
 
     def lasting_errors(self, pods: Sequence[Object]) -> list[Quote]:
-        """Return, for each workload of these pods that has one, an error that it logs again and again."""
+        """Return, for each workload of these pods that has one, a repeated line that may report a failure."""
         logs = map(self.log, _by_workload(it for it in pods if meta.condition_is_true(it, "Ready")))
         return [found for it in logs if (found := log_lines.lasting(it, self.now_s - _LATELY_S, self.now_s))]
+
+    def repeated(self, pods: Sequence[Object], printed: str = "") -> list[str]:
+        """Word the lines of `lasting_errors`, except for those that the text `printed` has."""
+        return list(self._quotes(self.lasting_errors(pods), printed))
 
     def since(self, began_s: float) -> list[str]:
         """Word what is new in the whole namespace since a moment at which all worked."""
@@ -131,9 +135,13 @@ class Witness:
         return [line for each in pods[:_MAX_PODS] for line in self._logs[meta.uid_of(each)]]
 
     def masked(self, text: str) -> str:
-        if self._secrets is None:
-            return "(not shown, since the Secrets that it might reveal could not be read)"
-        return redacted(text, self._secrets)
+        return self.mask(text)
+
+    @cached_property
+    def mask(self) -> Mask:
+        """The mask for the values of the namespace's Secrets, also those before a recent change."""
+        found = self._listed("secrets")
+        return Mask(None if found is None else values_of([*found, *edits.former_secrets(self.changes)]))
 
     def quoted(self, text: str) -> str:
         """Make a line of a log or event fit to print. Errors end with their reason, so the middle is cut."""
@@ -238,7 +246,7 @@ class Witness:
     def _events(self, pods: Sequence[Object], since_s: float, printed: str = "") -> Iterator[str]:
         found = statuses.warnings(self._listed("events") or (), pods, since_s)
         shown = log_lines.shape(printed)
-        unsaid = (it for it in found if log_lines.shape(it.get("message") or "") not in shown)
+        unsaid = (it for it in found if log_lines.shape(self.masked(it.get("message") or "")) not in shown)
         for each in islice(unsaid, _OF_A_KIND):
             about, when = each["involvedObject"], statuses.ago(event_time_s(each), self.now_s)
             name = f"{about.get('kind', '').lower()}/{about.get('name')}"
@@ -246,7 +254,9 @@ class Witness:
 
     def _edits(self, pods: Sequence[Object], words: set[str]) -> Iterator[str]:
         with suppress(*edits.UNREADABLE):
-            for each in islice(edits.described(self.changes, pods, words, self.now_s), _OF_A_KIND):
+            for each in islice(
+                edits.described(self.changes, pods, words, self.now_s, self.masked), _OF_A_KIND
+            ):
                 head, colon, values = each.partition(": ")
                 yield printable(head + colon) + self.quoted(values)
 
@@ -274,20 +284,6 @@ class Witness:
             self._lists[resource] = found["items"] if found and not is_cut else None
         return self._lists[resource]
 
-    @cached_property
-    def _secrets(self) -> set[str] | None:
-        """The values of the Secrets, also those before a recent edit: plain, line by line, and as base64."""
-        if (found := self._listed("secrets")) is None:
-            return None
-        with suppress(*edits.UNREADABLE):
-            found = [
-                *found,
-                *filter(None, (it.before() for it in self.changes if it.object.resource == "secrets")),
-            ]
-        plain = (value for each in found for value in environment.data_of("Secret", each).values())
-        encoded = (value or "" for each in found for value in (each.get("data") or {}).values())
-        return {line.strip() for value in chain(plain, encoded) for line in value.splitlines()}
-
     def _words_of(self, pods: Sequence[Object]) -> set[str]:
         """Return the names that these pods have or mention, and those of the Services that select them."""
         firsts = [own[0] for own in _by_workload(pods)]
@@ -295,7 +291,7 @@ class Witness:
         texts += [
             value for it in self._used("configmaps", firsts) for value in (it.get("data") or {}).values()
         ]
-        texts += [line.text for each in firsts for line in self.log([each])]
+        texts += [line.text[: log_lines.MAX_EXAMINED_CHARS] for each in firsts for line in self.log([each])]
         own = self._service_names(firsts)
         return {*re.findall(r"[a-z][a-z0-9-]*", " ".join(texts).lower()), *map(workload, firsts), *own}
 
@@ -362,7 +358,7 @@ def _read(pod: sources.Pod) -> Iterator[Logged]:
         for file in files[-_MAX_LOG_FILES:]:
             with closing(sources.of_container(pod.name, file)) as log:
                 for line in log.recent(_TAIL_LINES, ""):
-                    text = _COLOUR.sub("", line.text[:_MAX_READ_CHARS].decode(errors="replace")).rstrip()
+                    text = _COLOUR.sub("", line.text.decode(errors="replace")).rstrip()
                     yield Logged(
                         datetime.fromisoformat(line.time.removesuffix("Z") + "Z").timestamp(), pod.name, text
                     )

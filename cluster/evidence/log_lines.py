@@ -31,6 +31,11 @@ _OF_A_CLIENT = re.compile(r"handshake error from .*\bEOF\b|No such file or direc
 _ROUTINE_FIELD = re.compile(
     r'"?\b(ts|time|timestamp|\w+_time|caller|source|logger)("\s*:\s*|=)("[^"]*"|[^\s,{}]+)[, ]*'
 )
+_LEVEL_FIELD = re.compile(r'(?i)(?:^|[\s"])(?:level|lvl|severity)"?\s*[:=]\s*"?(\w+)')
+_ERROR_LEVEL = re.compile(
+    r"[\W\dTZ]*(?:UTC[\W\d]*)?(?i:err|error|fatal|panic|crit|critical|emerg)\b|[EF]\d{4} "
+)
+MAX_EXAMINED_CHARS = 4000  # of a line, which is kept whole so that it can be masked
 _LASTING_S = 15.0  # less may be a wait for a server that starts
 _FLOOD = 500  # so many lines last too, since only the end of a log is read
 _LEAST_REGULAR = 5  # lines of one shape, over at least _REGULAR_SPAN_S
@@ -60,7 +65,7 @@ def shape(text: str) -> str:
 
 def telling(now: Sequence[Logged], before: Sequence[Logged]) -> list[Quote]:
     """Return a quote for each shape of `now`: new ones before known ones, errors first, and then the latest."""
-    known = {shape(each.text) for each in before}
+    known = {shape(each.text[:MAX_EXAMINED_CHARS]) for each in before}
     found = [
         Quote(lines[-1], len(lines), bool(known) and key not in known, _weight(lines[-1].text))
         for key, lines in _by_shape(now).items()
@@ -71,7 +76,7 @@ def telling(now: Sequence[Logged], before: Sequence[Logged]) -> list[Quote]:
 
 
 def lasting(lines: Sequence[Logged], since_s: float, now_s: float) -> Quote | None:
-    """Find an error that has come regularly since then, and has not stopped."""
+    """Find a line that may report a failure, has come regularly since then, and has not stopped."""
     for own in _by_shape(each for each in lines if each.at_s >= since_s).values():
         span_s, last = own[-1].at_s - own[0].at_s, own[-1]
         is_regular = len(own) >= _LEAST_REGULAR and (span_s >= _LASTING_S or len(own) >= _FLOOD)
@@ -79,6 +84,12 @@ def lasting(lines: Sequence[Logged], since_s: float, now_s: float) -> Quote | No
         if is_regular and is_error and now_s - last.at_s <= _SILENT_GAPS * span_s / len(own) + 1:
             return Quote(last, len(own), False, 2)
     return None
+
+
+def has_error_level(text: str) -> bool:
+    """Tell whether a line calls itself an error, in a field for its level or in its first word."""
+    field = _LEVEL_FIELD.search(text)
+    return bool(_ERROR_LEVEL.match(field[1] if field else text))
 
 
 def without_routine_fields(text: str) -> str:
@@ -103,11 +114,12 @@ def _by_shape(lines: Iterable[Logged]) -> dict[str, list[Logged]]:
     found = defaultdict(list)
     for each in sorted(lines, key=lambda line: line.at_s):
         if not _FRAME.match(each.text):
-            found[shape(each.text)].append(each)
+            found[shape(each.text[:MAX_EXAMINED_CHARS])].append(each)
     return found
 
 
 def _weight(text: str) -> int:
+    text = text[:MAX_EXAMINED_CHARS]
     if not _ERROR.search(_NO_ERRORS.sub("", text)):
         return int(bool(_BAD_STATUS.search(text)))
     level = _LEVEL.search(text)

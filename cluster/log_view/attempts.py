@@ -18,10 +18,19 @@ _RECENT_LINES, _MAX_RECENT_CHARS = 200, 2000  # enough for the stack trace that 
 
 def last_lines(home: Home, pod: Object, container: Object) -> list[str]:
     """Return the last log lines of a container that has ended, for people to read."""
+    return list(map(shortened, whole_last_lines(home, pod, container)))
+
+
+def shortened(line: str) -> str:
+    return line.expandtabs().rstrip()[:MAX_LINE_CHARS]
+
+
+def whole_last_lines(home: Home, pod: Object, container: Object) -> list[str]:
+    """Return the last log lines of a container that has ended, to be masked before they are `shortened`."""
     lines = ended(
         home, pod, container, previous="terminated" not in container.get("state", {}), tail=LAST_LINES
     )
-    return [each.text.decode(errors="replace").expandtabs().rstrip()[:MAX_LINE_CHARS] for each in lines]
+    return [each.text.decode(errors="replace") for each in lines]
 
 
 def recent_lines(home: Home, pod: Object, container: Object) -> list[str]:

@@ -17,5 +17,6 @@ store        the members of the store
 processes    the services that are missing because their processes are away
 other_kinds  any other kind, by its conditions, events, finalizers and owners
 unsupported  the fields of an object that have no effect here
+chaos_probes the objects with which `balsa chaos` probes the control plane
 the others   workloads, claims, volumes, ingresses, autoscalers, namespaces, quotas, nodes, machines
 """

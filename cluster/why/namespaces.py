@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from cluster.state import images
-from cluster.why import autoscalers, claims, ingresses, nodes, pods, quotas, services, workloads
+from cluster.why import autoscalers, chaos_probes, claims, ingresses, nodes, pods, quotas, services, workloads
 from cluster.why.cause import Cause, grouped
 from cluster.why.world import World, still_there
 from control_plane.api import meta
@@ -23,6 +23,8 @@ BLOCKING = (
 
 def explain(world: World, namespace: Object) -> Cause:
     about = f"namespace/{meta.name_of(namespace)}"
+    if chaos_probes.is_probe(namespace):
+        return chaos_probes.explain(about)
     if meta.is_deleting(namespace):
         return _explain_deletion(world, namespace, about)
     problems = _problems(world)
@@ -41,7 +43,7 @@ def explain_all(worlds: Sequence[World], of_machines: Sequence[Cause] = ()) -> C
     for world in worlds:
         if (namespace := world.get("namespaces", world.namespace)) is not None:
             wrong += [each for each in [explain(world, namespace)] if not each.healthy]
-    all_pods = (pod for world in worlds for pod in world.all("pods"))
+    all_pods = (pod for world in worlds for pod in world.all("pods") if not chaos_probes.is_probe(pod))
     facts = tuple(filter(None, (images.remark(all_pods, each.runs_host_files) for each in worlds[:1])))
     if not wrong:
         says = "has no problem: none of its nodes and objects shows one"

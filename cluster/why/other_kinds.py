@@ -48,7 +48,7 @@ def _explain_from_status(world: World, obj: Object, missing_owners: Sequence[Obj
     about = f"{obj['kind'].lower()}/{meta.name_of(obj)}"
     because = grouped([each for each in _explain_owned_objects(world, obj) if not each.healthy])
     facts = (
-        *_status_facts(obj),
+        *_status_facts(world, obj),
         *_metadata_facts(obj, missing_owners),
         *_failed_handlers(obj),
         *_event_facts(world, obj),
@@ -134,7 +134,7 @@ def _observed_generation(obj: Object) -> int | None:
     return max((each for each in seen if isinstance(each, int)), default=None)
 
 
-def _status_facts(obj: Object) -> Iterator[str]:
+def _status_facts(world: World, obj: Object) -> Iterator[str]:
     for each in _conditions(obj):
         reason = f" ({each['reason']})" if each.get("reason") else ""
         message = f": {' '.join(str(each['message']).split())}" if each.get("message") else ""
@@ -145,7 +145,7 @@ def _status_facts(obj: Object) -> Iterator[str]:
         if "spec" in obj:
             yield "it has no status"
     elif not _conditions(obj):
-        yield f"its status is {_written(obj['status'])[:MAX_STATUS_CHARS]}"
+        yield f"its status is {world.masked(_written(obj['status']))[:MAX_STATUS_CHARS]}"
 
 
 def _written(value: object) -> str:

@@ -7,7 +7,18 @@ from contextlib import suppress
 
 from cluster import object_names
 from cluster.errors import ClusterError
-from cluster.why import claims, fetch, ingresses, namespaces, nodes, pods, services, unsupported, workloads
+from cluster.why import (
+    chaos_probes,
+    claims,
+    fetch,
+    ingresses,
+    namespaces,
+    nodes,
+    pods,
+    services,
+    unsupported,
+    workloads,
+)
 from cluster.why.cause import Cause
 from cluster.why.world import KINDS, CannotSee, World
 from control_plane.api import meta
@@ -66,6 +77,8 @@ def explain(world: World, resource: str, name: str) -> Cause:
     obj = world.get(resource, name)
     if obj is None:
         raise _not_found_error(world, resource, name)
+    if chaos_probes.is_probe(obj):
+        return chaos_probes.explain(f"{KINDS[resource].lower()}/{name}")
     if resource in workloads.RESOURCES:
         return unsupported.noted(world, resource, obj, workloads.explain(world, resource, obj))
     explain_one = {

@@ -158,8 +158,10 @@ def described(outcome: Outcome, doubt: str = "") -> Finding:
     an answer may be another application's."""
     status = f"{outcome.status} {http.client.responses.get(outcome.status, '')}".strip()
     place, remarks = _place(outcome.endpoint)
+    if outcome.problem:
+        return Finding(f"does not answer at {place}: {outcome.problem}", fails=True)
     if fails(outcome):
-        return Finding(f"does not answer at {place}: {outcome.problem or status}", fails=True)
+        return Finding(f"fails at {place} with HTTP {status}", fails=True)
     if doubt:
         return Finding(f"may not be what gives {status} at {place}: {doubt}")
     if not outcome.status:

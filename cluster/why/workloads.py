@@ -12,7 +12,7 @@ from dataclasses import replace
 from cluster.cluster_spec import PLACEHOLDER
 from cluster.why import claims, pods, quotas, service_names
 from cluster.why.cause import Cause, grouped
-from cluster.why.world import World, age, has_ended, phase, plural, still_there
+from cluster.why.world import World, age, event_time_s, has_ended, phase, plural, still_there
 from control_plane.api import coredns, meta
 from control_plane.api.meta import Object
 
@@ -123,7 +123,7 @@ def _pods_of(world: World, owner: Object, about: str, wanted: int, ready: int) -
         return Cause(about, "has 0 replicas", healthy=True)
     unwell = [pod for pod in owned if not pods.is_well(pod)]
     if ready >= wanted and not unwell:
-        return Cause(about, f"has all its {plural(wanted, 'pod')} ready", healthy=True)
+        return Cause(about, f"has {_all_of(wanted)} ready", healthy=True)
     says = f"has {ready} of {plural(wanted, 'pod')} ready"
     if unwell and 0 < wanted <= ready and len(owned) > wanted:  # as in a rollout that surges
         says = f"has {plural(len(unwell), 'pod')} not ready, beside {ready} ready"
@@ -137,6 +137,10 @@ def _pods_of(world: World, owner: Object, about: str, wanted: int, ready: int) -
     return Cause(
         about, says, (f"{plural(missing, 'pod')} not created yet",) if missing > 0 else (), do=(step,)
     )
+
+
+def _all_of(wanted: int) -> str:
+    return "1 of 1 pod" if wanted == 1 else f"all its {wanted} pods"
 
 
 # ---- one kind each
@@ -160,7 +164,7 @@ def _explain_deployment(world: World, obj: Object, about: str) -> Cause:
             do=() if done else (step,),
         )
     if done:
-        text = f"has all its {plural(wanted, 'pod')} available" if wanted else "has 0 replicas"
+        text = f"has {_all_of(wanted)} available" if wanted else "has 0 replicas"
         return Cause(about, text, healthy=True)
     facts = [f"{updated} of them of the latest revision"] if updated < wanted else []
     progress = meta.condition(obj, "Progressing") or {}
@@ -311,14 +315,35 @@ def _explain_cron_job(world: World, obj: Object, about: str) -> Cause:
         facts[0] += f" in {spec['timeZone']}"
     if last := status.get("lastScheduleTime"):
         facts.append(f"last run {age(world, last)} ago")
-    if not jobs:
-        return Cause(about, "has not run yet", tuple(facts), healthy=True)
-    latest = _explain_job(world, jobs[-1], f"job/{meta.name_of(jobs[-1])}")
-    if not latest.healthy:
-        blocks = spec.get("concurrencyPolicy") == "Forbid" and status.get("active")
-        facts += ["no other run starts while this one is active (concurrencyPolicy Forbid)"] if blocks else []
+    if spec.get("concurrencyPolicy") == "Forbid" and status.get("active"):
+        facts.append("no other run starts while this one is active (concurrencyPolicy Forbid)")
+    if jobs and not (latest := _explain_job(world, jobs[-1], f"job/{meta.name_of(jobs[-1])}")).healthy:
         return Cause(about, "has a run with a problem", tuple(facts), (latest,))
-    return Cause(about, "works", tuple(facts), healthy=True)
+    says, *more = _describe_runs(world, obj, jobs)
+    return Cause(about, says, (*facts, *more), healthy=True)
+
+
+def _describe_runs(world: World, cron_job: Object, jobs: list[Object]) -> list[str]:
+    """Say how a CronJob's runs stand, and add the facts. Only its user can tell a long run from one that hangs."""
+    last = meta.nested(cron_job, "status", "lastScheduleTime")
+    began_s = meta.parse_time(jobs[-1]["metadata"].get("creationTimestamp") if jobs else last) or 0
+    unfinished = [
+        f"job/{meta.name_of(each)} was created {age(world, each['metadata'].get('creationTimestamp'))} ago"
+        for each in jobs
+        if not any(meta.condition_is_true(each, end) for end in ("Complete", "Failed"))
+    ]
+    reasons = ("MissSchedule", "FailedCreate", *(["JobAlreadyActive"] if unfinished else []))
+    missed = [
+        str(it.get("message")) for it in world.events(cron_job, *reasons)[:1] if event_time_s(it) > began_s
+    ]
+    if unfinished:
+        says = f"has {plural(len(unfinished), 'unfinished run')}"
+        return [f"{says}, and has not started a later one that was due" if missed else says, unfinished[0]]
+    if missed:
+        return ["has not started a run that was due", *missed]
+    return [
+        "works" if jobs else "has kept no Job that shows how its runs ended" if last else "has not run yet"
+    ]
 
 
 _EXPLAIN: dict[str, Callable[[World, Object, str], Cause]] = {

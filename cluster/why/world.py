@@ -107,6 +107,7 @@ class World:
         self.recent_lines: Callable[[Object, Object], Sequence[str]] = lambda _pod, _container_status: ()
         # What was found at the URLs of an Ingress that do not answer. Only `balsa why` sends requests for it.
         self.failing_urls: Callable[[World, Object], Sequence[str]] = lambda _world, _ingress: ()
+        self.masked: Callable[[str], str] = str  # takes Secrets out of a text that is about to be cut
         self.unseen: Mapping[str, str] = {}  # by resource, why it could not be read
         self.is_present = True  # this is false for a past state, whose processes are not known
         self._objects = objects

@@ -4,6 +4,7 @@ import asyncio
 import json
 import re
 import signal
+from base64 import b64encode
 from contextlib import asynccontextmanager
 
 import pytest
@@ -483,3 +484,18 @@ def test_kill_and_chaos_take_each_others_spelling(cluster):
     cluster.clock.sleep(2)
     assert "store-2" in cluster.balsa("pause 'store leader'")
     assert "store-2" in cluster.balsa("resume store leader")
+
+
+def test_no_output_has_a_secret_even_one_that_changes_during_the_run(cluster, tmp_path):
+    def put(value):
+        cluster.put("secrets", "s", "shop", data={"a": b64encode(value).decode()})
+
+    status = {"conditions": [{"type": "Available", "status": "False", "message": "<tulip> & <tulips>"}]}
+    put(b"<tulip>")
+    cluster.clock.after(3, lambda: put(b"<tulips>"))
+    cluster.clock.after(6, lambda: cluster.put("apps/v1/deployments", "web", status=status))
+    files = [tmp_path / "a.html", tmp_path / "a.xml"]
+    plan = f"--fault 'pause node-1 for=8s' --rounds 1 --recover 2s {AVAILABLE}"
+    printed = run(cluster, f"{plan} -o json --report {files[0]} --junit {files[1]}")
+    for each in (printed, *(file.read_text() for file in files)):
+        assert ("is False: ***" in each, "tulip" in each) == (True, False)

@@ -287,7 +287,7 @@ def test_up_ends_with_the_urls_that_it_has_tried(sim, shop, monkeypatch):
         "web answers at http://localhost:8081",
         "web answers at https://localhost:30002 (with 404 Not Found)",
         "web accepts TCP connections at localhost:30003",
-        "web does not answer at http://localhost:30004: 503 Service Unavailable",
+        "web fails at http://localhost:30004 with HTTP 503 Service Unavailable",
         "web answers at 127.0.0.1 port 6000, by HTTP (browsers refuse that port)",
     ]
     assert lines[5].startswith("service/web ")

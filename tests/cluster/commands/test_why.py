@@ -1,9 +1,14 @@
 """`balsa why` from the API to its answer. tests/cluster/why has the explanations themselves."""
 
 import json
+from base64 import b64encode
 
 import pytest
 
+from cluster.evidence.gather import Witness
+from cluster.evidence.log_lines import Logged, Quote
+from cluster.log_view import attempts
+from cluster.log_view.lines import Line
 from cluster.why import fetch
 from cluster.why.cause import Cause, grouped
 from control_plane.api import ingress_classes, ingress_status
@@ -231,4 +236,34 @@ def test_the_urls_of_an_ingress_and_a_service_are_tried(cluster):
     cluster.put("networking.k8s.io/v1/ingressclasses", "balsa", spec=ingress_classes.made()["spec"])
     spec = {"ingressClassName": "balsa", "rules": [{"host": "a.localhost"}]}
     cluster.put("networking.k8s.io/v1/ingresses", "front", "shop", spec=spec, status={"loadBalancer": served})
-    assert "it does not answer at http://a.localhost:7001: 503" in cluster.balsa("why ing/front -n shop")
+    assert "it fails at http://a.localhost:7001 with HTTP 503" in cluster.balsa("why ing/front -n shop")
+
+
+def test_the_probes_of_a_chaos_run_are_no_problem(cluster):
+    own, labels = "balsa-chaos-1", {"labels": {"balsa.dev/probe": "1"}}
+    cluster.put("namespaces", own, metadata=labels, status={"phase": "Active"})
+    cluster.put("apps/v1/replicasets", "probe-2", own, labels, spec={})
+    cluster.put("pods", "probe-1", own, labels, spec={"containers": []}, status={"phase": "Pending"})
+    assert "exit 1" not in cluster.session("why", f"why pod/probe-1 -n {own}")
+    cluster.put("pods", "mine", "shop", labels, spec={"containers": []}, status={"phase": "Pending"})
+    assert "exit 1" in cluster.balsa("why pod/mine -n shop")
+
+
+def test_only_a_flag_lets_a_log_set_the_exit_status(cluster, monkeypatch):
+    monkeypatch.setattr(Witness, "lasting_errors", lambda *_: [Quote(Logged(0, "a", "ERROR x"), 9, False, 2)])
+    assert cluster.balsa("why -n shop").splitlines()[-2].endswith("ERROR x")
+    assert cluster.balsa("why -n shop --fail-on-logs").endswith("exit 1\n")
+
+
+def test_a_log_and_a_status_are_masked_before_they_are_cut(cluster, monkeypatch):
+    value = "tulip, " * 200
+    cluster.put("secrets", "s", data={"a": b64encode(value.encode()).decode()})
+    monkeypatch.setattr(attempts, "ended", lambda *_, **__: [Line("", "", f"bad {value}".encode())])
+    status = {
+        "phase": "Failed",
+        "containerStatuses": [{"name": "c", "state": {"terminated": {"exitCode": 1}}}],
+    }
+    cluster.put("pods", "a", spec={"nodeName": "node-1", "containers": [{"name": "c"}]}, status=status)
+    cluster.put("configmaps", "a", status={"error": f"bad {value}"})
+    printed = cluster.session("why pod/a", "why -o json", "why cm/a")
+    assert (printed.count("bad ***"), "tulip" in printed) == (3, False), printed

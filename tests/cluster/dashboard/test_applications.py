@@ -84,7 +84,7 @@ async def test_a_url_is_tried_off_the_loop_and_once_in_half_a_minute(threads):
     now_s = 30.0
     assert known.latest(url) == first
     assert [each.says for each in await known.awaited([url])] == [
-        "does not answer at http://localhost:8080: 503 Service Unavailable"
+        "fails at http://localhost:8080 with HTTP 503 Service Unavailable"
     ]
     assert (len(threads), threading.current_thread() in threads) == (2, False)
     now_s = 100.0

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import os
 import socket
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -171,6 +172,7 @@ def test_an_edit_of_rights_matters_only_to_a_pod_that_is_refused():
     ("text", "ages_s", "is_healthy"),
     [
         ("ERROR no answer", range(40, 0, -3), False),
+        ('"GET /error?status=failed" 200', range(40, 0, -3), False),
         ('"GET /" 502', range(40, 0, -3), False),
         ("ERROR no answer", range(90, 30, -3), True),
         ("ERROR no answer", range(9, 0, -1), True),
@@ -180,13 +182,18 @@ def test_an_edit_of_rights_matters_only_to_a_pod_that_is_refused():
         ('"GET /favicon.ico" 404', range(40, 0, -3), True),
     ],
 )
-def test_a_ready_pod_that_keeps_logging_an_error_is_not_healthy(shop, text, ages_s, is_healthy):
+def test_a_ready_pod_that_repeats_a_line_fails_only_on_request(shop, text, ages_s, is_healthy):
     web = shop.add(pod("web"), *((each, text) for each in ages_s))
     objects = {"pods": [web], "nodes": [node()], "namespaces": [obj("default")]}
     for within, about in (("default", "pod/web"), ("default", "namespace/default"), ("", "the cluster")):
-        found = explained.with_evidence(shop, World(within, objects, NOW_S), Cause(about, "is", healthy=True))
-        assert found.healthy is is_healthy
-        assert is_healthy or render.text(found).count(text) == 1
+        world, cause = World(within, objects, NOW_S), Cause(about, "is", healthy=True)
+        usual, strict = (
+            explained.with_evidence(shop, world, cause, fails_on_logs=it) for it in (False, True)
+        )
+        assert (usual.healthy, usual.says, strict.healthy) == (True, "is", is_healthy)
+        if not is_healthy:
+            assert [render.text(each).count(text) for each in (usual, strict)] == [1, 1]
+            assert ("an error" in render.text(strict)) is text.startswith("ERROR")
 
 
 def test_services_are_followed_from_pod_to_pod_and_addresses_are_named(shop):
@@ -270,4 +277,32 @@ def test_an_optional_key_that_is_missing_is_named(shop):
     )
     assert shop.witness().of_failure([web]) == [
         "the variable A is to come from the key pw, but secret/login has only password"
+    ]
+
+
+def test_events_edits_and_long_lines_are_masked_before_they_are_cut(shop):
+    value = "tulip, " * 700
+    shop.objects["secrets"] = [secret(value)]
+    web = shop.add(pod("web"), (3, f"error: {value}!"))
+    shop.objects["events"] = [event(web, "Odd", f"bad {value}!") | {"type": "Warning"}]
+    shop.changes = [change("configmaps", "web", {"a": "1"}, {"a": value})]
+    endings = [each.partition(": ")[2] for each in shop.witness().of_failure([web])]
+    assert endings == ["error: *** !", "a", "bad *** !"]
+
+
+def test_a_value_that_may_be_a_name_is_masked_only_where_it_is_quoted(shop):
+    shop.objects["secrets"] = [secret("postgres"), secret("Tulip!")]
+    world = World("default", {"events": [event(pod(), "FailedMount", "tried postgres")]}, NOW_S)
+    cause = Cause("pod/p", "lacks Tulip!", ("it tried postgres", "see pod/postgres-0"), do=("add Tulip!",))
+    assert explained.with_evidence(shop, world, cause) == Cause(
+        "pod/p", "lacks ***", ("it tried ***", "see pod/postgres-0"), do=("add ***",)
+    )
+
+
+@pytest.mark.parametrize("user", ["ann", "system:operator"])
+def test_what_was_created_again_is_not_reported_as_gone(user):
+    back = replace(change("services", "api", None, {}, Kind.ADDED), user=user)
+    kept = list(edits._edits([change("services", "api", {}, None, Kind.DELETED), back]))
+    assert list(edits.described(kept[::-1], [], {"api"}, NOW_S)) == [
+        f"{user} (kubectl) created services/api again 40 s ago, after it had been deleted"
     ]

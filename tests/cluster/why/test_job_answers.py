@@ -1,6 +1,6 @@
 """The whole answer about a job or a cron job, in each state that it can be in."""
 
-from tests.cluster.why.build import ago, cases, condition, event, obj
+from tests.cluster.why.build import ago, cases, condition, event, obj, pod
 from tests.cluster.why.test_workload_answers import STARTING, WEB, about, pods
 
 REFUSED = {"events": [event(WEB, "FailedCreate", "no")]}
@@ -68,6 +68,7 @@ RUNS = {
         obj("old", WEB, spec={"suspend": True}, creationTimestamp=ago(9)),
     ]
 }
+LONG = obj("long", WEB, creationTimestamp=ago(600))
 DONE = {"jobs": [obj("done", WEB, status={"conditions": [condition("Complete")]})]}
 
 
@@ -93,6 +94,31 @@ DONE = {"jobs": [obj("done", WEB, status={"conditions": [condition("Complete")]}
             {"lastScheduleTime": ago(7200)},
             DONE,
             "ok: cronjob/web works; schedule @daily; last run 2h ago",
+        ),
+        "held up by a run": (
+            {"schedule": "@daily"},
+            {},
+            {
+                "jobs": [LONG],
+                "pods": [pod("p", LONG)],
+                "events": [event(WEB, "JobAlreadyActive", "no")],
+            },
+            (
+                "ok: cronjob/web has 1 unfinished run, and has not started a later one that was due; "
+                "schedule @daily; job/long was created 10m ago"
+            ),
+        ),
+        "refused": (
+            {"schedule": "@daily"},
+            {},
+            DONE | REFUSED,
+            "ok: cronjob/web has not started a run that was due; schedule @daily; no",
+        ),
+        "without history": (
+            {"schedule": "@daily"},
+            {"lastScheduleTime": ago(1)},
+            REFUSED,
+            "ok: cronjob/web has kept no Job that shows how its runs ended; schedule @daily; last run 1s ago",
         ),
         "blocked": (
             {"schedule": "@daily", "concurrencyPolicy": "Forbid"},

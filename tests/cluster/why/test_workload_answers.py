@@ -60,7 +60,7 @@ def pods(*statuses):
 
 @cases(
     {
-        "one replica by default": ({}, counts(1, 1, 1), {}, "ok: deployment/web has all its 1 pod available"),
+        "one replica by default": ({}, counts(1, 1, 1), {}, "ok: deployment/web has 1 of 1 pod available"),
         "more than wanted": (
             {"replicas": 2},
             counts(3, 3, 3),
@@ -172,7 +172,7 @@ def test_a_deployment(case):
             {},
             {"readyReplicas": 2},
             pods(None, None),
-            "ok: replicaset/web has all its 1 pod ready",
+            "ok: replicaset/web has 1 of 1 pod ready",
         ),
         "the count is behind": (
             {},

@@ -1,0 +1,155 @@
+"""Masks Secrets in the text that `balsa why`, `chaos` and `up` quote. Pure.
+
+A text is masked whole, before it is cut or escaped, so every output format gets the same result. Encoders differ
+in which characters they escape. So the text is unescaped in each usual way, and a match in the result is traced
+back to its place in the original.
+"""
+
+from __future__ import annotations
+
+import base64
+import html
+import re
+from bisect import bisect_right
+from collections.abc import Callable, Iterable, Iterator
+from functools import cached_property
+from itertools import chain, islice
+
+from component_base.program.redaction import redacted
+from control_plane.api.meta import Object
+
+NOTE = "*** replaces what was recognised as a Secret's value or a credential; others may remain"
+_WITHHELD = "(not shown, since the Secrets that it might reveal could not be read)"
+_MIN_BYTES = 4  # a shorter value would be found in every other word
+_MAX_LAYERS = 2  # of escaping, as in JSON within JSON
+_PIECE_BYTES = 16  # so much of a token is recognised, if a program has cut or wrapped it
+_MAX_PIECES = 200_000  # beyond that, the longest tokens are recognised only whole
+_TOKEN = re.compile(rb"[\w+/-]{%d,}" % _PIECE_BYTES)
+_WORDS = re.compile(rb"[a-z_/-]+|[A-Z_-]+")
+_NAME = re.compile(rb"[a-z0-9.:/-]{1,63}")
+_KEY = rb"(?i)(?:password|passwd|token|api[_-]?key|(?:client|access)[_-]?(?:secret|key))"
+_CREDENTIALS = (
+    re.compile(rb"(?i)authorization\W{1,6}(?:basic|bearer|token) +([\w.~+/=-]+)"),
+    re.compile(_KEY + rb'(?:": ?|=)"((?:\\.|[^"\\])+)'),
+    re.compile(_KEY + rb"""=([^\s"'&\\]+)"""),
+)
+# A Secret's value may be a URL or a configuration file, of which a program prints only the password.
+_WITHIN_A_VALUE = (
+    *_CREDENTIALS,
+    re.compile(rb"://[^/:\s]*:([^\s/]+)@"),
+    re.compile(_KEY + rb""" ?[:=] ?["']?([^\s"']+)"""),
+)
+_CONTROLS = {b"n": b"\n", b"r": b"\r", b"t": b"\t", b"b": b"\b", b"f": b"\f", b"a": b"\a", b"v": b"\v"}
+_Span = tuple[int, int]
+
+
+def values_of(secrets: Iterable[Object]) -> set[bytes]:
+    """Decode the values of Secrets. Helm's records of releases are large archives, and are left out."""
+    own = (each for each in secrets if each.get("type") != "helm.sh/release.v1")
+    return {base64.b64decode(value or "") for each in own for value in (each.get("data") or {}).values()}
+
+
+class Mask:
+    """Replaces `values`, and credentials that show by their syntax, with `***`. If the values are not known
+    (None), it withholds the whole text."""
+
+    def __init__(self, values: Iterable[bytes] | None = ()) -> None:
+        self.knows_values = values is not None
+        parts = {part for each in values or () for part in _parts(each)}
+        self._values = {it for it in parts if len(it) >= _MIN_BYTES and it.lower() not in (b"true", b"false")}
+
+    def __call__(self, text: str) -> str:
+        if not self.knows_values:
+            return _WITHHELD
+        data, kept, at = text.encode(errors="replace"), list[bytes](), 0
+        for start, end in sorted(self._spans(data, _MAX_LAYERS)):
+            if start > at or not kept:
+                kept.append(data[at:start])
+            at = max(at, end)
+        return redacted(b"***".join([*kept, data[at:]]).decode(errors="replace"))
+
+    @cached_property
+    def sparing_names(self) -> Mask:
+        """The mask for Balsa's own sentences, in which a user name `postgres` must not hide `pod/postgres-0`."""
+        return Mask(each for each in self._values if not _NAME.fullmatch(each.strip()))
+
+    def _spans(self, data: bytes, layers: int) -> Iterator[_Span]:
+        for form in self._forms:
+            at = -1
+            while (at := data.find(form, at + 1)) >= 0:
+                yield at, at + len(form)
+        yield from ((at, at + _PIECE_BYTES) for at, piece in _pieces(data) if piece in self._known_pieces)
+        yield from (found.span(1) for each in _CREDENTIALS for found in each.finditer(data))
+        for pattern, decode in _ESCAPES if layers else ():
+            if pattern.search(data):
+                plain, origin = _unescaped(data, pattern, decode)
+                yield from ((origin(start), origin(end)) for start, end in self._spans(plain, layers - 1))
+
+    @cached_property
+    def _forms(self) -> set[bytes]:
+        return {form for each in self._values for form in _encodings(each) if len(form) >= _MIN_BYTES}
+
+    @cached_property
+    def _known_pieces(self) -> set[bytes]:
+        tokens = {it for form in self._forms for it in _TOKEN.findall(form) if not _WORDS.fullmatch(it)}
+        found = chain.from_iterable(map(_pieces, sorted(tokens, key=len)))
+        return {piece for _, piece in islice(found, _MAX_PIECES)}
+
+
+def _parts(value: bytes) -> Iterator[bytes]:
+    yield value
+    yield from map(bytes.strip, value.splitlines())
+    yield from (found for each in _WITHIN_A_VALUE for found in each.findall(value))
+
+
+def _encodings(value: bytes) -> Iterator[bytes]:
+    """Yield the forms of a value that no unescaping undoes."""
+    bare = value.strip()  # the newline after a password is a clue, and stays
+    yield from (
+        bare,
+        bare.decode(errors="replace").encode(),
+        b" ".join(bare.split()),
+        bare.replace(b" ", b"+"),
+    )
+    yield from (bare.replace(b"'", each) for each in (b"''", b"'\\''", b"'\"'\"'"))  # SQL and shells
+    yield from (value.hex().encode(), value.hex().upper().encode())
+    for encode in (base64.b64encode, base64.urlsafe_b64encode):
+        yield encode(value)
+        for offset, first in enumerate((0, 2, 3)):  # within a longer text, its neighbours change both ends
+            yield encode(bytes(offset) + value)[first : (offset + len(value)) * 4 // 3]
+
+
+def _pieces(data: bytes) -> Iterator[tuple[int, bytes]]:
+    for token in _TOKEN.finditer(data):
+        for at in range(token.start(), token.end() - _PIECE_BYTES + 1):
+            yield at, data[at : at + _PIECE_BYTES]
+
+
+def _unescaped(
+    data: bytes, pattern: re.Pattern[bytes], decode: Callable[[bytes], bytes]
+) -> tuple[bytes, Callable[[int], int]]:
+    """Undo one kind of escapes. Also return a function from offsets in the result to offsets in `data`."""
+    offsets, shifts = [0], [0]
+
+    def replacement(found: re.Match[bytes]) -> bytes:
+        plain = decode(found[0])
+        shifts.append(shifts[-1] + len(found[0]) - len(plain))
+        offsets.append(found.end() - shifts[-1])
+        return plain
+
+    return pattern.sub(replacement, data), lambda at: at + shifts[bisect_right(offsets, at) - 1]
+
+
+def _of_backslash(escape: bytes) -> bytes:
+    if not escape[2:]:
+        return _CONTROLS.get(escape[1:], escape[1:])
+    raw = bytes.fromhex(escape.replace(escape[:2], b"").decode())
+    return raw if escape[1:2] == b"x" else raw.decode("utf-16-be", "replace").encode()
+
+
+_ESCAPES: tuple[tuple[re.Pattern[bytes], Callable[[bytes], bytes]], ...] = (
+    (re.compile(rb"(?:\\u(?i:d[89ab][\da-f]{2}))?\\u[\da-fA-F]{4}|\\x[\da-fA-F]{2}|\\."), _of_backslash),
+    (re.compile(rb"%[\da-fA-F]{2}"), lambda escape: bytes.fromhex(escape[1:].decode())),
+    (re.compile(rb"&#?\w{1,8};"), lambda escape: html.unescape(escape.decode()).encode()),
+    (re.compile(rb"\x1b\[[0-9;]*m"), lambda _: b""),
+)
