@@ -74,6 +74,8 @@ _SYS_CLONE, _SYS_PIVOT_ROOT, _SYS_KEYCTL, _SYS_SECCOMP, _SYS_MEMFD = _NUMBERS.ge
     os.uname().machine, (-1,) * 5
 )
 _SYS_OPEN_TREE, _SYS_MOVE_MOUNT = 428, 429  # Linux 5.2
+_SYS_FSCONFIG, _SYS_FSPICK = 431, 433  # Linux 5.2
+_FSPICK_CLOEXEC, _FSPICK_SYMLINK_NOFOLLOW, _FSCONFIG_CMD_RECONFIGURE = 1, 2, 7
 _SYS_PIDFD_OPEN = 434  # Linux 5.3
 _SYS_MOUNT_SETATTR = 442  # Linux 5.12
 UNKNOWN_CALL = (errno.ENOSYS, errno.EPERM)  # from an older kernel, or a seccomp filter that lacks the call
@@ -195,6 +197,17 @@ def move_mount(tree: int, target: str) -> None:
     flags = MOVE_MOUNT_F_EMPTY_PATH
     result = _libc.syscall(_SYS_MOVE_MOUNT, tree, b"", AT_FDCWD, _c_str(target), flags)
     _raise_on_errno(result, f"move_mount to {target}")
+
+
+def drop_lookups(path: str) -> None:
+    """Drop the unused dentries of the file system that is mounted at `path`, by a remount that changes nothing."""
+    flags = _FSPICK_CLOEXEC | _FSPICK_SYMLINK_NOFOLLOW
+    picked = _raise_on_errno(_libc.syscall(_SYS_FSPICK, AT_FDCWD, _c_str(path), flags), f"fspick {path}")
+    try:
+        result = _libc.syscall(_SYS_FSCONFIG, picked, _FSCONFIG_CMD_RECONFIGURE, None, None, 0)
+        _raise_on_errno(result, f"fsconfig {path}")
+    finally:
+        os.close(picked)
 
 
 def pivot_root(new_root: str, put_old: str) -> None:

@@ -31,6 +31,10 @@ cp -a /etc "$0/etc"
 echo {USER}:{USUAL_RANGES[0]} | tee "$0/etc/subuid" >"$0/etc/subgid"
 mount --bind "$0/etc" /etc
 for each in / /etc; do mount -o remount,bind,ro $each; done
+for each; do
+  mkdir -p "$0/upper$each" "$0/work$each"
+  mount -t overlay own -o "lowerdir=$each,upperdir=$0/upper$each,workdir=$0/work$each" $each
+done
 mount --make-rshared /
 echo up
 exec env --ignore-signal=CHLD cat
@@ -39,7 +43,7 @@ exec env --ignore-signal=CHLD cat
 
 @dataclass(frozen=True)
 class Machine:
-    home: Path  # the only directory that can be written
+    home: Path  # can be written
     pid: int
     is_rootless: bool
 
@@ -73,15 +77,27 @@ class Machine:
 
 
 @contextmanager
-def booted(is_rootless: bool) -> Iterator[Machine]:
-    """Yield a machine whose user is root, or an ordinary one with subordinate IDs. Skip if there can be none."""
+def booted(is_rootless: bool, writable: tuple[str, ...] = ()) -> Iterator[Machine]:
+    """Yield a machine whose user is root, or an ordinary one with subordinate IDs. Skip if there can be none.
+    The `writable` directories get private overlays."""
     with tempfile.TemporaryDirectory(prefix="machine-") as name:
         (directory := Path(name)).chmod(0o755)
         if why := ordinary_user.obstacle(directory, ["kubectl"]):
             pytest.skip(why)
         (home := directory / "home").mkdir()
         shutil.chown(home, USER if is_rootless else "root", pwd.getpwnam(USER).pw_gid)
-        boot = ["unshare", *_KINDS, "--pid", "--kill-child", "--mount-proc", "sh", "-c", _BOOT, name]
+        boot = [
+            "unshare",
+            *_KINDS,
+            "--pid",
+            "--kill-child",
+            "--mount-proc",
+            "sh",
+            "-c",
+            _BOOT,
+            name,
+            *writable,
+        ]
         with subprocess.Popen(boot, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as init:
             assert init.stdout.readline() == b"up\n"
             machine = Machine(home, init.pid, is_rootless)

@@ -7,6 +7,7 @@ import platform
 from pathlib import Path
 
 from node.agent.node_object import Disk, Machine
+from node.runtime import boot
 
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "i686": "386"}
 
@@ -31,7 +32,7 @@ def measure(root: Path, images: Path | None = None) -> Machine:
         os_image=_os_image(),
         machine_id=_read("/etc/machine-id"),
         system_uuid=_read("/sys/class/dmi/id/product_uuid") or _read("/etc/machine-id"),
-        boot_id=_read("/proc/sys/kernel/random/boot_id"),
+        boot_id=boot.current(root) or _read("/proc/sys/kernel/random/boot_id"),
     )
 
 

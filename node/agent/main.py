@@ -35,7 +35,7 @@ from node.agent.flags import parser
 from node.agent.node_object import RESERVABLE, Settings
 from node.agent.plugins import mounts
 from node.agent.plugins.places import Places
-from node.agent.volumes import local_path, pod_files
+from node.agent.volumes import local_path, node_start
 from node.agent.volumes.host_mounts import HostMount
 from node.agent.volumes.node_paths import NodePaths
 from node.dns import standby_link
@@ -65,7 +65,7 @@ async def _run(args: argparse.Namespace, lifecycle: Lifecycle, argv: Sequence[st
     root = Path(args.root_dir).resolve()
     root.mkdir(parents=True, exist_ok=True)
     try:
-        pod_files.lay_out(Places(root))
+        node_start.prepare(Places(root), args.first_node[1] if args.first_node else None)
         config = KubeConfig.load(args.kubeconfig)
         context = tls.server_context(
             args.tls_cert_file, args.tls_private_key_file, args.client_ca_file, require_client_cert=False

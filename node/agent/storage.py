@@ -22,6 +22,7 @@ from node.agent.volumes.local_path import LocalVolumes
 from node.agent.volumes.manager import VolumeManager
 from node.network.interface import Network
 from node.runtime.interface import Runtime
+from node.runtime.process.pod_mounts import PodMounts
 
 
 class Storage:
@@ -67,6 +68,8 @@ class Storage:
             host_mounts=options.host_mounts,
             shared_volumes=options.shared_volumes,
             warn=warn,
+            has_node_root=lambda: getattr(runtime, "has_node_root", False),
+            pod_mounts=getattr(runtime, "mounts_of_pods", PodMounts),
         )
         self.volumes = VolumeManager(options.root, services)
         self.growth = Growth(client, services, on_grown)

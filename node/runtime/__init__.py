@@ -4,6 +4,7 @@ interface  the interface, its types and its errors
 process/   the built-in runtime
 cri/       the client of CRI runtimes
 beside     runs the built-in runtime beside another one, for the pods of a RuntimeClass
+boot       keeps a node's boot ID
 inherited  resets the process settings that containers must not inherit from a shell
 leftovers  ends a node's pods without its agent
 node_group limits the cgroup that holds all pods of a node

@@ -6,13 +6,17 @@ import contextlib
 import json
 from pathlib import Path
 
+from node.runtime import boot
+
 CONTAINERD, BUILT_IN = "containerd", "runtime"  # the runtimes' directories, below the node's
 
 
 def end_pods(node_root: Path) -> None:
-    """Kill all pods of a node, in the built-in runtime and in containerd, and block until they are gone."""
+    """Kill all pods of a node, in the built-in runtime and in containerd, and block until they are gone. Its
+    next start is a boot."""
     end_processes(node_root)
     end_containerd(node_root)
+    boot.end(node_root)
 
 
 def keepers(node_root: Path) -> list[int]:

@@ -69,7 +69,7 @@ GROUPS = (
         f"{_LIFECYCLE} cluster/health/ component_base/ certs/",
     ),
     Group("kubectl", E2E, "e2e/kubectl/ e2e/tunnels/", f"{_API} node/agent/streaming/"),
-    Group("small-machine", E2E, _e2e("small_machine"), "node/runtime/ node/agent/"),
+    Group("small-machine", E2E, _e2e("small_machine host_paths"), "node/runtime/ node/agent/"),
     Group("network", E2E, _e2e("dual_stack proxy_modes"), _NETWORK),
     Group(
         "manual",

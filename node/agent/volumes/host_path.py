@@ -5,6 +5,9 @@ Without a type, what is missing becomes a directory, as container runtimes have 
 
 from __future__ import annotations
 
+import asyncio
+import os
+import shlex
 from collections.abc import Callable
 from pathlib import Path
 
@@ -12,6 +15,7 @@ from control_plane.api.meta import Object
 from node.agent.errors import VolumeError
 from node.agent.volumes.interface import Request, Services, Volume
 from node.agent.volumes.node_paths import NodePaths, make_directory
+from node.runtime.interface import Mount
 
 FILE_MODE = 0o644
 _CHECKS: dict[str, tuple[Callable[[Path], bool], str]] = {
@@ -31,26 +35,75 @@ class HostPathVolume:
     changes = False
 
     async def set_up(self, request: Request) -> Volume:
-        return of_source(request.source, request.services)
+        return await provide(request.source, request.services)
 
     async def tear_down(self, directory: Path, services: Services) -> None:
         """Do nothing, because the path belongs to the node."""
 
 
+async def provide(source: Object, services: Services) -> Volume:
+    """Do what `of_source` does, but in a thread if pods have mounted something: their file system may hang."""
+    paths = _paths(services)
+    if paths and any(each.points for each in paths.pod_mounts):
+        return await asyncio.to_thread(_set_up, source, paths)
+    return _set_up(source, paths)
+
+
 def of_source(source: Object, services: Services) -> Volume:
     """Set up the `hostPath` of a pod or of a PersistentVolume. Raises VolumeError, OSError."""
-    found, kind = find(source["path"], services), source.get("type") or ""
-    if kind == "FileOrCreate" and find(str(Path(source["path"]).parent), services).path.is_dir():
+    return _set_up(source, _paths(services))
+
+
+def _set_up(source: Object, paths: NodePaths | None) -> Volume:
+    path, kind = source["path"], source.get("type") or ""
+    if paths is None:
+        check(Path(path), kind, path)
+        return Volume(Path(path))
+    found = paths.find(path)
+    seen = paths.reach(found)
+    if kind == "FileOrCreate" and not seen and paths.find(str(Path(path).parent)).path.is_dir():
         make_directory(found.path.parent)  # the node's counterpart of a directory of the machine
-    check(found.path, kind, source["path"])
+    check(seen or found.path, kind, path)
+    paths.remember(found)
     return found
 
 
 def find(path: str, services: Services) -> Volume:
     """Resolve a hostPath on this node. Raises VolumeError, OSError."""
+    return paths.find(path) if (paths := _paths(services)) else Volume(Path(path))
+
+
+def reach(volume: Volume, services: Services) -> Path | None:
+    """Return where the agent reaches a volume that lies in a pod's mount, or None for any other. Raises OSError."""
+    return paths.reach(volume) if (paths := _paths(services)) else None
+
+
+def report(pod: Object, mount: Mount, services: Services) -> None:
+    """Record an event if the machine has a mount's path, but the pod's writes do not reach it."""
+    if services.places is None or (mount.read_only and not mount.of_node):
+        return
+    volume = Volume(Path(mount.host_path), of_node=mount.of_node, node_path=mount.node_path)
+    path = NodePaths(services.places, has_root=services.has_node_root()).kept_in_node(volume)
+    if path and os.path.lexists(path):
+        flag = "PATH:PATH" if path == "/" else shlex.quote(f"{path}:{path}")
+        what = (
+            f"{path} is the node's own, and writes stay in the node"
+            if mount.of_node
+            else f"what the pod writes to {path} stays in the node"
+        )
+        services.warn(pod, "HostPathInNode", f"{what}; to use the machine's: balsa up --mounts {flag}")
+
+
+def _paths(services: Services) -> NodePaths | None:
     if services.places is None:
-        return Volume(Path(path))
-    return NodePaths(services.places, services.netns_path(), services.host_mounts).find(path)
+        return None
+    return NodePaths(
+        services.places,
+        services.netns_path(),
+        services.host_mounts,
+        services.has_node_root(),
+        services.pod_mounts(),
+    )
 
 
 def check(path: Path, kind: str, shown: str = "") -> None:

@@ -22,6 +22,7 @@ from node.agent.pod_certificates import Credential
 from node.agent.references import Ref
 from node.agent.tokens import Token
 from node.agent.volumes.host_mounts import HostMount
+from node.runtime.process.pod_mounts import PodMounts
 
 
 async def _find_nothing(_kind: GVR, _name: str, _namespace: str) -> Object | None:
@@ -64,6 +65,8 @@ class Services:
     certificate: Callable[[Object, tuple[str, int], Object], Awaitable[Credential]] = _no_certificate
     shared_volumes: Path | None = None  # the `local_volumes` of the machine's first node
     warn: Callable[[Object, str, str], None] = lambda *_: None  # records an event: pod, reason, message
+    has_node_root: Callable[[], bool] = bool
+    pod_mounts: Callable[[], PodMounts] = PodMounts
 
 
 @dataclass(frozen=True, slots=True)

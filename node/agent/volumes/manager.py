@@ -107,6 +107,7 @@ class VolumeManager:
             each["name"] for each in pod["spec"].get("volumes") or [] if _plugin_field(each) in _CHANGING
         }
         for each, mount in zip(wanted, mounts, strict=True):
+            host_path.report(pod, mount, self._services)
             if each["name"] in of_api:
                 nested.make_places(mount, mounts)
         taken = {posixpath.normpath(each.container_path) for each in mounts}
@@ -122,6 +123,8 @@ class VolumeManager:
             inner = host_path.of_source({"path": posixpath.join(volume.node_path, below)}, self._services)
             ready = {name: replace(inner, read_only=inner.read_only or volume.read_only)}
             mount = {**mount, "subPath": "", "subPathExpr": ""}
+        elif volume and subpath.wanted(mount, env) and (there := host_path.reach(volume, self._services)):
+            return _mounts(ready, mount, env, {volume.path: there}, stand_in=False)
         return _mounts(ready, mount, env, seen)
 
     def devices(self, pod: Object, container: Object) -> list[Device]:
@@ -207,7 +210,11 @@ def _is_renewed(ready: Volume, volume: Object) -> bool:
 
 
 def _mounts(
-    ready: Mapping[str, Volume], mount: Object, env: Mapping[str, str], seen: Mapping[Path, Path]
+    ready: Mapping[str, Volume],
+    mount: Object,
+    env: Mapping[str, str],
+    seen: Mapping[Path, Path],
+    stand_in: bool = True,
 ) -> list[Mount]:
     """Convert a container's volumeMount to the runtime's mounts: that of the volume, then those of what is mounted
     inside it. Raises VolumeError.
@@ -225,7 +232,7 @@ def _mounts(
         if below.is_relative_to(place):
             rest = {"name": mount["name"], "subPath": str(below.relative_to(place))}
             return [Mount(target, str(subpath.resolve(inner.path, rest, {})), read_only, inner.of_node)]
-    host = subpath.resolve(volume.path, mount, env, seen.get(volume.path))
+    host = subpath.resolve(volume.path, mount, env, seen.get(volume.path), stand_in)
     inside = (
         Mount(str(target / Path(place).relative_to(below)), str(inner.path), read_only, inner.of_node)
         for place, inner in volume.inner.items()

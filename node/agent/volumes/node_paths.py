@@ -12,6 +12,9 @@ what belongs to runtimes and networks     below `<node>/host`, whatever the mach
 what is closed to the user in /run, /mnt… below `<node>/host`
 any other path that the machine has       the machine's
 any other path                            below `<node>/host`
+
+These rules decide at a path's first use, and path_record.py keeps the result. A node from 0.4.0 or earlier has no
+rules for system paths, except /dev, /proc and /run/netns.
 """
 
 from __future__ import annotations
@@ -24,9 +27,11 @@ from pathlib import Path
 from node.agent.errors import VolumeError
 from node.agent.plugins import mounts
 from node.agent.plugins.places import CDI, KUBELET, Places
+from node.agent.volumes import path_record
 from node.agent.volumes.host_mounts import HostMount, covering
 from node.agent.volumes.interface import Volume
 from node.runtime.interface import Mount
+from node.runtime.process.pod_mounts import NONE, PodMounts
 from node.runtime.process.shim.node_root import NETNS, SYSTEM
 
 LOGS, SYS = Path("/var/log"), Path("/sys")
@@ -41,6 +46,7 @@ _OF_NODE_SOFTWARE = (
     "/etc/cni", "/etc/containerd", "/etc/kubernetes",
 )  # fmt: skip
 _FOR_SOFTWARE = ("/run", "/var/lib", "/mnt", "/opt", "/srv")
+_OF_KERNEL = ("/dev", "/proc", "/sys", NETNS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,23 +54,88 @@ class NodePaths:
     places: Places
     netns_path: str | None = None  # None: the node has the machine's network
     mounted: Sequence[HostMount] = ()
+    has_root: bool = True
+    pod_mounts: PodMounts = NONE
 
     def find(self, path: str) -> Volume:
-        """Resolve a hostPath to the machine's own path if that exists, or else to the node's private substitute,
-        which may not exist yet. Special paths are resolved first. Raises VolumeError, OSError.
+        """Resolve a hostPath to the machine's own path or to the node's, which may not exist yet. Raises
+        VolumeError, OSError.
         """
+        record = path_record.read(self.places.root) or path_record.Record()
         for _ in range(MAX_LINKS):
-            if special := self._substitute_volume(Path(os.path.normpath(path))):
-                return special
-            real = Path(os.path.realpath(path))
-            if os.path.exists(path) and not _is_replaced(real):  # noqa: PTH110 - False too where we may not look
-                return Volume(Path(path), node_path=str(real) if _is_of_root(real) else "")
-            if special := self._substitute_volume(real):
-                return special
-            if (linked := self._behind_link(real)) is None:
-                return Volume(self._path_in_node_root(real), of_node=True, node_path=_seen_in_root(real))
+            found = self._substitute_volume(Path(os.path.normpath(path))) or self._choose(path, record)
+            if (linked := self._behind_link(found)) is None:
+                return found
             path = linked
         raise VolumeError(f"{path}: too many levels of symbolic links")
+
+    def reach(self, volume: Volume) -> Path | None:
+        """Return where the agent reaches a volume that lies in a pod's mount, or None for any other."""
+        if volume.node_path:
+            return self.pod_mounts.in_root.reach(Path(volume.node_path))
+        return self.pod_mounts.in_machine.reach(Path(os.path.realpath(volume.path)))
+
+    def remember(self, volume: Volume) -> None:
+        """Keep a volume that is now in use on its side. Raises VolumeError, OSError."""
+        if self.reach(volume):
+            return  # it goes with the mount
+        if named := self.kept_in_node(volume):
+            if named not in _OF_ROOT:
+                path_record.add(self.places.root, named, "node")
+        elif not (volume.of_node or volume.node_path or self._is_mounted(volume.path)):
+            path_record.add(self.places.root, os.path.realpath(volume.path), "machine")
+
+    def kept_in_node(self, volume: Volume) -> str:
+        """Return the path in place of which a volume has files of the node, or "". The directories of the kernel,
+        the kubelet and the logs do not count, since nobody expects the machine's there."""
+        own = self._named(volume) if volume.of_node else self.has_root and volume.node_path
+        return str(own) if own and own != LOGS and not _is_below(Path(own), _OF_KERNEL) else ""
+
+    def written(self, prefers_machine: bool, below: Path = Path("/")) -> Iterator[str]:
+        """Yield the topmost paths that the rules give to the node now, and at which pods have left something."""
+        for own in _entries(self._path_in_node_root(below)):
+            path = below / own.name
+            if own.is_symlink() or str(path) in _OF_KERNEL:
+                continue
+            if os.path.lexists(path) and (prefers_machine or str(path) in _OF_ROOT or not _is_replaced(path)):
+                yield from self.written(prefers_machine, path)
+            elif own.is_file() or _entries(own):
+                yield str(path)
+
+    def _choose(self, path: str, record: path_record.Record) -> Volume:
+        real = Path(os.path.realpath(path))
+        side = self._side(real, record)
+        if not os.path.exists(path):  # noqa: PTH110 - False too where we may not look
+            is_made_again = side == "machine" and not _is_below(real, (*SYSTEM, *_OF_KERNEL, "/run"))
+            if is_made_again or self.pod_mounts.in_machine.reach(real):
+                return Volume(real)
+        elif side == "node":
+            if self.has_root and _is_below(real, SYSTEM) and not _is_replaced(real):
+                return Volume(Path(path), node_path=str(real))
+        elif side == "machine" or (record.prefers_machine and not _is_below(real, _OF_KERNEL)):
+            return Volume(Path(path))
+        elif not _is_replaced(real):
+            return Volume(Path(path), node_path=str(real) if _is_of_root(real) else "")
+        own = Volume(self._path_in_node_root(real), of_node=True, node_path=_seen_in_root(real))
+        return self._substitute_volume(real) or own
+
+    def _side(self, path: Path, record: path_record.Record) -> path_record.Side | None:
+        """Return the recorded side of a path. What pods have made inside a volume of the node is the node's too."""
+        own, side = self._path_in_node_root(path), record.paths.get(str(path))
+        is_inside = any(record.paths.get(str(each)) == "node" for each in path.parents)
+        if side is None and is_inside and os.path.lexists(own) and not _is_below(path, SYSTEM):
+            side = "node"
+        if side == "node" and not os.path.isdir(path) and not own.is_file() and not _entries(own):  # noqa: PTH112
+            return None  # an empty directory was made where the machine's file or socket was still missing
+        return side
+
+    def _is_mounted(self, path: Path) -> bool:
+        return any(path.is_relative_to(each.source) for each in self.mounted)
+
+    def _named(self, volume: Volume) -> Path | None:
+        """Return the path in the node of a volume below `<node>/host`, or None for any other."""
+        is_below = volume.of_node and volume.path.is_relative_to(self.places.host)
+        return "/" / volume.path.relative_to(self.places.host) if is_below else None
 
     def mounts_of_root(self) -> list[Mount]:
         """List the directories that are mounted into the node's own root, and create those that are the node's."""
@@ -93,12 +164,16 @@ class NodePaths:
     def _path_in_node_root(self, path: Path) -> Path:
         return self.places.host / path.relative_to("/")
 
-    def _behind_link(self, path: Path) -> str | None:
-        """Resolve the first symlink that a pod has left along this path in the node's private hostPath tree,
-        and return the resulting path of the node, or None if there is no symlink."""
+    def _behind_link(self, volume: Volume) -> str | None:
+        """Resolve the first symlink that a pod has left on the way to a volume, in the node's files or in a pod's
+        mount. Return the resulting path of the node, or None if there is no symlink."""
+        named = self._named(volume)
+        path = named or Path(volume.node_path or os.path.realpath(volume.path))
+        view = self.pod_mounts.in_root if volume.node_path else self.pod_mounts.in_machine
         for part in (*reversed(path.parents), path):
-            if self._path_in_node_root(part).is_symlink():
-                return str(part.parent / self._path_in_node_root(part).readlink() / path.relative_to(part))
+            seen = view.reach(part) or (named and self._path_in_node_root(part))
+            if seen and seen.is_symlink():
+                return str(part.parent / seen.readlink() / path.relative_to(part))
         return None
 
     def _log_folders(self) -> Iterator[tuple[Path, Path]]:
@@ -138,6 +213,13 @@ class NodePaths:
 
 def _is_below(path: Path, directories: Sequence[str]) -> bool:
     return any(map(path.is_relative_to, directories))
+
+
+def _entries(directory: Path) -> list[Path]:
+    try:
+        return list(directory.iterdir())
+    except OSError:
+        return []
 
 
 def _is_replaced(path: Path) -> bool:

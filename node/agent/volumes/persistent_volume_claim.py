@@ -123,18 +123,20 @@ def _block_device_path(volume: Object) -> Path:
 async def _volume_from_node_path(request: Request, volume: Object, read_only: bool) -> Volume:
     spec = volume["spec"]
     if "hostPath" in spec:
-        return replace(host_path.of_source(spec["hostPath"], request.services), read_only=read_only)
+        return replace(await host_path.provide(spec["hostPath"], request.services), read_only=read_only)
     if "local" not in spec:
         raise VolumeError(f"no volume plugin matched name: {volume['metadata']['name']}")
     found = host_path.find(spec["local"]["path"], request.services)
-    if not found.path.exists():
+    seen = host_path.reach(found, request.services)
+    if not (seen or found.path).exists():
         raise VolumeError(f'path "{spec["local"]["path"]}" does not exist')
     if found.path.is_block_device():
         raise VolumeError(
             f'path "{spec["local"]["path"]}" is a device, and none is formatted; use volumeMode: Block'
         )
-    await _use_local(request, found.path, read_only)
-    return replace(found, read_only=read_only, is_lasting=True)
+    await host_path.provide({"path": spec["local"]["path"]}, request.services)  # records its side
+    await _use_local(request, seen or found.path, read_only)
+    return replace(found, read_only=read_only, is_lasting=not seen)
 
 
 async def _use_local(request: Request, path: Path, read_only: bool) -> None:

@@ -16,10 +16,12 @@ from node.agent.errors import VolumeError
 MAX_LINKS = 40  # the kernel's limit
 
 
-def resolve(volume: Path, mount: Object, env: Mapping[str, str], seen: Path | None = None) -> Path:
+def resolve(
+    volume: Path, mount: Object, env: Mapping[str, str], seen: Path | None = None, stand_in: bool = True
+) -> Path:
     """Return the host path to mount for a volumeMount's subPath, creating a missing directory. Symlinks are
     followed now, and must stay inside the volume. `seen` is where the agent reaches the files of a volume
-    that only its sandbox has mounted. Raises VolumeError."""
+    that only its sandbox has mounted; the path then gets a `stand_in` outside. Raises VolumeError."""
     path = wanted(mount, env)
     if not path:
         return volume
@@ -27,7 +29,7 @@ def resolve(volume: Path, mount: Object, env: Mapping[str, str], seen: Path | No
     try:
         below = _without_links(seen or root, root, path)
         _make_like(seen or root, below)
-        if seen is not None:
+        if seen is not None and stand_in:
             _stand_in(root / below, (seen / below).is_dir())
     except OSError as error:
         raise VolumeError(

@@ -9,7 +9,8 @@
 The shim owns what must survive the agent: the processes, their logs and their exit codes.
 
 the runtime   runtime, sandbox (a pod in memory), records (on disk), events, trash (background deletion)
-the shim      shim/, shim_client, node_client (the node's PID 1 and root)
+the shim      shim/, shim_client
+the node      node_client (its PID 1 and root), system_overlays (/etc and /usr), pod_mounts
 launch spec   spec, with identity (user), limits (cgroups), mounts, volumes, etc_files, isolation and seccomp/
 volume_owners the owners of files in local volumes, when a node gains users
 images        images, set_images, known_images, decisions, image_files

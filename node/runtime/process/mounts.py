@@ -3,7 +3,7 @@ declares.
 
     {"source": path of the host, ...}                      a volume of the pod
     {"source": …, "namespace": …, "propagation": …}        the same as that mount namespace has it, at `node_path`
-                                                           if there is one
+                                                           if there is one; with `overlay`, from a new overlay
     {"layers": [...], "source": path among their files}    the files of an image (KEP-4639)
     {"source": …, "device": true}                          a device of the host
     {"own": true}                                          a directory that lives as long as the container, for a
@@ -78,7 +78,9 @@ def mounts_of(
 
 
 def _volume_mount(mount: Mount, pod_uid: str, hidden: Sequence[str], node: NodeViews) -> dict[str, Any]:
-    found: dict[str, Any] = {"source": source_of(mount, pod_uid, hidden)}
+    # In a pod's mount there are paths that only the node's namespaces have.
+    resolve = _visible_source if node.machine >= 0 and is_host_path(mount, pod_uid) else source_of
+    found: dict[str, Any] = {"source": resolve(mount, pod_uid, hidden)}
     if not is_host_path(mount, pod_uid):
         propagates = node.pid and mount.propagation
         return found | {"namespace": "", "propagation": mount.propagation} if propagates else found
@@ -112,6 +114,10 @@ def source_of(mount: Mount, pod_uid: str, hidden: Sequence[str]) -> str:
     does not lead to the cluster's keys."""
     if not Path(mount.host_path).exists():
         raise CreateError(f"failed to mount {mount.host_path!r}: no such file or directory")
+    return _visible_source(mount, pod_uid, hidden)
+
+
+def _visible_source(mount: Mount, pod_uid: str, hidden: Sequence[str]) -> str:
     source = str(Path(mount.host_path).resolve())
     is_hidden = any(Path(source).is_relative_to(path) for path in hidden)
     is_chosen = mount.of_node and source == mount.host_path  # no link led elsewhere meanwhile

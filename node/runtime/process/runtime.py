@@ -32,6 +32,7 @@ from node.runtime.interface import (
     ExecResult,
     ExecTimeout,
     ImageStatus,
+    Mount,
     NoHandler,
     NotFound,
     NotRunning,
@@ -44,7 +45,16 @@ from node.runtime.interface import (
     Streams,
     UpdateError,
 )
-from node.runtime.process import limits, mounts, node_client, spec, streaming, volume_owners, volumes
+from node.runtime.process import (
+    limits,
+    mounts,
+    node_client,
+    pod_mounts,
+    spec,
+    streaming,
+    volume_owners,
+    volumes,
+)
 from node.runtime.process.events import Events
 from node.runtime.process.exec_output import ExecOutput
 from node.runtime.process.images import ImageStore
@@ -86,7 +96,9 @@ class ProcessRuntime:
         self._records = Records(root)
         self._images = images or ImageStore(root / "images")
         self._spawner = Spawner()
-        self._node = node_client.NodeClient(root, layout, self._spawner) if layout else None
+        self._node = (
+            node_client.NodeClient(root, layout, self._spawner, self._running_mounts) if layout else None
+        )
         self._networks: dict[str, str] = {}  # the path of each live sandbox's own network namespace
         self._lingering: list[ExecOutput] = []
         self._events = Events()
@@ -112,6 +124,10 @@ class ProcessRuntime:
         """Tell whether an overlay can write to the file system of the runtime's directory."""
         return self._host.isolation.layers_on_disk
 
+    def mounts_of_pods(self) -> pod_mounts.PodMounts:
+        """Find what pods have mounted into the node. Raises OSError."""
+        return self._node.mounts_of_pods(self._host) if self._node else pod_mounts.NONE
+
     def node_limiter(self, cpu_quota_us: int) -> limits.Limiter:
         """Return the limiter of the cgroup that holds all pods, and keep containers within its CPU quota."""
         limiter = dataclasses.replace(self._host.limiter, node_quota_us=cpu_quota_us)
@@ -129,6 +145,9 @@ class ProcessRuntime:
         await asyncio.gather(
             *(self._adopt_sandbox(record) for record in list(self._records.load_sandboxes()))
         )
+        if self._node:
+            with contextlib.suppress(CreateError):  # its PID 1 does not run
+                await self._node.machine_view()
         limits.sweep(self._root)
         # Left by an agent that was killed before it recorded the sandbox.
         for sandbox_id in await self._network.allocated():
@@ -136,6 +155,8 @@ class ProcessRuntime:
                 await self._network.teardown_pod(sandbox_id)
 
     async def close(self) -> None:
+        if self._node:
+            self._node.close()
         for sandbox in self._sandboxes.values():
             sandbox.shim.close()
         for output in self._lingering:
@@ -261,6 +282,8 @@ class ProcessRuntime:
         launch = spec.build(
             pod.config, pod.ips, container_id, config, image, self._host, others, pod.first_user, node
         )
+        if self._node:
+            launch["mounts"] = await self._node.make_current(launch["mounts"], self._host)
         image_ref = image.digest or image.id or image.reference
         user = ContainerUser(launch["uid"], launch["gid"], tuple(launch["groups"]))
         await volume_owners.follow(config.mounts, user, self._host.isolation.ids)
@@ -364,6 +387,8 @@ class ProcessRuntime:
             output.linger(self._lingering)
 
     async def exec(self, container_id: str, command: Sequence[str], streams: Streams) -> int:
+        if self._node:
+            await self._node.refresh()
         return await streaming.exec_(self._running(container_id), container_id, command, streams)
 
     async def attach(self, container_id: str, streams: Streams) -> None:
@@ -425,6 +450,10 @@ class ProcessRuntime:
             await self._show_network(record)
         except (ShimGone, TimeoutError):
             sandbox.lost()
+
+    def _running_mounts(self) -> list[tuple[int, Sequence[Mount]]]:
+        running = (each for each in self._containers.values() if each.state == ContainerState.RUNNING)
+        return [(each.describe().pid, each.record.config.mounts) for each in running]
 
     def _running(self, container_id: str) -> ShimClient:
         container = self._require_container(container_id)

@@ -50,7 +50,9 @@ class Tree:
         os.umask(0o022)  # what is made here is for every user of the container
         self.mounts = sorted([*self._etc_files(), *self.spec["mounts"]], key=depth)
         peers = {
-            number: self._copy(mount) for number, mount in enumerate(self.mounts) if "namespace" in mount
+            number: self._copy(mount)
+            for number, mount in enumerate(self.mounts)
+            if "namespace" in mount and "overlay" not in mount
         }
         linux.mount(None, "/", None, linux.MS_REC | linux.MS_PRIVATE)
         sources = [peers.get(number) or self._open(number, mount) for number, mount in enumerate(self.mounts)]
@@ -117,6 +119,8 @@ class Tree:
     def _open(self, number: int, mount: dict[str, Any]) -> int:
         """Open the source of a container's mount, which is on the host or in an image, and return its
         descriptor. This must happen before pivot_root."""
+        if "overlay" in mount:
+            return self._own_overlay(f"{self.work}/{VOLUMES}/{number}", mount)
         if "own" in mount:
             own = f"{self.work}/{VOLUMES}/{number}"
             os.makedirs(own)
@@ -131,6 +135,19 @@ class Tree:
         options = self.spec["writable"]["options"]
         layers.show(mount["layers"], place + "/links", place + "/files", options, self.users)
         return os.open(place + "/files" + mount["source"], os.O_PATH)
+
+    def _own_overlay(self, place: str, mount: dict[str, Any]) -> int:
+        """Mount one of the node's overlays anew, and return a descriptor of the volume in it."""
+        lower, upper, options = (mount["overlay"][each] for each in ("lower", "upper", "options"))
+        for name in ("work", "files"):
+            os.makedirs(f"{place}/{name}")
+        os.chdir(place)  # a comma in the state directory's path would break the options
+        options = f"lowerdir={lower},upperdir={os.path.relpath(upper, place)},workdir=work,index=off{options}"
+        linux.mount("overlay", f"{place}/files", "overlay", linux.MS_NODEV, options)
+        path = f"{place}/files{mount['node_path'].removeprefix(lower)}"
+        if os.path.realpath(path) != path:  # a pod's link would lead to the machine here
+            raise OSError(f'error mounting "{mount["node_path"]}": it has become a symbolic link')
+        return linux.clone_mounts(path)
 
     def _etc_files(self) -> list[dict[str, Any]]:
         """Write the pod's /etc/hosts, /etc/hostname and /etc/resolv.conf, and return their mounts. As under a
@@ -177,7 +194,9 @@ class Tree:
         if mount.get("source") == "/" and not mount.keys() & {"layers", "namespace"}:
             linux.umount(target, linux.MNT_DETACH)  # binding / also brought the cover of the old root
         # The node's namespaces have their covers, and further ones would propagate there.
-        is_covered = mount.get("propagation") == "Bidirectional" or "node_path" in mount
+        is_covered = mount.get("propagation") == "Bidirectional" or (
+            "node_path" in mount and "overlay" not in mount
+        )
         if is_directory and not is_covered and not mount.keys() & {"own", "layers"}:
             hide(self.spec["hidden"], mount["source"], target)
         if mount["read_only"] or "layers" in mount:  # nothing may change an image, which others use too
