@@ -119,6 +119,11 @@ def confirm(home: Home, file: Path, found: list[str]) -> None:
         accepted += _in_effect(home)
     if not (new := [each for each in found if each not in accepted]):
         return
+    # An accepted risk is stored as its text, so only what is shown can be reworded.
+    new = [
+        each.replace(" of this machine into pods", " into pods, from the node or this machine")
+        for each in new
+    ]
     print(f"{file} reaches beyond the cluster. It", *(f"  {ascii(each)[1:-1]}" for each in new), sep="\n")
     try:
         answer = input("Go on? [y/N] ") if sys.stdin.isatty() else ""

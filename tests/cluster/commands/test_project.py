@@ -110,7 +110,7 @@ def test_a_file_above_counts_only_if_it_is_yours(sim, shop, monkeypatch):
         ("etcd-password-file: /etc/shadow", "sets etcd-password-file to /etc/shadow"),
         ("egress: all", "lets pods reach a cloud's metadata service"),
         ("flags: {node: [--v=2]}", "gives node the flag --v=2"),
-        ("manifests: [a.yaml]", "mounts /\\x1b of this machine into pods"),
+        ("manifests: [a.yaml]", "mounts /\\x1b into pods, from the node or this machine"),
     ],
 )
 def test_what_reaches_beyond_the_cluster_needs_a_yes(sim, shop, text, risk):
@@ -206,7 +206,7 @@ def test_charts_and_kustomizations_go_through_the_users_programs(sim, shop, monk
         sim,
         "manifests: [dev, {chart: 'oci://a.invalid/db', version: 1.10, namespace: data, values: [v.yaml, a: 1]}]",
     )
-    assert "  mounts /etc of this machine into pods\n2> balsa: nothing" in shop(f"up {TINY}")
+    assert "  mounts /etc into pods, from the node or this machine\n2> balsa: nothing" in shop(f"up {TINY}")
     chart = "--namespace=data --values=TMP/v.yaml --values=SCRATCH/values-1.yaml -- db SCRATCH/chart.tgz"
     upgrade = "helm upgrade --install --create-namespace --reset-values --output=json"
     upgrade += " --kubeconfig=HOME/pki/admin.kubeconfig"
