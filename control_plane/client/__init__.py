@@ -1,8 +1,8 @@
 """The API client and what controllers build on it: informers, work queues, leader election and events.
 
 requests         client, gvr, types, errors, status, retry, backoff, throttle
-connections      transport, pool, channels with channel_frames, failover, renewal (client certificates), streams/
-                 (exec, attach, port-forward)
+connections      transport, pool, channels with channel_frames, pings, failover, renewal (client certificates),
+                 streams/ (exec, attach, port-forward)
 informers        informer, watch, indexer, selector_index
 control loops    workqueue, workers, causes, clock, attention (a clock that leaves out pauses of the process),
                  skip_follower

@@ -22,6 +22,7 @@ from typing import Literal
 import msgspec
 
 PREFACE = b"BALSA CHANNEL 1\r\n\r\n"
+PING, PONG = b"BALSA PING 1\r\n\r\n", b"BALSA PONG "  # they may come before it, or before HTTP: see `pings`
 REQUEST, CANCEL, PIECE, RESPONSE, GOODBYE, MOVE = range(6)
 MAX_REQUEST_BYTES = 64 * 1024  # larger ones would hold up the others, and go by HTTP
 MAX_REQUESTS = 256  # the most requests in flight on one channel

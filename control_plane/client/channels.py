@@ -46,6 +46,7 @@ class Channel(asyncio.Protocol):
         self.should_move = False  # it is retired as soon as another one has been opened
         self.waiting: dict[int, asyncio.Future[Response]] = {}
         self.silent_since = 0.0  # when the silence began, while requests wait
+        self.last_heard = 0.0
         self._pieces: dict[int, bytearray] = {}
         self._reader = frames.FrameReader(MAX_RESPONSE_BYTES)
         self._number = 0
@@ -85,7 +86,7 @@ class Channel(asyncio.Protocol):
         self._transport.write(wire.PREFACE)
 
     def data_received(self, data: bytes) -> None:
-        self.silent_since = self._loop.time()
+        self.silent_since = self.last_heard = self._loop.time()
         if not self.greeting.done():
             self.greeting.set_result(data)
             return

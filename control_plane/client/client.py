@@ -24,6 +24,7 @@ from control_plane.client.backoff import Random
 from control_plane.client.clock import Clock, SystemClock
 from control_plane.client.errors import ConnectionFailed
 from control_plane.client.gvr import GVR, target
+from control_plane.client.pings import Pings
 from control_plane.client.retry import RetryPolicy
 from control_plane.client.status import status_error
 from control_plane.client.throttle import TokenBucket
@@ -60,17 +61,25 @@ class Client:
         clock: Clock | None = None,
         rng: Random = random.random,
         has_channels: bool = False,
+        has_pings: bool = False,
     ) -> None:
         """Create a client from a config or a transport.
 
         A `qps` of 0 means no client-side limit, and leaves it to the server's priority and fairness. With
-        `has_channels`, concurrent writes to Balsa's API server share a connection (see `channels`).
+        `has_channels`, concurrent writes to Balsa's API server share a connection (see `channels`). With
+        `has_pings`, the client leaves a silent server for another one at the same address (see `pings`).
         """
         if transport is None:
             if config is None:
                 raise ValueError("a client needs a config or a transport")
             token = TokenSource(config.token, config.token_file)
-            transport = HttpTransport(config.server, _ssl_context(config), token, has_channels=has_channels)
+            transport = HttpTransport(
+                config.server,
+                _ssl_context(config),
+                token,
+                has_channels=has_channels,
+                pings=Pings() if has_pings else None,
+            )
         self.transport = transport
         self.user_agent = user_agent
         self.field_manager = field_manager

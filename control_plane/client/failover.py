@@ -18,6 +18,7 @@ from certs.kubeconfig import KubeConfig
 from component_base.program import logs
 from component_base.program.overload import stretched
 from control_plane.client.errors import ConnectionFailed
+from control_plane.client.pings import Pings
 from control_plane.client.transport import HttpTransport, Stream, TokenSource
 from control_plane.client.types import Response
 
@@ -30,7 +31,9 @@ log = logs.get("client")
 def listed_in(path: Path, config: KubeConfig) -> FailoverTransport:
     """Make a failover transport to the API servers in a file, one URL a line, or else to that of `config`."""
     context, token = config.ssl_context(), TokenSource(config.token, config.token_file)
-    return FailoverTransport(lambda url: HttpTransport(url, context, token), lambda: servers(path, config))
+    return FailoverTransport(
+        lambda url: HttpTransport(url, context, token, pings=Pings()), lambda: servers(path, config)
+    )
 
 
 def servers(path: Path, config: KubeConfig) -> list[str]:

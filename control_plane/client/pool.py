@@ -6,7 +6,7 @@ that a burst leaves behind are closed: each holds 100 KiB at both ends.
 Several servers may accept on one address, and one of them be frozen: its connections stay open and say nothing. So
 when a request has had no answer for DOUBT_S, the pool uses only connections that have received something since
 then, and new ones, which only live servers accept. Where answers do come, but late, that time grows: new
-connections would only add to the server's load.
+connections would only add to the server's load. Only `pings` ends the requests that wait at a frozen server.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from component_base.transport.connection_pool import MAX_OPENING, ConnectionPool
 from component_base.transport.http_connection import BodyStream, Connection, ConnectionClosed, ConnectionLost
 from control_plane.client import channels
 from control_plane.client.errors import ConnectionFailed, NotSent
+from control_plane.client.pings import Pings
 from control_plane.client.types import Response
 
 CONNECT_TIMEOUT_S, LONGEST_CONNECT_S = 5.0, 60.0
@@ -60,6 +61,7 @@ class Pool(ConnectionPool):
         ssl_context: ssl.SSLContext | None,
         max_in_flight: int = 0,
         has_channels: bool = False,
+        pings: Pings | None = None,
     ) -> None:
         """Create an empty connection pool. With `has_channels`, concurrent writes share one where possible."""
         super().__init__()
@@ -78,6 +80,9 @@ class Pool(ConnectionPool):
         self._slots = asyncio.Semaphore(max_in_flight or MAX_REQUESTS_IN_FLIGHT)
         self._is_aborted = False
         self._channels = channels.Channels(self._connect) if has_channels else None
+        self._pings = pings
+        if pings is not None:
+            pings.join(self)
 
     async def request(
         self, method: str, target: str, headers: Mapping[str, str], body: bytes | None, timeout_s: float
@@ -137,6 +142,8 @@ class Pool(ConnectionPool):
             self._idle.pop().close()
         if self._sweep is not None:
             self._sweep.cancel()
+        if self._pings is not None:
+            await self._pings.leave(self)
 
     async def abort(self) -> None:
         """Close the pool, and fail the requests that are under way."""
@@ -203,13 +210,16 @@ class Pool(ConnectionPool):
     async def _connect(self, connection: _P) -> _P:
         try:
             async with self._connect_timeout.applied():
-                await tls_layer.connect(connection, self._host, self._port, self._ssl)
+                await (self._pings.connect(connection, self._dial) if self._pings else self._dial(connection))
         except (OSError, TimeoutError) as error:  # TLS errors are OSErrors
             raise NotSent(f"{self._host_header}: {str(error) or type(error).__name__}") from error
         if self._is_aborted:
             connection.abort()
             raise NotSent(f"{self._host_header}: the client has moved to another server")
         return connection
+
+    async def _dial(self, protocol: asyncio.Protocol) -> None:
+        await tls_layer.connect(protocol, self._host, self._port, self._ssl)
 
 
 def _encoded(headers: Mapping[str, str]) -> bytes:

@@ -19,6 +19,7 @@ from component_base.transport.http_connection import BodyStream, ConnectionLost
 from component_base.transport.http_parser import Head
 from control_plane.client import request_metrics
 from control_plane.client.errors import ConnectionFailed
+from control_plane.client.pings import Pings
 from control_plane.client.pool import Headers, Pool
 from control_plane.client.types import Response
 
@@ -115,7 +116,9 @@ class HttpTransport:
         token: TokenSource,
         max_in_flight: int = 0,
         has_channels: bool = False,
+        pings: Pings | None = None,
     ) -> None:
+        self._pings = pings
         self._has_channels = has_channels
         self._max_in_flight = max_in_flight  # 0: the pool's own bound
         self._server = server.rstrip("/")
@@ -128,7 +131,9 @@ class HttpTransport:
 
     def apart(self, max_in_flight: int = 0) -> HttpTransport:
         """Return a transport to the same server as the same user, with its own connections."""
-        return HttpTransport(self._server, self.ssl_context, self._token, max_in_flight, self._has_channels)
+        return HttpTransport(
+            self._server, self.ssl_context, self._token, max_in_flight, self._has_channels, self._pings
+        )
 
     async def request(
         self,
@@ -184,5 +189,7 @@ class HttpTransport:
 
     def _opened(self) -> Pool:
         if self._pool is None:
-            self._pool = Pool(self._server, self.ssl_context, self._max_in_flight, self._has_channels)
+            self._pool = Pool(
+                self._server, self.ssl_context, self._max_in_flight, self._has_channels, self._pings
+            )
         return self._pool

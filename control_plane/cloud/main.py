@@ -46,7 +46,7 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     except (CertsError, OSError, ValueError) as error:
         raise FatalError(str(error)) from error
     may_mount = bool(args.disk_directory) and mounts.separate()
-    async with Client(config, user_agent=COMPONENT) as client:
+    async with Client(config, user_agent=COMPONENT, has_pings=True) as client:
         wanted = _enabled_controllers(args, client, may_mount)
         await serve(
             args,

@@ -18,6 +18,7 @@ from component_base.program.process import FatalError, Lifecycle
 from control_plane.api import feature_gates, releases
 from control_plane.client.client import Client
 from control_plane.client.leader_flags import add_leader_flags
+from control_plane.client.pings import Pings
 from control_plane.client.serving import add_serving_flags
 from control_plane.client.transport import HttpTransport, TokenSource
 from control_plane.controllers import registry
@@ -196,9 +197,13 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         wanted = registry.enabled(args.controllers)
     except (CertsError, OSError, ValueError) as error:
         raise FatalError(str(error)) from error
-    async with Client(config, user_agent="kube-controller-manager", has_channels=True) as client:
+    async with Client(
+        config, user_agent="kube-controller-manager", has_channels=True, has_pings=True
+    ) as client:
         without_certificate = replace(config, cert_data=b"").ssl_context()
-        bare = HttpTransport(config.server, without_certificate, TokenSource(), has_channels=True)
+        bare = HttpTransport(
+            config.server, without_certificate, TokenSource(), has_channels=True, pings=Pings()
+        )
         shown = bare if args.use_service_account_credentials else None
         try:
             await serve(

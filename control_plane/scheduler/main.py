@@ -119,7 +119,7 @@ def _make_client(args: argparse.Namespace, config: SchedulerConfig) -> Client:
         raise FatalError("--kubeconfig is required")
     try:
         qps, burst = args.kube_api_qps, args.kube_api_burst
-        return Client(KubeConfig.load(path), USER_AGENT, qps, burst, has_channels=True)
+        return Client(KubeConfig.load(path), USER_AGENT, qps, burst, has_channels=True, has_pings=True)
     except CertsError as error:
         raise FatalError(str(error)) from error
 

@@ -78,7 +78,7 @@ async def _resolvers_of(agent: Agent) -> AsyncIterator[Callable[[bool], Resolver
     )  # fmt: skip
     config = KubeConfig.load(args.kubeconfig)
     transport = failover.listed_in(args.server_list, config) if args.server_list else None
-    client = Client(config, f"balsa-{PROGRAM}", transport=transport)
+    client = Client(config, f"balsa-{PROGRAM}", transport=transport, has_pings=True)
     informers = InformerFactory(client)
     dns = NodeDns(informers, network, client.clock, options)
     async with AsyncExitStack() as stack:

@@ -76,7 +76,7 @@ async def _run(args: argparse.Namespace, lifecycle: Lifecycle, argv: Sequence[st
     network = network_of(args, root)
     runtime = await _runtime(args, root, network)
     transport = failover.listed_in(args.server_list, config) if args.server_list else None
-    client = Client(config, "kubelet", transport=transport)
+    client = Client(config, "kubelet", transport=transport, has_pings=True)
     certificates = partial(_certificates, config, Path(args.tls_cert_file))
     options = replace(
         _options(args, root, network, runtime), client_authorities=authorities, certificates=certificates

@@ -81,7 +81,9 @@ def names(prefix: str, count: int) -> list[str]:
 
 async def _run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     try:
-        client = Client(KubeConfig.load(args.kubeconfig), "balsa-hollow-node", field_manager="kubelet")
+        client = Client(
+            KubeConfig.load(args.kubeconfig), "balsa-hollow-node", field_manager="kubelet", has_pings=True
+        )
         shape = _shape(args)
     except (CertsError, ValueError) as error:
         raise FatalError(str(error)) from error

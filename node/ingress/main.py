@@ -89,7 +89,9 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         args.cluster_ranges,
         args.external_ip,
     )
-    async with Client(config, user_agent=f"balsa-{COMPONENT}", field_manager=COMPONENT) as client:
+    async with Client(
+        config, user_agent=f"balsa-{COMPONENT}", field_manager=COMPONENT, has_pings=True
+    ) as client:
         server = IngressServer(client, settings)
         is_ready = server.controller.why_not_ready
         health = health_server(args, ready={"routes": is_ready})

@@ -105,7 +105,9 @@ async def serve(args: argparse.Namespace, lifecycle: Lifecycle, servers: Servers
             config = KubeConfig.load(args.kubeconfig)
             transport = failover.listed_in(args.server_list, config) if args.server_list else None
             client = await stack.enter_async_context(
-                Client(config, f"balsa-{COMPONENT}", field_manager=COMPONENT, transport=transport)
+                Client(
+                    config, f"balsa-{COMPONENT}", field_manager=COMPONENT, transport=transport, has_pings=True
+                )
             )
             informers = InformerFactory(client)
             stack.push_async_callback(informers.stop)

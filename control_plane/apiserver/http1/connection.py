@@ -7,6 +7,7 @@ tunnel goes on, until it has delivered what the client sent.
 from __future__ import annotations
 
 import asyncio
+import secrets
 import time
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, field
@@ -27,7 +28,7 @@ from control_plane.apiserver.http1.requests import Incoming
 from control_plane.apiserver.http1.wire import Wire
 from control_plane.apiserver.messages import Connection, Request, Response, Stream, request_of
 from control_plane.apiserver.turns import Turns
-from control_plane.client.channel_frames import PREFACE
+from control_plane.client.channel_frames import PING, PONG, PREFACE
 
 Handler = Callable[[Request], Awaitable[Response]]
 
@@ -47,6 +48,7 @@ class Serving:
     draining: bool = False
     ends_unannounced: bool = True  # while draining, close even after a stream whose head did not say so
     on_active: Callable[[], None] = lambda: None  # called when a connection has made BURST_REQUESTS
+    pong: bytes = field(default_factory=lambda: PONG + secrets.token_hex(8).encode())  # with the server's ID
 
 
 class HttpConnection(asyncio.Protocol):
@@ -103,9 +105,18 @@ class HttpConnection(asyncio.Protocol):
         if not self._has_received and data == PREFACE:
             self._become_channel()
             return
+        if not self._has_received and data == PING:
+            self._answer_ping()
+            return
         self._has_received = True
         self.wire.received(data)
         self._next()
+
+    def _answer_ping(self) -> None:
+        if not self._serving.draining:  # pings must not keep a server that wants to end
+            self.idle_since = self._loop.time()
+        if self.wire.writable.is_set():
+            self.wire.transport.write(self._serving.pong)
 
     def _become_channel(self) -> None:
         serving, connections = self._serving, self._serving.connections
