@@ -198,7 +198,7 @@ class Pipeline:
             async with asyncio.timeout(START_TIMEOUT_S):
                 await self._started.wait()
         if not self._core.feed.synced.is_set():
-            raise errors.service_unavailable("the server has not read the store yet", retry_after_s=1)
+            raise _not_started(self._core.feed.failure)
         self._has_started = True
 
     async def _authenticate(self, request: Request) -> UserInfo:
@@ -250,6 +250,15 @@ class Pipeline:
         request.warnings.extend(for_read(resource))
         ctx = Context(self._core, request, info, user, resource, request.warnings)
         return await resource_handler(ctx)(ctx)
+
+
+def _not_started(error: StoreError | None) -> StatusError:
+    """Say why the caches are still empty. The client is not authenticated yet, so it learns no member's address."""
+    text = "the server has not read the store yet"
+    if isinstance(error, NoMajority | UnknownWithoutMajority):
+        return errors.service_unavailable(f"{text}: {error}")
+    cause = f": {error.likely_cause or 'its log says why'}" if error else ""
+    return errors.service_unavailable(text + cause, retry_after_s=1)
 
 
 def _timeout_s(request: Request, info: RequestInfo) -> float:
@@ -321,10 +330,12 @@ def status_error(error: Exception) -> StatusError:
         case Unavailable():
             # The write was certainly not applied, so clients may send it again. client-go does so if it gets
             # Retry-After.
-            return errors.service_unavailable(f"the store is not available: {error}", retry_after_s=1)
+            cause = f"{error.likely_cause} ({error})" if error.likely_cause else error
+            return errors.service_unavailable(f"the store is not available: {cause}", retry_after_s=1)
         case OutcomeUnknown():
             # No Retry-After: a client that blindly repeats a create would read AlreadyExists.
-            return errors.timeout("the store did not answer in time; the write may have been applied")
+            cause = error.likely_cause and f": {error.likely_cause}"
+            return errors.timeout(f"the store did not answer in time{cause}; the write may have been applied")
         case NoSpace():
             return errors.internal("the store's space is used up: etcdserver: mvcc: database space exceeded")
         case FutureRevision():

@@ -49,7 +49,9 @@ class Code(IntEnum):
 
 class StoreError(Exception):
     """The base of the client's errors. `code` is the gRPC status code if the store answered, and
-    else None."""
+    else None. `likely_cause` is what the client concludes from its other calls; it names no member."""
+
+    likely_cause = ""
 
     def __init__(self, message: str, code: int | None = None) -> None:
         super().__init__(message)

@@ -137,6 +137,7 @@ class Failover:
             except OutcomeUnknown as error:
                 self.failed(sent, error, timeout_s if sent.limit == deadline else 0.0)
                 self._brief.expired(loop.time() - now)
+                self.explained(error)
                 raise
             except Unavailable as error:
                 self.failed(sent, error, timeout_s if sent.limit == deadline else 0.0)
@@ -145,12 +146,19 @@ class Failover:
                 if self.outage is not None and self.outage.ends_call(began, now, error):
                     raise self.outage.error(now, may_be_applied=False) from error
                 if now >= deadline:
+                    self.explained(error)
                     raise
             else:
                 break
         self.served(sent.endpoint, began, now, loop.time())
         self._brief.answered(loop.time() - now)
         return answer
+
+    def explained(self, failure: StoreError) -> StoreError:
+        """Add the likely cause, if one is known, to the error of a call that has run out of time."""
+        if self.outage is not None:
+            self.outage.explain(asyncio.get_running_loop().time(), failure)
+        return failure
 
     def served(self, endpoint: Endpoint, began: float, sent_at: float, now: float) -> None:
         endpoint.served_at = now
@@ -236,13 +244,14 @@ class _Race(Generic[T]):
         finally:
             for future in self._open:
                 _abandon(future)
+        explained = self._failover.explained
         if self._is_write and self._lost is not None:
-            raise self._lost
+            raise explained(self._lost)
         if isinstance(self._failure, OutcomeUnknown):  # this is a read, so nothing can have been applied
-            raise Unanswered(self._failure.message, self._failure.code) from self._failure
+            raise explained(Unanswered(self._failure.message, self._failure.code)) from self._failure
         if self._lost is not None and self._failure.code is None:  # the last attempt has met a dead member
-            raise Unanswered(self._lost.message, self._lost.code) from self._lost
-        raise self._failure
+            raise explained(Unanswered(self._lost.message, self._lost.code)) from self._lost
+        raise explained(self._failure)
 
     def _end_in_outage(self, now: float) -> None:
         """Raise the error of an outage if the store has one, and this call has waited long enough."""

@@ -34,6 +34,14 @@ class Outage:
         self._is_leaderless |= failure.message == _NO_LEADER
         return now - self._since >= OUTAGE_S and now - began >= CALL_S
 
+    def explain(self, now: float, failure: StoreError) -> None:
+        """Give its likely cause to the failure of a call whose time has run out before an outage is certain."""
+        if now - self._waited_at <= _GAP_S and now - self._since >= CALL_S:
+            failure.likely_cause = (
+                f"it has served no request for {now - self._since:.0f} s, "
+                "so a majority of its members is probably down or out of reach"
+            )
+
     def error(self, now: float, may_be_applied: bool) -> StoreError:
         """Return the error of a call that is given up because of the outage."""
         text = f"no majority of its members has answered for {now - self._since:.0f} s"

@@ -48,6 +48,9 @@ class Feed:
         self.revision = 0
         self.others_changed_at = 0  # the last revision that may have changed a key which holds no object
         self.synced = asyncio.Event()
+        self.failure: StoreError | None = (
+            None  # of the last attempt to fill the caches, until the store answers
+        )
         self._client = client
         self._pages = PageSize()
         self._trust_progress = False
@@ -167,6 +170,7 @@ class Feed:
             try:
                 if not complete:
                     self._first = await migrate(self._client)  # first, as it waits for a starting store
+                    self.failure = None
                     self._trust_progress = honest_progress((await self._client.status()).version)
                     await self._load()
                 complete, delay_s, self._refill = True, RETRY_DELAY_S, False
@@ -176,6 +180,7 @@ class Feed:
                 complete = False
                 log.warning("the watch fell behind compaction, reading all again", revision=error.revision)
             except StoreError as error:
+                self.failure = error
                 log.warning("cannot read the store, trying again", reason=error)
                 await asyncio.sleep(delay_s)
                 delay_s = min(delay_s * 2, RETRY_MAX_DELAY_S)

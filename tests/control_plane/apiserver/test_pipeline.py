@@ -44,7 +44,7 @@ class Server:
         self.takes_s, self.failure, self.body = 0, None, b""
         self.asked, self.handled, self.events, self.spans = [], [], [], []
         self.started = asyncio.Event()
-        feed = SimpleNamespace(synced=asyncio.Event())
+        feed = SimpleNamespace(synced=asyncio.Event(), failure=None)
         self.core = SimpleNamespace(
             registry=Registry.builtin(), feed=feed, aggregator=None, custom=None, handle=self.handle
         )
@@ -266,6 +266,23 @@ async def test_nothing_is_decided_from_caches_that_are_not_filled(has_hooks):
     for _ in range(2):
         answer = await server.send()
         assert (answer.status, answer.headers["Retry-After"], server.asked) == (503, "1", [])
+
+
+@pytest.mark.parametrize(
+    ("error", "likely_cause", "said", "retry_after"),
+    [
+        (store.NoMajority("no majority"), "", "no majority", None),
+        (store.UnknownWithoutMajority("no majority"), "", "no majority", None),
+        (store.Unavailable("https://member"), "probably down", "probably down", "1"),
+        (store.PermissionDenied("https://member"), "", "its log says why", "1"),
+    ],
+)
+async def test_a_server_says_why_it_has_not_read_the_store(error, likely_cause, said, retry_after):
+    server = Server(has_started=False)
+    server.core.feed.failure, error.likely_cause = error, likely_cause
+    answer = await server.send(user="")
+    assert json.loads(answer.body)["message"] == f"the server has not read the store yet: {said}"
+    assert (answer.status, answer.headers.get("Retry-After")) == (503, retry_after)
 
 
 async def test_a_server_whose_hooks_fail_delays_only_its_first_requests():

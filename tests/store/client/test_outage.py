@@ -107,3 +107,20 @@ async def test_which_calls_go_on_after_an_outage_has_ended_them(kind, is_closed,
     store.answer_s, store.attempts = 0, 0
     await asyncio.sleep(1)
     assert store.attempts == repeated
+
+
+@pytest.mark.parametrize(
+    ("answer_s", "kind"), [(None, "read"), (None, "write"), (None, "unnamed write"), (999, "read")]
+)
+async def test_the_first_failure_names_the_likely_cause(answer_s, kind):
+    answer = status_error(await Store(answer_s).call(kind))
+    assert "no request for 5 s, so a majority of its members is probably down" in answer.message
+    assert answer.retry_after_s
+
+
+async def test_the_majority_of_a_store_that_serves_other_calls_is_not_doubted():
+    store = Store(999)
+    call = asyncio.create_task(store.call("read"))
+    while not (await asyncio.wait([call], timeout=0.7))[0]:
+        store.failover.outage.served()
+    assert "majority" not in status_error(call.result()).message
