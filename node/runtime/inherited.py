@@ -36,6 +36,13 @@ _LIMITS = {
     resource.RLIMIT_NICE: 0,
     resource.RLIMIT_RTPRIO: 0,
 }
+# The hard limits of containerd as a service of systemd, up to which entry points raise their soft ones.
+_HARD_LIMITS = {
+    resource.RLIMIT_CORE: _NONE,
+    resource.RLIMIT_STACK: _NONE,
+    resource.RLIMIT_NPROC: _NONE,
+    resource.RLIMIT_NOFILE: 524_288,
+}
 _BY_MACHINE = (resource.RLIMIT_NPROC, resource.RLIMIT_SIGPENDING)  # the kernel derives them from the memory
 # Hard limits under which ordinary programs fail: the flag of `ulimit`, and the least value that does no harm.
 _HARMFUL = {
@@ -58,6 +65,11 @@ def reset() -> None:
     with suppress(OSError), open("/proc/self/oom_score_adj", "r+") as score:  # noqa: PTH123
         if int(score.read()) > 0:  # a desktop raises it; containerd may give no container less than its own
             score.write("0")
+    for number, wanted in _HARD_LIMITS.items():
+        soft, hard = resource.getrlimit(number)
+        if _is_below(hard, wanted):
+            with suppress(OSError, ValueError):
+                resource.setrlimit(number, (soft, wanted))
     for number, wanted in _LIMITS.items():
         if _is_below(hard := resource.getrlimit(number)[1], wanted):
             try:

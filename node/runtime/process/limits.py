@@ -115,10 +115,10 @@ class Limiter:
         }
 
     def rlimits(self, resources: Resources) -> dict[str, int]:
-        """Return the rlimits of a container. No rlimit stands in for the memory limit, as they count address space,
-        not its use.
+        """Return the rlimits that a container gets beyond the `inherited` ones: none, as under a kubelet. No rlimit
+        stands in for the memory limit, as they count address space, not its use.
         """
-        return {"RLIMIT_CORE": 0}
+        return {}
 
     # ---- one group, or with version 1 one of each kind
 

@@ -86,7 +86,7 @@ def test_without_cgroups_memory_is_watched(kernel: Kernel, groups: str) -> None:
     with kernel:
         found = limits.detect(OWNER)
     assert found.plan("c", Resources(memory_limit_bytes=5)) == limits.NO_PLAN | {"watch": [5, 0]}
-    assert found.rlimits(Resources()) == {"RLIMIT_CORE": 0}
+    assert found.rlimits(Resources()) == {}
 
 
 @pytest.mark.parametrize(

@@ -81,4 +81,14 @@ def test_a_low_hard_limit_is_raised_or_named(monkeypatch, is_root, hard, left, i
     process = Process(monkeypatch, is_root, 0, {resource.RLIMIT_NOFILE: (100, hard)})
     assert ("`ulimit -H -n`" in "".join(inherited.lasting())) is is_named
     inherited.reset()
-    assert process.limits[resource.RLIMIT_NOFILE] == (left, left)
+    assert process.limits[resource.RLIMIT_NOFILE] == (left, 524_288 if is_root else left)
+
+
+@pytest.mark.parametrize("is_root", [True, False])
+@pytest.mark.parametrize("number", [resource.RLIMIT_CORE, resource.RLIMIT_STACK, resource.RLIMIT_NPROC])
+def test_root_lifts_the_hard_limits_that_entry_points_lift(
+    monkeypatch: pytest.MonkeyPatch, number: int, is_root: bool
+) -> None:
+    process = Process(monkeypatch, is_root, 0, {number: (100, 100)})
+    inherited.reset()
+    assert process.limits[number][1] == (NONE if is_root else 100)

@@ -110,7 +110,7 @@ CASES = [
     Case("sees-signals", container={"command": ["awk", f'/^Sig(Blk|Ign)/ {{print $1, substr($2, 10) >"{REPORT}"}}', "/proc/self/status"]}),
     Case("sees-session", "cut -d' ' -f1,4-7 /proc/$$/stat"),
     Case("sees-limit-of-files", "ulimit -n; ulimit -Hn"),
-    Case("sees-limit-of-cores", "ulimit -c; ulimit -Hc", differs="a core dump would go to the machine's handler"),
+    Case("sees-limit-of-cores", "ulimit -c; ulimit -Hc"),
     Case("sees-other-limits", "grep -v -e 'open files' -e 'core file' /proc/self/limits"),
     Case("sees-processors", "nproc"),
     Case("sees-interfaces", "ls /sys/class/net; ip -o -4 address | awk '{print $2, $4}'"),
