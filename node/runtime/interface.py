@@ -346,7 +346,7 @@ class Runtime(Protocol):
     async def exec_sync(self, container_id: str, command: Sequence[str], timeout_s: float) -> ExecResult: ...
 
     async def exec(self, container_id: str, command: Sequence[str], streams: Streams) -> int:
-        """Run a command with the caller's streams and return its exit code; being cancelled kills it.
+        """Run a command with the caller's streams and return its exit code; being cancelled hangs up on it.
         CRI's Exec gives a URL instead; an implementation over CRI connects to it here."""
 
     async def attach(self, container_id: str, streams: Streams) -> None:

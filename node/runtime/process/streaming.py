@@ -4,7 +4,7 @@
     exec, tty     a terminal opened inside the container; the shim sends us its master
     attach        two pipes of ours, to which the shim copies the output; it sends us where to write the input
 
-The shim knows by the connection that somebody waits: closing it kills the command, and detaches.
+The shim knows by the connection that somebody waits: closing it sends SIGHUP to the command, and detaches.
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ async def exec_(shim: ShimClient, container_id: str, command: Sequence[str], str
         feeds: list[Work] = []  # these end with the command
         if not streams.tty:
             _connect_pipes(ends, streams, works, feeds)
-        fields = {"cid": container_id, "argv": list(command), "tty": streams.tty}
+        fields = {"cid": container_id, "argv": list(command), "tty": streams.tty, "sighup": True}
         conversation = _open_conversation(shim, "exec", ends, works + feeds, fields)
         try:
             if streams.tty:

@@ -295,6 +295,13 @@ def kill_all(pids: Iterable[int]) -> None:
             os.kill(pid, signal.SIGKILL)
 
 
+def hang_up(leader: int) -> None:
+    """Signal a process group as the loss of its terminal would. Jobs under `nohup` or `setsid` go on."""
+    with contextlib.suppress(ProcessLookupError, PermissionError):
+        os.kill(-leader, signal.SIGHUP)
+        os.kill(-leader, signal.SIGCONT)
+
+
 def kill_tree(root: int) -> None:
     kill_all((*descendants(root), root))
 

@@ -9,6 +9,7 @@ Requests and answers are one JSON object per message of a SOCK_SEQPACKET connect
     update {cid, cgroups}                -> {watched}                 other limits, while it runs
     exec {cid, argv, tty} + 3 fds        -> {exit_code}               when it has ended; hanging up kills it
          with tty, without fds           -> {started} + the terminal's master, then {exit_code}
+         with sighup                                                  hanging up sends SIGHUP instead
     attach {cid, stdin, outputs} + fds   -> {attached} + where to write input, then {ended} with the container
     close_stdin {cid}                    -> nothing: the attached client sends no more (stdin_once)
     forget {cid}                         -> {}                        an ended container leaves the table
@@ -28,6 +29,7 @@ import signal
 import socket
 import time
 import traceback
+from collections.abc import Callable
 from typing import Any
 
 from node import linux
@@ -61,6 +63,7 @@ class Shim:
         self.users = users  # a descriptor of the pod's own user namespace
         self.containers: dict[str, Container] = {}
         self.execs: dict[int, tuple[socket.socket, str]] = {}  # pid -> who waits, container
+        self._hang_ups: dict[int, Callable[[int], None]] = {}  # pid -> what an exec gets when its client goes
         self.stops: list[tuple[socket.socket, str]] = []  # who waits for which container's end
         self.deadlines: dict[str, float] = {}  # container -> when SIGKILL is due
         self.blocked: dict[str, int] = {}  # container -> the signal it was sent while it blocked it
@@ -122,8 +125,8 @@ class Shim:
             for attachment in [each for each in container.attachments if each.client is client]:
                 self.output.detach(container, attachment)
         for pid, (waiting, _) in list(self.execs.items()):
-            if waiting is client:
-                processes.kill_tree(pid)
+            if waiting is client and pid in self._hang_ups:
+                self._hang_ups.pop(pid)(pid)
 
     def _require_container(self, request: dict[str, Any]) -> Container:
         try:
@@ -247,6 +250,10 @@ class Shim:
         stdio = processes.NO_STDIO if request["tty"] else (fds[0], fds[1], fds[2])
         pid, master = processes.start_exec(container, request, stdio)
         self.execs[pid] = (client, container.id)
+        if not request.get("sighup"):
+            self._hang_ups[pid] = processes.kill_tree
+        elif not request["tty"]:  # a terminal sends the signal itself when its master is closed
+            self._hang_ups[pid] = processes.hang_up
         if master >= 0:
             self.clients.answer(client, {"started": True}, (master,))
             os.close(master)
@@ -305,6 +312,7 @@ class Shim:
     def _on_child_exit(self, pid: int, status: int) -> None:
         if pid in self.execs:
             client, _ = self.execs.pop(pid)
+            self._hang_ups.pop(pid, None)
             code = os.waitstatus_to_exitcode(status)
             self.clients.answer(client, {"exit_code": 128 - code if code < 0 else code})
             return
@@ -321,6 +329,8 @@ class Shim:
         if self._node >= 0 and linux.has_ended(self.lifeline):
             self._lose_lifeline()
         if not container.has_own_pids:
+            for pid in self._exec_pids_in(container.id):
+                processes.kill_tree(pid)
             processes.kill_survivors(container)
         self.output.stop(container)
         self._close_setuid_listener(container)

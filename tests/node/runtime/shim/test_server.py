@@ -312,3 +312,20 @@ def test_clients_beyond_the_bound_are_closed(pod: Pod, monkeypatch: pytest.Monke
         assert heard(fourth) == [{}]
 
     pod.run(script())
+
+
+@scripted
+def test_a_probe_is_killed_with_its_client_and_an_exec_gets_sighup(pod: Pod) -> Script:
+    pod._patch.setattr(processes, "start_exec", lambda _, request, _stdio: (request["argv"], -1))
+    pod.start()
+    yield
+    waiting = [
+        pod.send("exec", fds=(0, 1, 2), argv=201, tty=False),
+        pod.send("exec", fds=(0, 1, 2), argv=202, tty=False, sighup=True),
+        pod.send("exec", argv=203, tty=True, sighup=True),
+    ]
+    yield
+    for each in waiting:
+        each.close()
+    yield
+    assert set(pod.kernel.killed) == {(201, signal.SIGKILL), (-202, signal.SIGHUP), (-202, signal.SIGCONT)}
