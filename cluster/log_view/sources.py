@@ -98,8 +98,14 @@ def _read_stored_labels(directory: Path) -> Mapping[str, str]:
     return labels
 
 
+def files_of(pod: Pod) -> list[Path]:
+    """List the log files of a pod's containers, with those of their earlier runs, and without rotated ones."""
+    earlier = pod.directory.glob(f"{ended_logs.EARLIER}/*{ended_logs.EARLIER_SUFFIX}")
+    return sorted([*earlier, *pod.directory.glob("*/*.log")])
+
+
 def _logs_of_pod(pod: Pod, wanted: Wanted) -> Iterator[Log]:
-    for path in sorted(pod.directory.glob("*/*.log")):
+    for path in files_of(pod):
         container = path.stem if path.parent.name == ended_logs.EARLIER else path.parent.name
         if wanted.container in ("", container):
             source = f"{pod.name}/{container}"
@@ -107,7 +113,9 @@ def _logs_of_pod(pod: Pod, wanted: Wanted) -> Iterator[Log]:
 
 
 def of_container(source: str, path: Path) -> Log:
-    """Return a container's log together with its rotated files."""
+    """Return a container's log together with its rotated files. That of earlier runs is found by either suffix."""
+    if path.parent.name == ended_logs.EARLIER and not path.exists():
+        path = path.with_suffix(ended_logs.EARLIER_SUFFIX)
     return Log(source, path, sorted(path.parent.glob(f"{path.name}.*")), lines.of_container)
 
 

@@ -2,9 +2,10 @@
 
     <root>/logs/ended/<namespace>_<pod>_<uid>.<second>/pod.json     its labels, and when it ended
     …                                                 /<container>/<attempt>.log
-    …                                                 /_earlier/<container>.log     of collected attempts
+    …                                                 /_earlier/<container>.txt     of collected attempts
 
-Their size is bounded for each node; the oldest are removed first.
+Their size is bounded for each node; the oldest are removed first. A running pod has `_earlier` too, in
+/var/log/pods, where log collectors would read a `*.log` as new lines. Up to 0.5.0 its files had such names.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from control_plane.api.meta import Object
 DIRECTORY = "ended"
 ABOUT = "pod.json"
 EARLIER = "_earlier"  # no container has such a name
+EARLIER_SUFFIX = ".txt"
 EARLIER_LIMIT_BYTES = 1024 * 1024
 LIMIT_BYTES = 100 * 1024 * 1024
 LIMIT_PODS = 1000
@@ -84,10 +86,12 @@ def note_labels(pod: Object, logs_of_pod: Path) -> None:
 def keep_attempt(attempt: Path) -> None:
     """Append the tail of a container's log file, which is about to be deleted, to the file that keeps the
     output of the container's earlier runs."""
-    earlier = attempt.parents[1] / EARLIER / f"{attempt.parent.name}.log"
+    earlier = attempt.parents[1] / EARLIER / f"{attempt.parent.name}{EARLIER_SUFFIX}"
     with suppress(OSError):
         text = _end_of(attempt, EARLIER_LIMIT_BYTES)
         earlier.parent.mkdir(exist_ok=True)
+        with suppress(FileNotFoundError):
+            earlier.with_suffix(".log").rename(earlier)
         earlier.touch()
         earlier.write_bytes(_end_of(earlier, EARLIER_LIMIT_BYTES - len(text)) + text)
 
@@ -106,4 +110,4 @@ def _ended_logs_in(directory: Path) -> EndedLogs:
 
 
 def _size_bytes(directory: Path) -> int:
-    return sum(each.stat().st_size for each in directory.glob("*/*.log*"))
+    return sum(each.stat().st_size for each in directory.glob("*/*"))

@@ -114,7 +114,8 @@ def ran(from_s, to_s):
     }
 
 
-def test_previous_runs(cluster):
+@pytest.mark.parametrize("suffix", ["txt", "log"], ids=["format 2", "format 1"])
+def test_previous_runs(cluster, suffix):
     running = {"name": "running", "restartCount": 2, "state": {"running": {}}, "lastState": ran(2, 2)}
     waiting = {"name": "waiting", "restartCount": 1, "state": {"waiting": {}}, "lastState": ran(3, 3)}
     earlier = {"name": "earlier", "restartCount": 9, "state": {"running": {}}, "lastState": ran(5, 6)}
@@ -128,7 +129,8 @@ def test_previous_runs(cluster):
         ("first/0", 1),
     ):
         write(cluster, f"web/{path}.log", second)
-    write(cluster, "web/_earlier/earlier.log", 4, 5, 6, 7)
+    write(cluster, f"web/_earlier/earlier.{suffix}", 4, 5, 6, 7)
+    assert "at 4" in cluster.session("logs web -c earlier")
     write(cluster, "db/first/0.log", 1)
     assert cluster.session("logs web -p", "logs web -p -c waiting", "logs db -p", "logs store -p") == text("""
         $ logs web -p

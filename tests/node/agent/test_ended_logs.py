@@ -65,4 +65,13 @@ def test_the_last_lines_of_earlier_attempts_are_kept(tmp_path: Path) -> None:
     for text in ("x" * (EARLIER_LIMIT_BYTES - 10) + "\nfirst\n", "second\n"):
         (pod / "main" / "0.log").write_text(text)
         keep_attempt(pod / "main" / "0.log")
-    assert (pod / EARLIER / "main.log").read_text() == "first\nsecond\n"
+    assert (pod / EARLIER / "main.txt").read_text() == "first\nsecond\n"
+
+
+def test_collectors_find_no_copy_and_the_lines_that_0_5_0_kept_stay(tmp_path: Path) -> None:
+    pod = ended(tmp_path, "a", "new\n")
+    (pod / EARLIER).mkdir()
+    (pod / EARLIER / "main.log").write_text("old\n")
+    keep_attempt(pod / "main" / "0.log")
+    assert list(pod.rglob("*.log*")) == [pod / "main" / "0.log"]
+    assert (pod / EARLIER / "main.txt").read_text() == "old\nnew\n"

@@ -175,7 +175,7 @@ def test_collected_attempts_leave_their_last_mebibyte_in_whole_lines(tmp_path: P
         (log := tmp_path / "main/2.log").write_bytes((letter * 1023 + b"\n") * count)
         (tmp_path / "main/2.log.old").touch()
         container_files.remove_attempt(tmp_path / "none", ended(log))
-    firsts = (tmp_path / "_earlier/main.log").read_bytes()[::1024]
+    firsts = (tmp_path / "_earlier/main.txt").read_bytes()[::1024]
     assert (firsts, list((tmp_path / "main").iterdir())) == (b"b" * 523 + b"c" * 500, [])
 
 
