@@ -28,6 +28,7 @@ SERVICES = (STORE, *THROUGH_API, BY_NAME, EGRESS, NODE_PORT, INGRESS)
 LIMIT_S = 15.0  # for any request or command
 LEASE_S = 15.0
 NO_MAJORITY = "no majority of its members has answered"
+PROBABLY_NO_MAJORITY = "a majority of its members is probably down"
 _BROKEN = "Disconnected|reset|Broken pipe|EOF|connection lost|not completed"
 _NO_LEADER = "etcdserver: (no leader|leader changed|request timed out)"
 
@@ -119,18 +120,18 @@ def _lacking(away: Sequence[Kind]) -> set[str]:
 def in_doubt(case: Case) -> set[str]:
     """Return the services that may stop too, depending on the moment."""
     kinds, found = [each.kind for each in case], set[str]()
-    if Strike(PAUSE, _API_SERVER) in case:  # a component may be connected to it
-        found |= set(WORK)
     if DNS_STANDBY in kinds and EGRESS in stopped(case):
         found.add(BY_NAME)
-    if Strike(KILL, NETNS) in case and (found | stopped(case)) & {
-        API,
-        STARTING,
-    }:  # the pods cannot start again
+    if Strike(KILL, NETNS) in case and stopped(case) & {API, STARTING}:  # the pods cannot start again
         found |= {BY_NAME, EGRESS, NODE_PORT, INGRESS}
     if API in stopped(case):  # a restarted process needs the API
         found |= {service for kind in kinds for service in kind.connections}
     return found - stopped(case) - {STORE}
+
+
+def seen_differently(case: Case) -> set[str]:
+    """Return the services that two clients may see differently. One may watch at a paused API server."""
+    return in_doubt(case) | (set(WORK) - stopped(case) if Strike(PAUSE, _API_SERVER) in case else set())
 
 
 def may_wait(case: Case) -> set[str]:
@@ -155,8 +156,7 @@ def causes(case: Case, service: str) -> list[str]:
     if service == STORE and found:
         found += [_NO_LEADER, "Connect call failed"]
     if STORE in _lacking([each.kind for each in case]) and service in THROUGH_API:
-        found += [NO_MAJORITY, "the store is not available"]
-        found += ["has not read the store yet" for each in case if each.kind in (_API_SERVER, NETNS)]
+        found += [NO_MAJORITY, PROBABLY_NO_MAJORITY]
     if Strike(PAUSE, _API_SERVER) in case and service in THROUGH_API:
         found.append("timeout")
     if service == BY_NAME and service in in_doubt(case):

@@ -43,6 +43,7 @@ def test_no_row_and_no_component_is_left_out() -> None:
     assert rows().keys() == {each.title for each in matrix.KINDS}
     only_on_request = {"hollow-node", "machine-agent", "registry"}
     assert COMPONENTS.keys() - {each.component for each in matrix.KINDS} == only_on_request
+    assert matrix.PROBABLY_NO_MAJORITY in GUIDE
     assert f"within {matrix.LIMIT_S:g} s" in GUIDE
 
 
@@ -98,6 +99,7 @@ DEFECTS = {
     "kubectl: a request took 16.0 s": with_request(KUBECTL, 2, 18, matrix.NO_MAJORITY),
     "scheduling: a request took inf s": with_request(SCHEDULING, 2),
     "does not explain: 500": with_request(API, 2, 3, "500"),
+    "does not explain: the store is not available": with_request(API, 2, 3, "the store is not available"),
     "store writes: it went on": with_request(STORE, 1.1, 1.2),
     "Services by name: it stopped": without(matrix.BY_NAME, 1, 11),
     "egress: it did not come back": without(matrix.EGRESS, 11, 12),

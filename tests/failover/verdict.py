@@ -95,7 +95,7 @@ def outage_s(requests: Sequence[Request]) -> tuple[float, float]:
 def misreported(record: Record) -> Iterator[str]:
     """Compare the longest outage that each command has reported with the client's."""
     for service, words in _WORDS.items():
-        if service in matrix.in_doubt(record.case):  # it may serve one client, and not the other
+        if service in matrix.seen_differently(record.case):
             continue
         least_s, most_s = outage_s(record.of(service))
         tolerance_s = max(_SHARE * least_s, _TOLERANCE_S) + _JITTER_S * (record.stretch - 1)
