@@ -257,8 +257,8 @@ def _not_started(error: StoreError | None) -> StatusError:
     text = "the server has not read the store yet"
     if isinstance(error, NoMajority | UnknownWithoutMajority):
         return errors.service_unavailable(f"{text}: {error}")
-    cause = f": {error.likely_cause or 'its log says why'}" if error else ""
-    return errors.service_unavailable(text + cause, retry_after_s=1)
+    cause = (error.likely_cause or "its log says why") if error else "it is still loading the objects"
+    return errors.service_unavailable(f"{text}: {cause}", retry_after_s=1)
 
 
 def _timeout_s(request: Request, info: RequestInfo) -> float:

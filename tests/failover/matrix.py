@@ -29,6 +29,7 @@ LIMIT_S = 15.0  # for any request or command
 LEASE_S = 15.0
 NO_MAJORITY = "no majority of its members has answered"
 PROBABLY_NO_MAJORITY = "a majority of its members is probably down"
+LOADING = "it is still loading the objects"  # of a restarted API server, once the store is back
 _BROKEN = "Disconnected|reset|Broken pipe|EOF|connection lost|not completed"
 _NO_LEADER = "etcdserver: (no leader|leader changed|request timed out)"
 

@@ -100,6 +100,7 @@ DEFECTS = {
     "scheduling: a request took inf s": with_request(SCHEDULING, 2),
     "does not explain: 500": with_request(API, 2, 3, "500"),
     "does not explain: the store is not available": with_request(API, 2, 3, "the store is not available"),
+    "does not explain: it is still loading": with_request(API, 2, 3, matrix.LOADING),
     "store writes: it went on": with_request(STORE, 1.1, 1.2),
     "Services by name: it stopped": without(matrix.BY_NAME, 1, 11),
     "egress: it did not come back": without(matrix.EGRESS, 11, 12),

@@ -56,7 +56,9 @@ def _request_faults(record: Record, service: str) -> Iterator[str]:
     took_s = max((each.ended_s - max(each.sent_s, not_before_s) for each in requests), default=0)
     if took_s > matrix.limit_s(case, service) * record.stretch:
         yield f"{service}: a request took {took_s:.1f} s"
-    for error in sorted({each.error for each in requests if each.error}):
+    back_s = record.resuming_s if matrix.STORE in matrix.stopped(case) else math.inf
+    errors = {each.error for each in requests if each.ended_s < back_s or matrix.LOADING not in each.error}
+    for error in sorted(errors - {""}):
         if not any(re.search(each, error, re.IGNORECASE) for each in matrix.causes(case, service)):
             yield f"{service}: an error that the case does not explain: {error[:300]}"
     must_fail = service in matrix.stopped(case) - matrix.may_wait(case)

@@ -48,9 +48,7 @@ class Feed:
         self.revision = 0
         self.others_changed_at = 0  # the last revision that may have changed a key which holds no object
         self.synced = asyncio.Event()
-        self.failure: StoreError | None = (
-            None  # of the last attempt to fill the caches, until the store answers
-        )
+        self.failure: StoreError | None = None  # why the caches could not be filled
         self._client = client
         self._pages = PageSize()
         self._trust_progress = False

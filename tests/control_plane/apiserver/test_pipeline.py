@@ -266,6 +266,7 @@ async def test_nothing_is_decided_from_caches_that_are_not_filled(has_hooks):
     for _ in range(2):
         answer = await server.send()
         assert (answer.status, answer.headers["Retry-After"], server.asked) == (503, "1", [])
+        assert b"still loading" in answer.body
 
 
 @pytest.mark.parametrize(
