@@ -302,7 +302,7 @@ class Agent:
 
     def _why_unhealthy(self, check: str) -> str | None:
         if check == "started" and not self._are_pods_known:
-            return "it has not taken its pods yet"
+            return "it has not listed its pods yet"
         ended = [each.get_name() for each in self._tasks if each.done()]
         return f"ended: {', '.join(ended)}" if ended else None
 

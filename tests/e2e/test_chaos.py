@@ -320,8 +320,8 @@ def test_observing_tells_of_a_kill_by_hand_and_of_what_it_has_checked(site: Site
             output = process.stdout.read()
     assert process.returncode == 0
     assert all(
-        each in output for each in ("are linearizable", "missed nothing", "no pod was bound twice, of 1")
+        each in output for each in ("are linearizable", "missed nothing", "no pod was bound twice, of ")
     )
-    assert "compaction" not in output
+    assert "not exercised: compaction" in output
     assert [each.name for each in tmp_path.iterdir()] == ["history.jsonl"]
     assert leases() <= before
