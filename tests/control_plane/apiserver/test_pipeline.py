@@ -270,7 +270,7 @@ async def test_nothing_is_decided_from_caches_that_are_not_filled(has_hooks):
 
 
 @pytest.mark.parametrize(
-    ("error", "likely_cause", "said", "retry_after"),
+    ("error", "likely_cause", "expected", "retry_after"),
     [
         (store.NoMajority("no majority"), "", "no majority", None),
         (store.UnknownWithoutMajority("no majority"), "", "no majority", None),
@@ -278,11 +278,11 @@ async def test_nothing_is_decided_from_caches_that_are_not_filled(has_hooks):
         (store.PermissionDenied("https://member"), "", "its log says why", "1"),
     ],
 )
-async def test_a_server_says_why_it_has_not_read_the_store(error, likely_cause, said, retry_after):
+async def test_a_server_says_why_it_has_not_read_the_store(error, likely_cause, expected, retry_after):
     server = Server(has_started=False)
     server.core.feed.failure, error.likely_cause = error, likely_cause
     answer = await server.send(user="")
-    assert json.loads(answer.body)["message"] == f"the server has not read the store yet: {said}"
+    assert json.loads(answer.body)["message"] == f"the server has not read the store yet: {expected}"
     assert (answer.status, answer.headers.get("Retry-After")) == (503, retry_after)
 
 

@@ -1,4 +1,4 @@
-"""Of the API servers at one address, a client leaves a silent one, and stays with a slow or a lone one."""
+"""A client leaves a silent API server for another at the same address, and stays with a slow or a lone one."""
 
 from __future__ import annotations
 
