@@ -7,9 +7,9 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager, suppress
 
 from balsa_cluster.store._library import client as library
-from balsa_cluster.store._library import errors, pages
+from balsa_cluster.store._library import errors, lock_queue, pages
 from balsa_cluster.store.changes import _Changes
-from balsa_cluster.store.leases import Lock, _hold_lease, _hold_lock, _keys_read_by_txn, _read_lock_holder
+from balsa_cluster.store.leases import Lock, _hold_lease, _hold_lock, _read_lock_holder
 from balsa_cluster.store.link import _Link
 from balsa_cluster.store.messages import (
     Change,
@@ -82,7 +82,7 @@ class Store:
         )
         with self._link.call() as client:
             answer = await client.txn(*request)
-        return TxnResult(answer.succeeded, answer.revision, [*map(_entry, _keys_read_by_txn(answer))])
+        return TxnResult(answer.succeeded, answer.revision, [*map(_entry, lock_queue.keys_read(answer))])
 
     @asynccontextmanager
     async def watch(

@@ -1,8 +1,6 @@
 """Leases, and the locks and elections that are built on them.
 
-A lock is a queue, in the form that etcd's clients and `etcdctl lock` use, so they exclude each other. Each
-contender writes the key `NAME/LEASE` under a lease of its own. The key with the lowest create revision holds the
-lock, and each other contender watches only the one before it. An election is a lock whose key has a value.
+A lock is a queue in the form of `store.client.lock_queue`. An election is a lock whose key has a value.
 
 A block ends without LeaseLost only if the store confirms, after the block's last statement, that the lease or the
 lock's key still exists. Neither ever comes back, so it has existed throughout.
@@ -20,7 +18,7 @@ from functools import partial
 from typing import TypeVar
 
 from balsa_cluster.store._library import client as library
-from balsa_cluster.store._library import keeping, types
+from balsa_cluster.store._library import keeping, lock_queue, types
 from balsa_cluster.store.errors import LeaseLost, StoreError, Unavailable, _translated
 from balsa_cluster.store.link import _Link
 from balsa_cluster.store.messages import _POLL_S, Compare, Entry, Lease, _encoded, _entry, _int64, _span
@@ -149,8 +147,7 @@ async def _try_keep_alive(link: _Link, lease: Lease) -> bool:
 async def _if_held(link: _Link, lock: Lock, *reads: types.RangeOp) -> types.TxnResponse | None:
     """Do the reads if the contender's key still exists, and else return None."""
     with link.call() as client:
-        answer = await client.txn([types.Compare.create_revision(_encoded(lock.key), "=", lock.token)], reads)
-    return answer if answer.succeeded else None
+        return await lock_queue.if_queued(client, _encoded(lock.key), lock.token, *reads)
 
 
 async def _guard(link: _Link, lock: Lock, keeper: library.LeaseKeeper) -> None:
@@ -171,11 +168,7 @@ async def _guard(link: _Link, lock: Lock, keeper: library.LeaseKeeper) -> None:
 
 async def _enqueue(client: library.StoreClient, key: bytes, value: bytes, lease: Lease) -> int:
     """Join a lock's queue by writing this key, unless an earlier attempt has. Return its create revision."""
-    is_new, read = types.Compare.create_revision(key, "=", 0), types.RangeOp(key)
-    answer = await _with_retries(
-        partial(client.txn, [is_new], [types.PutOp(key, value, lease.id), read], [read])
-    )
-    return _keys_read_by_txn(answer)[0].create_revision
+    return (await _with_retries(partial(lock_queue.join, client, key, value, lease.id))).create_revision
 
 
 async def _await_turn(link: _Link, name: str, lock: Lock, deadline: float) -> None:
@@ -196,13 +189,7 @@ async def _predecessor(link: _Link, name: str, lock: Lock, deadline: float) -> t
 
     Raises TimeoutError, LeaseLost.
     """
-    last = types.RangeOp(
-        *_span(f"{name}/", prefix=True),
-        limit=1,
-        sort_order="DESCEND",
-        sort_target="CREATE",
-        max_create_revision=lock.token - 1,
-    )
+    last = lock_queue.predecessor(_encoded(f"{name}/"), lock.token)
     while not lock.lease.is_lost:
         try:
             answer = await _if_held(link, lock, last)
@@ -213,20 +200,14 @@ async def _predecessor(link: _Link, name: str, lock: Lock, deadline: float) -> t
             continue
         if answer is None or lock.lease.is_lost:  # this process may have been paused since the answer
             break
-        return next(((each.key, answer.revision) for each in _keys_read_by_txn(answer)), None)
+        return next(((each.key, answer.revision) for each in lock_queue.keys_read(answer)), None)
     raise LeaseLost(f"the lease ended while it waited for {name!r}")
 
 
 async def _deletion(link: _Link, key: bytes, after_revision: int) -> None:
     """Wait until the key is deleted, or until the revisions that would show it are compacted."""
-    watch = link.client().watch(key, start_revision=after_revision + 1, filters=["NOPUT"])
-    try:
-        with _translated(), suppress(library.Compacted):
-            async for response in watch:
-                if response.events:
-                    return
-    finally:
-        await watch.close()
+    with _translated():
+        await lock_queue.deletion(link.client(), key, after_revision)
 
 
 async def _read_lock_holder(link: _Link, name: str) -> Entry | None:
@@ -248,7 +229,3 @@ async def _cancel_and_wait(tasks: list[asyncio.Task[None]]) -> None:
     for each in tasks:
         each.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
-
-
-def _keys_read_by_txn(answer: types.TxnResponse) -> list[types.KeyValue]:
-    return [each for read in answer.responses if isinstance(read, types.RangeResponse) for each in read.kvs]

@@ -9,7 +9,7 @@ and `project_file` for the balsa.yaml that `up` finds.
 `selection` and `implied` find the cluster that a user means, and `targets` the processes.
 
 lifecycle       up with watch, down, run, status, ls, doctor/
-access          env, kubeconfig, net, dashboard
+access          env, kubeconfig, net, dashboard, store/
 machines        token, join, cloud
 diagnosis       logs, why, export
 earlier states  at, history, revert, open, snapshot, save
@@ -31,7 +31,9 @@ COMPONENT_NAMES = (
     *("cloud-controller-manager", "ingress-controller", "registry", "machine-agent"),
 )
 # These commands are refused under `balsa at`, where their answers would be mistaken for those of the past.
-OF_THE_PRESENT = ("bench", "cloud", "dashboard", "export", "revert", "save", "snapshot", "status")
+OF_THE_PRESENT = ("bench", "cloud", "dashboard", "export", "revert", "save", "snapshot", "status", "store")
+# With any other word, `balsa store` is the program of a member.
+STORE_ACTIONS = ("put", "get", "del", "watch", "lease", "lock")
 # These commands need an API, which a cluster of only a store lacks.
 _OF_THE_API = ("cloud", "history", "kubeconfig", "net", "restore", "revert", "save", "snapshot", "token")
 
@@ -84,6 +86,7 @@ GROUPS = {
         Command("why", "explain all that is wrong, or what one object waits for"),
         Command("logs", "print the logs of processes and pods"),
         Command("dashboard", "show the cluster in the browser"),
+        Command("store", "put, get, del and watch keys, and use leases and locks, as with etcdctl"),
         Command("image", "pull, load and remove container images, or choose a command instead"),
         Command("ls", "list all your clusters"),
         # `cluster.cli` runs this one itself.

@@ -45,7 +45,8 @@ def run(words: list[str]) -> int:
     if advice := other_tools.advice(words):
         print(f"balsa: error: there is no such command; {as_typed(advice)}", file=sys.stderr)
         sys.exit(2)
-    if words and _is_component(words[0]):
+    words = suggestions.with_store_action_first(words)
+    if words and _is_component(*words[:2]):
         from cluster.commands import env
         from cluster.components import load
 
@@ -54,7 +55,9 @@ def run(words: list[str]) -> int:
     return _run_command(_parse(words))
 
 
-def _is_component(word: str) -> bool:
+def _is_component(word: str, following: str = "") -> bool:
+    if word == "store":
+        return following not in commands.STORE_ACTIONS
     if word in _BY_NAME or word == "help" or word.startswith("-"):
         return False
     from cluster.components import AT_FIRST_USE, COMPONENTS
@@ -175,11 +178,32 @@ def _parse(words: list[str]) -> argparse.Namespace:
         advice = as_typed(suggestions.for_command(words, [*by_name, *COMPONENT_NAMES]))
         parser.exit(2, f"balsa: error: invalid choice: {words[0]!r}; {advice}\n")
     args, unknown = parser.parse_known_args(words)
+    if unknown and args.command_name == "store":  # flags may stand between the words, as with etcdctl
+        args, unknown = _parse_intermixed(by_name["store"], args, words)
     if unknown:
         meant = by_name[args.command_name]
         flags = [flag for each in _with_actions(meant) for flag in each._option_string_actions]
         meant.error(f"unrecognized arguments: {' '.join(unknown)}{suggestions.similar(unknown[0], flags)}")
     return args
+
+
+def _parse_intermixed(
+    command: argparse.ArgumentParser, args: argparse.Namespace, words: list[str]
+) -> tuple[argparse.Namespace, list[str]]:
+    """Parse the words after an action again, with all its flags moved to their front."""
+    action = [each for each in _with_actions(command) if " ".join(["balsa", *words]).startswith(each.prog)][
+        -1
+    ]
+    rest, flags, others = iter(words[action.prog.count(" ") :]), [], list[str]()
+    for word in rest:
+        if word == "--":
+            others += rest
+        elif word.startswith("-"):
+            known = action._option_string_actions.get(word)
+            flags += [word, next(rest, "")] if known and known.nargs != 0 else [word]
+        else:
+            others.append(word)
+    return action.parse_known_args([*flags, "--", *others], args)
 
 
 def _reachable(words: list[str]) -> Sequence[commands.Command]:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterable
 
+from cluster.commands import STORE_ACTIONS
+
 # What users of kind, k3d, minikube and Docker type, by its first words. `other_tools` is asked first.
 ELSEWHERE = {
     ("create",): "balsa up",
@@ -34,6 +36,7 @@ _NEEDLESS = {
     "podman-env": "that is not needed: the cluster finds the images of this machine's Podman",
 }
 OF_KUBECTL = ("get", "apply", "describe", "exec", "scale", "rollout", "port-forward")
+_OF_STORE_ACTIONS = ("--name", "--member", "-w", "--write-out", "--hex", "--command-timeout")
 
 
 def with_flags_for_words(words: list[str]) -> list[str]:
@@ -51,6 +54,17 @@ def with_flags_for_words(words: list[str]) -> list[str]:
     if words[:1] == ["help"]:
         return [*words[1:], "--help"]
     return ["--version"] if words == ["version"] else words
+
+
+def with_store_action_first(words: list[str]) -> list[str]:
+    """Move the flags that stand before an action of `balsa store` behind it, since etcdctl takes them there too."""
+    at = 1
+    while at < len(words) and words[at].partition("=")[0] in _OF_STORE_ACTIONS:
+        at += 1 if "=" in words[at] or words[at] == "--hex" else 2
+    if words[:1] != ["store"] or at >= len(words) or words[at] not in STORE_ACTIONS:
+        return words
+    end = at + (2 if words[at] == "lease" else 1)
+    return ["store", *words[at:end], *words[1:at], *words[end:]]
 
 
 def _with_leader_flag(words: list[str]) -> list[str]:

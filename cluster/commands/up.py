@@ -42,9 +42,9 @@ PLACE = (
 USUAL_FILE = Path(project.FILE_NAME)
 
 _STORE_ADVICE = (
-    'eval "$(balsa env)"',
-    "etcdctl put greeting hello  # or, in Python: balsa_cluster.store.connect()",
+    "balsa store put greeting hello",
     "balsa store status",
+    'eval "$(balsa env)"  # for etcdctl; in Python: balsa_cluster.store.connect()',
 )
 
 # What must not be repeated at each edit. A slip in an editor is no consent to losing data.

@@ -4,6 +4,7 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 
 from certs.ca import private_pem
+from store.client import StoreClient, Unavailable
 from tests.cluster.simulated.cluster import SMALL, names_in
 
 NO_API = "needs the Kubernetes API, and this cluster was made with --store-only"
@@ -113,3 +114,14 @@ def test_env_rewrites_the_key_of_an_earlier_release_for_jetcd(store):
     key.write_bytes(private_pem(serialization.load_pem_private_key(today, None)))
     assert (key.name in store.balsa("env"), key.read_bytes()) == (True, today)
     assert b"BEGIN PRIVATE KEY" in today
+
+
+def test_an_error_names_its_cause_and_a_store_alone_needs_no_force(sim, monkeypatch):
+    async def unavailable(*_):
+        raise Unavailable("no answer")
+
+    monkeypatch.setattr(StoreClient, "put", unavailable)
+    sim.balsa("up --store-only")
+    sim.balsa("pause store-2")
+    assert "there are: store-1, store-2, store-3" in sim.balsa("store get a --member store-4")
+    assert "store-2 is paused" in sim.balsa("store put /registry/a 1 --member store-2")

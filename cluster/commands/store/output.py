@@ -1,0 +1,49 @@
+"""Prints answers as etcdctl does, with their bytes unchanged."""
+
+from __future__ import annotations
+
+import sys
+from argparse import Namespace
+from collections.abc import Iterable, Mapping
+
+import msgspec
+
+from store.client import KeyValue
+
+_FIELDS = ("key", "create_revision", "mod_revision", "version", "value", "lease")  # in etcdctl's order
+
+
+def show(args: Namespace, document: Mapping[str, object], lines: Iterable[str | bytes]) -> None:
+    """Print an answer at once, in the chosen format. The lines that are bytes are keys and values."""
+    if args.write_out == "json":
+        sys.stdout.buffer.write(msgspec.json.encode(document) + b"\n")
+    else:
+        sys.stdout.buffer.writelines(_line(each, args.hex) + b"\n" for each in lines)
+    sys.stdout.buffer.flush()
+
+
+def answer(revision: int, **fields: object) -> dict[str, object]:
+    """Make the JSON document of an answer, which leaves out what is empty."""
+    return filled(header={"revision": revision}, **fields)
+
+
+def filled(**fields: object) -> dict[str, object]:
+    """Return the fields that are not empty, with keys as etcdctl's JSON has them."""
+    return {name: _plain(each) for name, each in fields.items() if each}
+
+
+def pairs(*found: KeyValue | None) -> list[bytes]:
+    """List each key, followed by its value."""
+    return [part for each in found if each for part in (each.key, each.value)]
+
+
+def _plain(value: object) -> object:
+    if isinstance(value, KeyValue):
+        return filled(**{name: getattr(value, name) for name in _FIELDS})
+    return list(map(_plain, value)) if isinstance(value, list) else value
+
+
+def _line(line: str | bytes, as_hex: bool) -> bytes:
+    if isinstance(line, str):
+        return line.encode(errors="surrogateescape")
+    return b"".join(b"\\x%02x" % each for each in line) if as_hex else line
