@@ -27,6 +27,7 @@ _SERIAL = chaos_probes.LABEL  # the label that numbers the objects
 _NAME = "probe"  # of the service account; no ConfigMap, image or scheduler has it
 _FAILURES = (ClientError, StatusError, OSError)
 _REFUSALS = (HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN, HTTPStatus.UNPROCESSABLE_ENTITY)
+_CREATE_TIMEOUT_S, _LIST_S = 2.0, 0.4
 _REMOVAL_TIMEOUT_S, _POLL_S = 10.0, 0.1
 
 
@@ -94,11 +95,24 @@ class Work:
         answered = self._waiting[serial] = asyncio.Event()
         labels = {_SERIAL: str(serial)}
         try:
-            await self._create(kind, make(labels), f"{_NAME}-{serial}", labels)
-            await answered.wait()
+            async with asyncio.timeout(_CREATE_TIMEOUT_S):
+                await self._create(kind, make(labels), f"{_NAME}-{serial}", labels)
+            await self._await_answer(answered)
         finally:
             del self._waiting[serial]
             self._finished.set()
+
+    async def _await_answer(self, answered: asyncio.Event) -> None:
+        """Wait for the watch, and list the pods now and then, since the watch may be at a paused API server."""
+        while True:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_LIST_S):
+                    await answered.wait()
+                    return
+            with suppress(*_FAILURES):
+                async with asyncio.timeout(_LIST_S):
+                    for each in (await self._client.list(gvr.PODS, self.namespace)).items:
+                        self._seen(each)
 
     def _seen(self, item: Object) -> None:
         serial, status = meta.nested(item, "metadata", "labels", _SERIAL, default=""), item.get("status", {})

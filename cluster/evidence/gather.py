@@ -354,7 +354,7 @@ def _by_workload(pods: Iterable[Object]) -> list[list[Object]]:
 
 def _read(pod: sources.Pod) -> Iterator[Logged]:
     with suppress(OSError, ValueError):  # a log is rotated or moved away meanwhile
-        files = sorted(pod.directory.glob("*/*.log"), key=lambda each: each.stat().st_mtime)
+        files = sorted(sources.files_of(pod), key=lambda each: each.stat().st_mtime)
         for file in files[-_MAX_LOG_FILES:]:
             with closing(sources.of_container(pod.name, file)) as log:
                 for line in log.recent(_TAIL_LINES, ""):
