@@ -1,4 +1,4 @@
-"""One kube-apiserver on one etcd, both from the PATH, with the certificates of a cluster that is stopped."""
+"""One kube-apiserver on etcd, both from the PATH, with the certificates and members of a stopped cluster."""
 
 from __future__ import annotations
 
@@ -34,7 +34,13 @@ def running(today: Code) -> Iterator[Home]:
 
 def start_servers(stack: ExitStack, home: Home, spec: ClusterSpec) -> dict[str, int]:
     """Start etcd and kube-apiserver, and return their PIDs once they are ready."""
-    pids = {command[0]: start(stack, command) for command in _commands(home, spec.ports)}
+    if len(members := spec.store_names()) == 1:
+        commands = {command[0]: command for command in _commands(home, spec.ports)}
+    else:
+        commands = {each.replace("store", "etcd"): member_command(home, spec, each) for each in members}
+        urls = ",".join(member_url(spec, each) for each in members)
+        commands["kube-apiserver"] = apiserver_command(home, spec.ports["apiserver"], urls)
+    pids = {name: start(stack, command) for name, command in commands.items()}
     wait_ready(home, spec, "apiserver")
     return pids
 
@@ -77,6 +83,28 @@ def _commands(home: Home, ports: dict[str, int]) -> Iterator[list[str]]:
         ),
     ]
     yield apiserver_command(home, ports["apiserver"], store)
+
+
+def member_url(spec: ClusterSpec, name: str, listener: str = "client") -> str:
+    return f"https://127.0.0.1:{spec.ports[f'{name}/{listener}']}"
+
+
+def member_command(home: Home, spec: ClusterSpec, name: str) -> list[str]:
+    """Return the command of the etcd that takes the place of one of the store's members."""
+    pki, client, peer = home.pki, member_url(spec, name), member_url(spec, name, "peer")
+    files = (
+        f"cert-file={pki / name}.crt",
+        f"key-file={pki / name}.key",
+        f"trusted-ca-file={pki}/store-ca.crt",
+    )
+    members = ",".join(f"{each}={member_url(spec, each, 'peer')}" for each in spec.store_names())
+    return [
+        *("etcd", f"--name={name}", f"--data-dir={home.root / 'etcd' / name}"),
+        *(f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"),
+        *(f"--listen-client-urls={client}", f"--advertise-client-urls={client}"),
+        f"--initial-cluster={members}",
+        *(f"--{side}{each}" for side in ("", "peer-") for each in files),
+    ]
 
 
 def apiserver_command(home: Home, port: int, store: str) -> list[str]:

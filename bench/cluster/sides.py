@@ -1,6 +1,7 @@
 """A default cluster of Balsa, and one of Kubernetes from the PATH, both with Balsa's simulated nodes.
 
-Kubernetes has one etcd and one process of each kind, with the limits of its clients lifted and no leader election.
+Kubernetes has one member of etcd or several, and one process of each other kind, with the limits of its clients
+lifted and no leader election.
 """
 
 from __future__ import annotations
@@ -45,10 +46,12 @@ def kubernetes(code: Code, nodes: int) -> Iterator[Cluster]:
 
 
 @contextmanager
-def kubernetes_in(home: Home, code: Code, nodes: int, elects: bool = False) -> Iterator[Cluster]:
+def kubernetes_in(
+    home: Home, code: Code, nodes: int, elects: bool = False, members: int = 1
+) -> Iterator[Cluster]:
     """Start a new Kubernetes. The first in a directory leaves its certificates and ports there for the next."""
     if spec_file.load(home) is None:
-        code.balsa(home, "up", "--stores=1", "--nodes=0", "--hollow-nodes=1")
+        code.balsa(home, "up", f"--stores={members}", "--nodes=0", "--hollow-nodes=1")
         code.balsa(home, "down")
     with ExitStack() as stack:
         stack.callback(shutil.rmtree, home.root / "etcd")

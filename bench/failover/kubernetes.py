@@ -14,7 +14,7 @@ from functools import partial
 import orjson
 
 from bench.cluster.home import fresh_home, start
-from bench.cluster.kubernetes import apiserver_command
+from bench.cluster.kubernetes import apiserver_command, member_command, member_url
 from cluster import client as http
 from cluster import stop
 from cluster.client import ClusterClient
@@ -41,7 +41,8 @@ class Kubernetes:
     def __init__(self, home: Home) -> None:
         spec = spec_file.load(home)
         assert spec is not None
-        self._home, self._ports, self._client = home, spec.ports, ClusterClient(home, spec)
+        self._home, self._client = home, ClusterClient(home, spec)
+        self._url, self._etcd = partial(member_url, spec), partial(member_command, home, spec)
         self._members = spec.store_names()
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
         self.api = Server("127.0.0.1", spec.ports["apiserver"], self._client.api_context)
@@ -110,21 +111,3 @@ class Kubernetes:
         self._processes[name] = subprocess.Popen(
             command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
         )
-
-    def _url(self, name: str, listener: str = "client") -> str:
-        return f"https://127.0.0.1:{self._ports[f'{name}/{listener}']}"
-
-    def _etcd(self, name: str) -> list[str]:
-        pki, peer = self._home.pki, self._url(name, "peer")
-        files = (
-            f"cert-file={pki / name}.crt",
-            f"key-file={pki / name}.key",
-            f"trusted-ca-file={pki}/store-ca.crt",
-        )
-        return [
-            *("etcd", f"--name={name}", f"--data-dir={self._home.root / 'etcd' / name}"),
-            *(f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"),
-            *(f"--listen-client-urls={self._url(name)}", f"--advertise-client-urls={self._url(name)}"),
-            f"--initial-cluster={','.join(f'{each}=' + self._url(each, 'peer') for each in self._members)}",
-            *(f"--{side}{each}" for side in ("", "peer-") for each in files),
-        ]

@@ -14,13 +14,15 @@ Rows = dict[str, Row]  # by name
 Round = dict[str, Rows]  # by side
 
 OURS = "balsa"
+START_TITLE = "from the start to the default service account"
 _TABLES = ("figures", "cpu_s", "memory_mib", "events")
 _BUSIEST = 5
 
 
 def of(rounds: Sequence[Round]) -> dict[str, Row]:
-    """Give each row the medians of each side. Beside one other side, it also gets `ratios`, which are our medians
-    divided by theirs, and `speed`: how many times as fast Balsa is, by the medians and in each round.
+    """Give each row the medians of each side. Beside one other side, it also gets `ratios`, which are our figures
+    divided by theirs, and `speed`: how many times as fast Balsa is. Each is the median of the rounds' ratios,
+    since only the two turns of one round have met the same machine.
     """
     taken: dict[str, dict[str, list[Row]]] = {}
     for each in rounds:
@@ -36,13 +38,14 @@ def _compared(sides: Mapping[str, Sequence[Row]]) -> Row:
     if OURS not in sides or len(sides) != 2:
         return found
     [other] = sides.keys() - {OURS}
-    ours, theirs = medians[OURS]["figures"], medians[other]["figures"]
-    pairs = zip(sides[OURS], sides[other], strict=True)
-    return found | {
-        "speed": _speed(ours, theirs),
-        "speed by round": [_speed(one["figures"], two["figures"]) for one, two in pairs],
-        "ratios": {name: round(value / theirs[name], 3) for name, value in ours.items() if theirs.get(name)},
+    pairs = [(one["figures"], two["figures"]) for one, two in zip(sides[OURS], sides[other], strict=True)]
+    speeds = [_speed(*each) for each in pairs]
+    ratios = {
+        name: round(statistics.median(ours.get(name, 0) / theirs[name] for ours, theirs in pairs), 3)
+        for name in medians[OURS]["figures"]
+        if all(theirs.get(name) for _, theirs in pairs)
     }
+    return found | {"speed": statistics.median(speeds), "speed by round": speeds, "ratios": ratios}
 
 
 def _medians(rows: Sequence[Row]) -> Row:

@@ -19,6 +19,7 @@ from bench.loads.medians import OURS, Round, Rows
 from control_plane.api import native
 
 KUBERNETES, BASELINE = "kubernetes", "baseline"
+REPLICATED = "kubernetes-3"  # on three members of etcd
 NODES = {"pods": 200, "others": 100, "requests": 0}  # the simulated nodes of each group
 START = "start"  # the row with the time of a cluster's start, in the group that has no simulated nodes
 ROUNDS = int(os.environ.get("BENCH_ROUNDS", 3))
@@ -55,20 +56,23 @@ def starters(names: Sequence[str]) -> Iterator[dict[str, Start]]:
     with (
         (versions.both if BASELINE in names else versions.alone)() as codes,
         codes[versions.TODAY].home() as certificates,
+        codes[versions.TODAY].home() as replicated,
     ):
         known = {
             OURS: partial(sides.balsa, codes[versions.TODAY]),
             KUBERNETES: partial(sides.kubernetes_in, certificates, codes[versions.TODAY]),
+            REPLICATED: partial(sides.kubernetes_in, replicated, codes[versions.TODAY], members=3),
             BASELINE: lambda nodes: sides.balsa(codes[versions.BASELINE], nodes),
         }
         yield {name: known[name] for name in names}
 
 
 def _check(names: Iterable[str]) -> None:
-    if unknown := set(names) - {OURS, KUBERNETES, BASELINE}:
-        raise SystemExit(f"no such side: {', '.join(unknown)}; there are {OURS}, {KUBERNETES} and {BASELINE}")
+    known = (OURS, KUBERNETES, REPLICATED, BASELINE)
+    if unknown := set(names) - set(known):
+        raise SystemExit(f"no such side: {', '.join(unknown)}; there are {', '.join(known)}")
     missing = [each for each in sides.KUBERNETES_PROGRAMS if not shutil.which(each)]
-    if missing and KUBERNETES in names:
+    if missing and {KUBERNETES, REPLICATED} & set(names):
         raise SystemExit(f"the side {KUBERNETES} needs {', '.join(missing)} on the PATH")
     if native.why_not:
         print(f"Balsa is measured as pure Python: {native.why_not}.")
@@ -93,8 +97,7 @@ def _measure(start: Start, nodes: int, flags: Sequence[str]) -> Rows:
     with start(nodes and max(round(nodes * SCALE), _LEAST_NODES)) as cluster:
         rows = program.measure(cluster, [f"-scale={SCALE}", f"-duration={duration_s}s", *flags])
     if not nodes:
-        title = "from the start to the default service account"
-        rows[START] = {"title": title, "figures": {"seconds": round(cluster.start_s, 2)}}
+        rows[START] = {"title": medians.START_TITLE, "figures": {"seconds": round(cluster.start_s, 2)}}
     stolen, all_ = turns.ticks()
     for row in rows.values():
         row["figures"]["stolen_share"] = round((stolen - stolen_before) / (all_ - all_before), 3)

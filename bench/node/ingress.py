@@ -17,7 +17,7 @@ import statistics
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import uvloop
@@ -155,13 +155,19 @@ def run() -> dict[str, float]:
     ):
         print(VARIED_REQUESTS, file=script, flush=True)
         proxies = {"nginx": (theirs_port, theirs), "balsa": (ours_port, own)}
-        identical, varied = _compare(proxies, ""), _compare(proxies, script.name)
+        # The two loads take turns too, or a change in the machine's speed would pass for their difference.
+        rounds = [[_round(proxies, each) for each in ("", script.name)] for _ in range(ROUNDS)]
+    identical, varied = map(_compare, zip(*rounds, strict=True))
     return identical | {f"varied_{name}": value for name, value in varied.items()} | {"bar": BAR}
 
 
-def _compare(proxies: dict[str, tuple[int, int]], script: str) -> dict[str, float]:
-    """Load the proxies in turns, and return their median rates and the ratio. Each is given as port and PID."""
-    rounds = [{name: load(*each, script) for name, each in proxies.items()} for _ in range(ROUNDS)]
-    rates = {name: round(statistics.median(each[name] for each in rounds)) for name in proxies}
-    ratio = round(rates["balsa"] / rates["nginx"], 2)
+def _round(proxies: dict[str, tuple[int, int]], script: str) -> dict[str, float]:
+    """Load one proxy after the other, and return their rates. Each is given as port and PID."""
+    return {name: load(*each, script) for name, each in proxies.items()}
+
+
+def _compare(rounds: Sequence[dict[str, float]]) -> dict[str, float]:
+    """Return the median rate of each proxy, and the median of the rounds' ratios."""
+    rates = {name: round(statistics.median(each[name] for each in rounds)) for name in rounds[0]}
+    ratio = round(statistics.median(each["balsa"] / each["nginx"] for each in rounds), 2)
     return {f"{name}_requests_per_cpu_s": rate for name, rate in rates.items()} | {"ratio": ratio}

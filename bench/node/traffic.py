@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable
 from contextlib import closing
 from http.client import HTTPConnection
+from statistics import median
 from typing import Any
 
 from bench.report import spread
@@ -48,13 +49,15 @@ def compare(rounds: int, **ways: Ask) -> dict[str, Any]:
         "a GET by http.client on an open connection (ms)": _pages,
     }
     for name, measure in measures.items():
-        taken: dict[str, list[float]] = {way: [] for way in ways}
-        for _ in range(rounds):
-            for way, send in ways.items():
-                taken[way] += send(measure)
-        found = {way.replace("_", " "): spread(values) for way, values in taken.items()}
+        taken = [{way: send(measure) for way, send in ways.items()} for _ in range(rounds)]
+        found = {way.replace("_", " "): spread([it for each in taken for it in each[way]]) for way in ways}
+        ratio = median(median(two) / median(one) for one, two in map(dict.values, taken))
         first, second = (each["p50"] for each in found.values())
-        figures[name] = {**found, "ratio of the medians": round(second / first, 2)}
+        figures[name] = {
+            **found,
+            "ratio of the medians": round(second / first, 2),
+            "median of the ratios": round(ratio, 2),
+        }
     return figures
 
 

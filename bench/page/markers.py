@@ -1,4 +1,4 @@
-"""Replaces what stands between `<!-- bench:NAME -->` and `<!-- /bench -->` in a page. Pure."""
+"""Reads and replaces what stands between `<!-- bench:NAME -->` and `<!-- /bench -->` in a page. Pure."""
 
 from __future__ import annotations
 
@@ -27,3 +27,12 @@ def rewrite(page: str, blocks: Mapping[str, str | None]) -> str:
     if count != page.count(_OPENING):
         raise ValueError("a marker is not closed by <!-- /bench -->")
     return rewritten
+
+
+def rows(page: str, name: str) -> dict[str, dict[str, str]]:
+    """Read the first table of a block: for the first cell of each row, its other cells by their headings."""
+    text = next((each[0] for each in _BLOCK.finditer(page) if each[1] == name), "")
+    if not (table := re.search(r"(^\|.*\|\n)+", text, re.MULTILINE)):
+        return {}
+    header, _, *body = ([cell.strip() for cell in line[1:-1].split("|")] for line in table[0].splitlines())
+    return {first: dict(zip(header[1:], cells, strict=True)) for first, *cells in body}

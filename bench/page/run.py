@@ -20,16 +20,17 @@ from typing import Any
 from bench import report
 from bench.loads import program, rounds
 from bench.loads.medians import Round
-from bench.page import markers, tables
+from bench.page import markers, readme, tables
 from bench.page.tables import Saved
 from bench.versions import ROOT
 
-_PAGES = (ROOT / "docs" / "performance.md", ROOT / "README.md")
+_PAGE, _README = ROOT / "docs" / "performance.md", ROOT / "README.md"
 # A change to these alters no figure, so the results stay.
 _MEASURED_FILES = ("--", ".", ":!*.md", ":!bench/page/tables.py")
 # part → the driver that measures it, and that driver's variables
 _DRIVERS: dict[str, tuple[str, dict[str, str]]] = {
     "start": ("start", {}),
+    "durability": ("durability", {}),
     "cores": ("cores", {}),
     "commands": ("commands", {}),
     "real-pods": ("pods", {}),
@@ -137,8 +138,11 @@ def _rewrite(parts: Sequence[str], saved: Saved) -> None:
     chosen = os.environ.get("BENCH_PAGE")
     if not chosen and rounds.SCALE != 1:
         raise SystemExit("a trial with BENCH_SCALE needs BENCH_PAGE, which names a copy of the page")
-    for page in [Path(chosen)] if chosen else _PAGES:
-        page.write_text(markers.rewrite(page.read_text(), tables.blocks_of(parts, saved)))
+    page = Path(chosen or _PAGE)
+    before = page.read_text()
+    page.write_text(after := markers.rewrite(before, tables.blocks_of(parts, saved, before)))
+    if not chosen:
+        _README.write_text(markers.rewrite(_README.read_text(), {"figures": readme.figures(after)}))
 
 
 def _stamp() -> dict[str, Any]:

@@ -7,21 +7,37 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from statistics import median_low
+from statistics import median, median_low
 from typing import Any
 
 from bench.loads import medians
 from bench.loads.medians import OURS, Row
+from bench.page import origins
 
 BASELINE = "9714a298"  # no table uses it, but it was released
 MISSING = "This has not been measured at this commit."
+START_ROW = "`balsa up` until three nodes are ready"
+MEMORY_ROW = "Memory of all processes together, idle"
+SECTIONS = {  # of the page, by their first block
+    "pods": "A whole cluster",
+    "cores": "More cores",
+    "growth": "Growth",
+    "others": "Other things that clusters hold",
+    "requests": "API server",
+    "durability": "Equal durability",
+    "store": "Store",
+    "faults": "Faults",
+    "handover": "Handover",
+    "cluster": "Cluster",
+    "network": "Network",
+}
 _UNMEASURED = "an unmeasured number of times"
 _DELETES_NAMESPACES = re.compile(r"delete .*namespace")  # Kubernetes waits 5 s before it empties one
 _SIDES = (OURS, "kubernetes")
 _GROUPS = ("pods", "others", "requests")
 # The parts that fill each block, unless it is one of the loads.
 _FILLED_BY = {
-    **{each: (each,) for each in ("cores", "store", "faults", "growth")},
+    **{each: (each,) for each in ("cores", "durability", "store", "faults", "growth")},
     "handover": ("handover", "handover-large"),
     "cluster": ("start", "commands", "real-pods", "envtest"),
     "network": ("dns", "services", "egress", "ingress"),
@@ -36,10 +52,9 @@ Cells = Sequence[str]
 def blocks(saved: Saved) -> dict[str, str]:
     rows = {group: medians.of(saved["rounds"].get(group, ())) for group in _GROUPS}
     pods, others, requests = (list(each.values()) for each in rows.values())
-    loads = [row for each in rows.values() for name, row in each.items() if _counts_in_headline(name, row)]
+    loads = [row for row in (*pods, *others, *requests) if counts_in_headline(row["title"])]
     drivers = saved["drivers"]
     return {
-        "stamp": _stamp(saved),
         "median": _median(loads),
         "range": _range(loads),
         "summary": _summary(loads),
@@ -49,6 +64,7 @@ def blocks(saved: Saved) -> dict[str, str]:
         "cores": _cores(drivers.get("cores", {})),
         "others": _phases(others),
         "requests": _requests(requests),
+        "durability": _durability(drivers.get("durability", {})),
         "store": _store(drivers.get("store", {})),
         "faults": _faults(drivers.get("faults", {})),
         "handover": _handover([drivers[each] for each in _FILLED_BY["handover"] if each in drivers]),
@@ -62,35 +78,19 @@ def blocks(saved: Saved) -> dict[str, str]:
     }
 
 
-def blocks_of(parts: Collection[str], saved: Saved) -> dict[str, str | None]:
-    """Return the blocks that these parts fill, and None for the others. Each table that may outlast the stamp of
-    the loads names its own commit."""
-    stamp = saved["stamp"]
-    origin = f"\n\nThis is of commit {stamp['commit']}, on {stamp['cpu']} with Python {stamp['python']}."
-    found: dict[str, str | None] = {}
-    for name, text in blocks(saved).items():
-        is_filled = any(each in parts for each in _FILLED_BY.get(name, _GROUPS))
-        signed = text + origin if name in _FILLED_BY and text != MISSING else text
-        found[name] = signed if is_filled else None
-    return found
+def blocks_of(parts: Collection[str], saved: Saved, page: str = "") -> dict[str, str | None]:
+    """Return the blocks that these parts fill, and None for the others, which keep their origin in `page`."""
+    found = {
+        name: text if any(each in parts for each in _FILLED_BY.get(name, _GROUPS)) else None
+        for name, text in blocks(saved).items()
+    }
+    measured = {section: origins.of(saved["stamp"]) for name, section in SECTIONS.items() if found[name]}
+    return found | {"stamp": table(origins.HEADER, origins.cells(origins.read(page) | measured))}
 
 
-def _stamp(saved: Saved) -> str:
-    stamp = saved["stamp"]
-    changed = ", with changes that were not committed" if stamp["changes"] else ""
-    trial = f" **This is a trial at {stamp['scale']:g} of the size.**" if stamp["scale"] != 1 else ""
-    extension = "with" if stamp["C extension"] else "without"
-    return (
-        f"The loads are of commit {stamp['commit']}{changed}.{trial} The machine has {stamp['cpus']} cores "
-        f"({stamp['cpu']}) and Linux {stamp['kernel']}.\nBalsa runs on Python {stamp['python']} "
-        f"({stamp['python build']}), {extension} its C extension.\n"
-        f"The peer is Kubernetes {stamp['kubernetes']} on etcd {stamp['etcd']}."
-    )
-
-
-def _counts_in_headline(name: str, row: Row) -> bool:
+def counts_in_headline(title: str) -> bool:
     """Tell whether a row is a load in which Kubernetes has no fixed wait."""
-    return name != "start" and not _DELETES_NAMESPACES.match(row["title"])
+    return title != medians.START_TITLE and not _DELETES_NAMESPACES.match(title)
 
 
 def _median(rows: Sequence[Row]) -> str:
@@ -106,16 +106,20 @@ def _summary(rows: Sequence[Row]) -> str:
     if not rows:
         return MISSING
     ordered = sorted(rows, key=lambda each: each["speed"])
-    stolen = max(side["figures"]["stolen_share"] for each in rows for side in each["sides"].values())
     lowest, highest = ordered[0], ordered[-1]
     lost = sum(each["speed"] < 1 for each in rows)
     return (
-        f"By the median of {len(rows)} loads below, Balsa is **{_median(rows)}** as fast as Kubernetes. "
-        f"They range from {_range(rows)}, and it is slower in {lost or 'none'} of them.\n"
+        f"By the median of {len(rows)} loads below, Balsa is **{_median(rows)}** as fast as Kubernetes "
+        f"on one etcd. They range from {_range(rows)}, and it is slower in {lost or 'none'} of them.\n"
         f'The lowest ratio is that of "{lowest["title"]}", and the highest that of "{highest["title"]}".\n'
-        "Loads that delete namespaces do not count, since Kubernetes has a fixed wait in them.\n"
-        f"The host took at most {stolen * 100:.0f} % of the processors' time, by the median of the rounds."
+        "Loads that delete namespaces do not count, since Kubernetes waits 5 s before it begins.\n"
+        f"{_steal(rows)}"
     )
+
+
+def _steal(rows: Sequence[Row]) -> str:
+    stolen = max(side["figures"]["stolen_share"] for each in rows for side in each["sides"].values())
+    return f"CPU steal was at most {stolen * 100:.0f} %, by the median of the rounds."
 
 
 # ---- loads
@@ -133,7 +137,7 @@ def _phases(rows: Sequence[Row]) -> str:
         )
         for row in rows
     )
-    return _table(header, cells) + _remarks(rows)
+    return table(header, cells) + _remarks(rows)
 
 
 def _requests(rows: Sequence[Row]) -> str:
@@ -147,7 +151,18 @@ def _requests(rows: Sequence[Row]) -> str:
         )
         for row in rows
     )
-    return _table(header, cells) + _remarks(rows)
+    return table(header, cells) + _remarks(rows)
+
+
+def _durability(figures: Figures) -> str:
+    if not figures:
+        return MISSING
+    rows = list(medians.of(figures["rounds"]).values())
+    before, *after = (f"{each:.1f}" for each in figures["load averages"])
+    return (
+        f"{_requests(rows)}\n\nThe machine's load average was {before} before the first round, and "
+        f"{', '.join(after)} after the rounds, which add to it.\n{_steal(rows)}"
+    )
 
 
 def _detail(rows: Sequence[Row]) -> str:
@@ -168,14 +183,14 @@ def _detail(rows: Sequence[Row]) -> str:
         ("Balsa's memory, as a share of Kubernetes'", *(_cost(row["ratios"]["memory_mib"]) for row in rows)),
     )
     cells.append(("Events created", *map(events, rows)))
-    return _table(("measure", *(row["title"] for row in rows)), cells) if rows else MISSING
+    return table(("measure", *(row["title"] for row in rows)), cells) if rows else MISSING
 
 
 def _processes(rows: Sequence[Row]) -> str:
     """Add up the processes of each component, such as `store-1` to `store-3`."""
 
-    def total(row: Row, side: str, table: str, component: str) -> str:
-        figures = row["sides"][side][table]
+    def total(row: Row, side: str, measure: str, component: str) -> str:
+        figures = row["sides"][side][measure]
         return _number(
             sum(value for name, value in figures.items() if name.rstrip("-0123456789") == component)
         )
@@ -189,7 +204,7 @@ def _processes(rows: Sequence[Row]) -> str:
         for side in (_SIDES if rows else ())
         for component in dict.fromkeys(name.rstrip("-0123456789") for name in rows[0]["sides"][side]["cpu_s"])
     )
-    return _table(("processes", *(f"CPU s: {row['title']}" for row in rows), "MiB with the pods"), cells)
+    return table(("processes", *(f"CPU s: {row['title']}" for row in rows), "MiB with the pods"), cells)
 
 
 def _cores(figures: Figures) -> str:
@@ -228,11 +243,11 @@ def _cores(figures: Figures) -> str:
     )
     return "\n\n".join(
         (
-            _table(
+            table(
                 ("API servers", "CPU time by round, s", *(f"busiest {each}, %" for each in prefixes)),
                 measured,
             ),
-            _table(("cores", "API servers", "projected time, s", "× as fast, projected"), projected),
+            table(("cores", "API servers", "projected time, s", "× as fast, projected"), projected),
         )
     )
 
@@ -265,10 +280,16 @@ def _remarks(rows: Sequence[Row]) -> str:
 
 def _store(figures: Figures) -> str:
     cells = (
-        (name, _number(row["balsa"]), _number(row["etcd"]), _gain(row["ratio"]), _by_round(row["by round"]))
+        (
+            name,
+            _number(row["balsa"]),
+            _number(row["etcd"]),
+            _gain(median(row["by round"])),
+            _by_round(row["by round"]),
+        )
         for name, row in figures.items()
     )
-    return _table(("measure", "Balsa", "etcd", "× as fast", "by round"), cells)
+    return table(("measure", "Balsa", "etcd", "× as fast", "by round"), cells)
 
 
 def _faults(figures: Figures) -> str:
@@ -290,7 +311,7 @@ def _faults(figures: Figures) -> str:
         for name, row in figures.get("Balsa", {}).items()
         if not name.startswith("kill the leading ")  # these clients need none of them; see `_handover`
     )
-    return _table(("fault", "requests", "failed", "pause, s", "Kubernetes: failed", "its pause, s"), cells)
+    return table(("fault", "requests", "failed", "pause, s", "Kubernetes: failed", "its pause, s"), cells)
 
 
 def _handover(runs: Sequence[Figures]) -> str:
@@ -306,7 +327,7 @@ def _handover(runs: Sequence[Figures]) -> str:
         )
 
     header = ("killed leader", "kills", "median, s", "worst, s", "× as fast", "load average")
-    return _table(header, (row(run, each) for run in runs for each in ("scheduler", "controller-manager")))
+    return table(header, (row(run, each) for run in runs for each in ("scheduler", "controller-manager")))
 
 
 def _growth(figures: Figures) -> str:
@@ -321,7 +342,7 @@ def _growth(figures: Figures) -> str:
         )
         for phase in ("create", "delete")
     )
-    return _table(
+    return table(
         ("CPU time for a pod, ms", *(f"among {each['create']['pods']:,}" for each in sizes), "ratio"), cells
     )
 
@@ -330,13 +351,13 @@ def _listed(drivers: Figures, parts: Mapping[str, Callable[[Figures], Iterator[C
     cells = (row for part, rows_of in parts.items() if part in drivers for row in rows_of(drivers[part]))
     missing = ", ".join(f"`{part}`" for part in parts if part not in drivers)
     remark = f"\n\nThese parts have not been measured at this commit: {missing}." if missing else ""
-    return _table(("measure", "figure"), cells) + remark if parts.keys() & drivers.keys() else MISSING
+    return table(("measure", "figure"), cells) + remark if parts.keys() & drivers.keys() else MISSING
 
 
 def _start(figures: Figures) -> Iterator[Cells]:
     up, idle = figures["balsa up (s)"], figures["idle"]
-    yield "`balsa up` until three nodes are ready", f"{up['today']:.1f} s"
-    yield "Memory of all processes together, idle", f"{idle['memory before and after (PSS, MiB)'][0]:.0f} MiB"
+    yield START_ROW, f"{up['today']:.1f} s"
+    yield MEMORY_ROW, f"{idle['memory before and after (PSS, MiB)'][0]:.0f} MiB"
     yield "CPU time of all processes together, idle", f"{idle['CPU time (ms per s)']:.0f} ms per s"
 
 
@@ -387,7 +408,7 @@ def _traffic(figures: Figures) -> str:
         "a new connection with one request (ms)",
         "one stream (MB/s)",
     )
-    request, connection, stream = (figures[each]["ratio of the medians"] for each in names)
+    request, connection, stream = (figures[each]["median of the ratios"] for each in names)
     return (
         f"a request takes {request:.2f} × the time, a new connection {connection:.2f} ×; "
         f"a stream has {stream:.2f} × the speed"
@@ -395,19 +416,18 @@ def _traffic(figures: Figures) -> str:
 
 
 def _ingress(figures: Figures) -> Iterator[Cells]:
-    rate = f"{figures['balsa_requests_per_cpu_s']:,} per s, {_gain(figures['ratio'])} × nginx"
-    yield "Identical requests through the ingress controller, on one core", rate
-    if "varied_ratio" in figures:
-        rate = (
-            f"{figures['varied_balsa_requests_per_cpu_s']:,} per s, {_gain(figures['varied_ratio'])} × nginx"
-        )
-        yield "The same, where each request and each response differs", rate
+    for prefix, title in (
+        ("", "Identical requests through the ingress controller"),
+        ("varied_", "The same, where each request and each response differs"),
+    ):
+        rate, ratio = figures[f"{prefix}balsa_requests_per_cpu_s"], figures[f"{prefix}ratio"]
+        yield title, f"{rate:,} per CPU second, {_gain(ratio)} × nginx"
 
 
 # ---- text
 
 
-def _table(header: Cells, rows: Iterable[Cells]) -> str:
+def table(header: Cells, rows: Iterable[Cells]) -> str:
     lines = [f"| {' | '.join(each)} |" for each in rows]
     return "\n".join([f"| {' | '.join(header)} |", f"|{'---|' * len(header)}", *lines]) if lines else MISSING
 

@@ -16,7 +16,7 @@ from balsa_compat import hook
 with mock.patch.dict(os.environ), mock.patch.object(hook, "leave_out"):  # the package sets up its own process
     from bench.loads import cores, medians, usage
     from bench.loads import rounds as driver
-    from bench.page import markers, run, tables
+    from bench.page import markers, origins, readme, run, tables
 
 STAMP = {
     "commit": "abc1234",
@@ -53,9 +53,9 @@ def blocks(**groups: list[dict]) -> dict[str, str]:
     return tables.blocks({"stamp": STAMP, "rounds": groups, "drivers": {}})
 
 
-def test_less_time_and_a_higher_rate_are_both_faster() -> None:
+def test_a_ratio_is_the_median_of_the_rounds_ratios_for_times_and_rates() -> None:
     phase = medians.of(rounds("a", "seconds", (10, 30), (50, 40), (20, 90)))["a"]
-    assert (phase["speed"], phase["speed by round"], phase["ratios"]["seconds"]) == (2, [3, 0.8, 4.5], 0.5)
+    assert (phase["speed"], phase["speed by round"], phase["ratios"]["seconds"]) == (3, [3, 0.8, 4.5], 0.333)
     assert medians.of(rounds("a", "per_s", (30, 10)))["a"]["speed"] == 3
 
 
@@ -73,7 +73,7 @@ def test_a_lost_row_and_failed_requests_are_shown_and_the_range_has_all_loads() 
     found = blocks(
         pods=rounds("pods", "seconds", (10, 30)),
         others=rounds("secrets", "seconds", (20, 10), (20, 10), failed=2),
-        requests=rounds("get", "per_s", (4000, 1000)) + rounds("start", "seconds", (1, 9)),
+        requests=rounds("get", "per_s", (4000, 1000)) + rounds(medians.START_TITLE, "seconds", (1, 9)),
     )
     assert found["others"].splitlines()[2:] == [
         "| secrets | 20.0 / 10.0 | **0.50** | 0.50, 0.50 | 8.0 / 8.0 | 20.0 / 20.0 |",
@@ -106,13 +106,38 @@ def test_no_figure_of_an_earlier_run_stays_on_the_page() -> None:
     assert markers.rewrite(rewritten, found) == rewritten
 
 
-def test_a_run_of_some_parts_names_its_commit_and_leaves_the_other_tables() -> None:
-    kept = "<!-- bench:stamp -->then<!-- /bench -->\n<!-- bench:faults -->old<!-- /bench -->\n"
-    puts = {"balsa": 3, "etcd": 2, "ratio": 1.5, "by round": [1.4, 1.6]}
-    found = tables.blocks_of(["store"], {"stamp": STAMP, "rounds": {}, "drivers": {"store": {"puts": puts}}})
-    rewritten = markers.rewrite(f"{kept}<!-- bench:store -->old<!-- /bench -->", found)
-    assert rewritten.startswith(kept)
-    assert "| puts | 3.0 | 2.0 | 1.50 | 1.40, 1.60 |\n\nThis is of commit abc1234, on Some CPU" in rewritten
+def measured(page: str, commit: str, **drivers: dict) -> str:
+    saved = {"stamp": STAMP | {"commit": commit}, "rounds": {}, "drivers": drivers}
+    return markers.rewrite(page, tables.blocks_of(list(drivers), saved, page))
+
+
+EMPTY = "".join(f"<!-- bench:{each} --><!-- /bench -->\n" for each in ("stamp", "store", "durability"))
+STORE = {"puts, per s": {"balsa": 101, "etcd": 100, "ratio": 1.01, "by round": [1.08, 0.8, 0.86]}}
+DURABILITY = {"rounds": rounds("create", "per_s", (30, 10)), "load averages": [0.2, 3]}
+
+
+def test_a_run_of_some_parts_leaves_the_other_tables_with_their_commit() -> None:
+    page = measured(measured(EMPTY, "old", store=STORE), "new", durability=DURABILITY)
+    assert "| puts, per s | 101 | 100 | **0.86** | 1.08, 0.80, 0.86 |" in page
+    assert "load average was 0.2 before the first round, and 3.0 after" in page
+    assert page.count("Some CPU") == page.count("Python 3.11.2 (the package of Some Linux)") == 1
+    assert origins.read(page) == {
+        "Store": origins.of(STAMP | {"commit": "old"}),
+        "Equal durability": origins.of(STAMP | {"commit": "new"}),
+    }
+    assert list(markers.rows(measured(page, "new", store=STORE), "stamp")) == ["Store, Equal durability"]
+
+
+def test_the_readme_names_each_peer_and_the_losses() -> None:
+    text = readme.figures(measured(EMPTY, "new", store=STORE, durability=DURABILITY))
+    assert "| Kubernetes 1.34.3 on three members of etcd 3.4.23 | 3.0 × as fast" in text
+    assert text.endswith(' than three members of etcd 3.7 in "puts".')
+
+
+def test_the_figures_of_the_readme_are_those_of_the_page_and_no_others() -> None:
+    section = (run.ROOT / "README.md").read_text().partition("## Figures")[2].partition("\n## ")[0]
+    figures = readme.figures((run.ROOT / "docs/performance.md").read_text())
+    assert section.strip() == f"<!-- bench:figures -->\n\n{figures}\n\n<!-- /bench -->"
 
 
 def test_a_handover_is_shown_beside_that_of_kubernetes() -> None:
@@ -123,10 +148,6 @@ def test_a_handover_is_shown_beside_that_of_kubernetes() -> None:
     drivers = {"handover-large": {"pods": 6000, "Balsa": side(2), "Kubernetes": side(16)}}
     found = tables.blocks({"stamp": STAMP, "rounds": {}, "drivers": drivers})["handover"]
     assert "| scheduler, among 6,000 pods | 3 | 2.0 / 16.0 | 3.0 / 17.0 | 8.00 | 1.0 / 1.0 |" in found
-
-
-def test_the_page_names_the_build_of_python() -> None:
-    assert "Python 3.11.2 (the package of Some Linux)" in blocks()["stamp"]
 
 
 def test_each_load_is_alone_on_a_new_cluster(monkeypatch) -> None:

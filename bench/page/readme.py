@@ -1,0 +1,85 @@
+"""The README's "Figures". They are taken from the tables of docs/performance.md, so the two agree also after a run
+that has measured only some of those. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from statistics import median_low
+
+from bench.page import markers, origins, tables
+from bench.page.tables import Cells
+
+_PAGE = "docs/performance.md"
+_MAX_NAMED_LOSSES = 3  # for each peer
+# what is measured, its blocks, and the peer
+_COMPARISONS = (
+    ("the store", ("store",), "three members of etcd 3.7"),
+    ("writes to the API", ("durability",), "Kubernetes on three members of etcd"),
+    ("the API and whole clusters", ("pods", "others", "requests"), "Kubernetes on one etcd"),
+)
+
+
+def figures(page: str) -> str:
+    cores = " or ".join(sorted({each.machine.split()[0] for each in origins.read(page).values()}, key=int))
+    rows = [*_comparisons(page), *_failover(page), *_idle(page)]
+    return (
+        f"Balsa has three store members here, and syncs every write. [Performance]({_PAGE}) has each load, and\n"
+        f"[projects]({_PAGE}#more-cores) how the lead shrinks with more cores.\n\n"
+        f"{tables.table((f'on {cores} cores', 'peer', 'Balsa'), rows)}\n\n{_losses(page)}"
+    )
+
+
+def _comparisons(page: str) -> Iterator[Cells]:
+    for subject, blocks, peer in _COMPARISONS:
+        if speeds := sorted(_speeds(page, blocks).values()):
+            yield (
+                f"{subject}, median of {len(speeds)} loads",
+                _with_versions(peer, page, blocks[0]),
+                f"{median_low(speeds):.1f} × as fast ({speeds[0]:.2f} to {speeds[-1]:.1f})",
+            )
+
+
+def _failover(page: str) -> Iterator[Cells]:
+    if row := markers.rows(page, "faults").get("kill the store's leader"):
+        ours, theirs = (row[each].partition(",")[0] for each in ("pause, s", "its pause, s"))
+        yield (
+            "failover after `kill -9` of the store's leader",
+            _with_versions("Kubernetes on three members of etcd", page, "faults"),
+            f"writes pause for {ours} s; the peer's for {theirs} s",
+        )
+
+
+def _idle(page: str) -> Iterator[Cells]:
+    rows = markers.rows(page, "cluster")
+    if tables.START_ROW in rows:
+        start, memory = (rows[each]["figure"] for each in (tables.START_ROW, tables.MEMORY_ROW))
+        yield "a cluster of three nodes", "none", f"starts in {start}, and idles in {memory}"
+
+
+def _losses(page: str) -> str:
+    clauses = []
+    for _, blocks, peer in _COMPARISONS:
+        speeds = _speeds(page, blocks)
+        lost = [f'"{each}"' for each in sorted(speeds, key=speeds.__getitem__) if speeds[each] < 1]
+        if len(lost) > _MAX_NAMED_LOSSES:
+            lost[_MAX_NAMED_LOSSES:] = [f"{len(lost) - _MAX_NAMED_LOSSES} more"]
+        if lost:
+            clauses.append(f"than {peer} in {' and '.join(filter(None, (', '.join(lost[:-1]), lost[-1])))}")
+    where = ", and ".join(clauses) or "in none of these loads"
+    return f"Balsa is [slower]({_PAGE}#where-balsa-loses) {where}."
+
+
+def _speeds(page: str, blocks: tuple[str, ...]) -> dict[str, float]:
+    return {
+        title.removesuffix(", per s"): float(row["× as fast"].strip("*"))
+        for block in blocks
+        for title, row in markers.rows(page, block).items()
+        if tables.counts_in_headline(title)
+    }
+
+
+def _with_versions(peer: str, page: str, block: str) -> str:
+    if not peer.startswith("Kubernetes"):
+        return peer
+    origin = origins.read(page)[tables.SECTIONS[block]]
+    return f"{peer.replace('Kubernetes', f'Kubernetes {origin.kubernetes}')} {origin.etcd}"
