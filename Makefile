@@ -205,7 +205,7 @@ format: .venv/.dev ## format the code
 	@$(BIN)/ruff format .
 	@$(BIN)/ruff check --fix .
 
-bench: .venv/.dev ## run the benchmarks and write bench/results (some of them: ARGS=start)
+bench: .venv/.dev ## print one table in about three minutes, then run the longer benchmarks (only the table: ARGS=quick)
 	@$(BIN)/python -m bench $(ARGS)
 
 clean: down ## delete everything that was installed and built

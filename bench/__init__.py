@@ -1,7 +1,8 @@
 """Benchmarks: pytest-benchmark for the cores, drivers for the whole system.
 
-    python -m bench                 all drivers
-    python -m bench start pods      some of them
+    python -m bench                 one table, then the usual drivers
+    python -m bench quick           only that table
+    python -m bench start pods      chosen drivers
     pytest bench                    the cores
 
 A driver prints what it measured and writes it to bench/results/, with the command, the machine and the commit.

@@ -12,10 +12,10 @@ from unittest.mock import patch
 
 import orjson
 
-from bench import drivers, report
+from bench import drivers, needs, report
 from bench.drivers import DRIVERS
 
-_PRINT_THEIR_OWN = ("loads", "performance-page")
+_PRINT_THEIR_OWN = ("quick", "loads", "durability", "performance-page")
 
 
 def main() -> int:
@@ -26,15 +26,21 @@ def main() -> int:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument(
-        "drivers", nargs="*", metavar="DRIVER", help="which to run (default: one for each module)"
+        "drivers", nargs="*", metavar="DRIVER", help="which to run (default: quick, then one for each module)"
     )
-    names = parser.parse_args().drivers or [name for name, (where, _) in DRIVERS.items() if ":" not in where]
+    named = parser.parse_args().drivers
+    names = named or [name for name, (where, _) in DRIVERS.items() if ":" not in where]
     try:
         chosen = [each for name in names for each in drivers.called(name)]
     except LookupError as error:
         parser.error(str(error))
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that a driver stops its clusters
+    has_skipped = False
     for name, variables in chosen:
+        if why := needs.why_not(name):
+            print(f"{name}: skipped, since {why}", flush=True)
+            has_skipped = True
+            continue
         began = time.monotonic()
         print(f"{name} …", flush=True)
         module, _, function = DRIVERS[name][0].partition(":")
@@ -43,7 +49,8 @@ def main() -> int:
         if name not in _PRINT_THEIR_OWN:
             print(orjson.dumps(figures, option=orjson.OPT_INDENT_2).decode())
         print(f"{name}: {time.monotonic() - began:.0f} s, written to {report.write(name, figures)}")
-    return 0
+    return 1 if named and has_skipped else 0
 
 
-sys.exit(main())
+if __name__ == "__main__":
+    sys.exit(main())

@@ -7,6 +7,11 @@ import os
 from bench.versions import BASELINE_COMMIT
 
 DRIVERS = {  # name: module or module:function, and what it measures
+    "quick": (
+        "bench.quick",
+        "one table of the store, the API, a failover and the pure cores, with only Python",
+    ),
+    "micro": ("bench.micro", "every benchmark of the pure cores, by pytest-benchmark"),
     "performance-page": (
         "bench.page.run:run",
         "all that docs/performance.md shows; it rewrites that page's tables, and goes on where it stopped",
@@ -14,6 +19,10 @@ DRIVERS = {  # name: module or module:function, and what it measures
     "loads": (
         "bench.loads.rounds:run",
         "pods, other objects and single requests by client-go, in turns with Kubernetes; it needs Go",
+    ),
+    "durability": (
+        "bench.loads.durability:run",
+        "the requests that write, in turns with Kubernetes on three members of etcd; it needs Go",
     ),
     "cores": (
         "bench.loads.cores:run",

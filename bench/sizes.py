@@ -5,9 +5,13 @@ from __future__ import annotations
 import os
 
 
+def scale() -> float:
+    return float(os.environ.get("BENCH_SCALE", 1))
+
+
 def scaled(count: float, least: int = 1) -> int:
     """Multiply a number of objects or seconds by BENCH_SCALE."""
-    return max(least, round(count * float(os.environ.get("BENCH_SCALE", 1))))
+    return max(least, round(count * scale()))
 
 
 def rounds(usual: int) -> int:

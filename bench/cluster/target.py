@@ -6,6 +6,7 @@ import asyncio
 import itertools
 import os
 import subprocess
+import sys
 import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
@@ -86,11 +87,15 @@ class Target:
         self.numbers = itertools.count(_FIRST_CREATED)
         uvloop.run(self.namespace.create())
 
-    def bench(self, *words: str) -> list[Result]:
-        """Run today's `balsa bench`. Requests that fail and objectives that are missed are results too."""
+    def bench(self, *words: str, quiet: bool = False) -> list[Result]:
+        """Run today's `balsa bench`. Requests that fail and objectives that are missed are results too.
+        With `quiet`, what it prints is shown only if it does not succeed."""
         command = [*Code(ROOT).program("cluster.cli"), "bench", "--output=json", *words]
         environment = {**os.environ, "BALSA_HOME": str(self.home.root)}
-        done = subprocess.run(command, env=environment, stdout=subprocess.PIPE, check=False)
+        stderr = subprocess.PIPE if quiet else None
+        done = subprocess.run(command, env=environment, stdout=subprocess.PIPE, stderr=stderr, check=False)
+        if quiet and done.returncode:
+            sys.stderr.buffer.write(done.stderr)
         if not done.stdout:
             raise subprocess.CalledProcessError(done.returncode, command)
         if (outcome := result.decode(done.stdout, "the output")).failures:

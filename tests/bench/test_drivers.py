@@ -1,9 +1,10 @@
-"""Every name that `make bench` took in a release leads to a driver."""
+"""Every name that `make bench` took in a release leads to a driver, and a bare run begins with the table."""
 
 from __future__ import annotations
 
 import os
 from importlib import import_module
+from types import SimpleNamespace
 from unittest import mock
 
 import pytest
@@ -11,7 +12,8 @@ import pytest
 from balsa_compat import hook
 
 with mock.patch.dict(os.environ), mock.patch.object(hook, "leave_out"):  # the package sets up its own process
-    from bench import drivers, sizes
+    from bench import __main__ as command
+    from bench import drivers, needs, quick, sizes
     from bench.apiserver import layers
 
 RELEASED = """
@@ -67,3 +69,48 @@ def test_a_profile_divides_all_cpu_time_among_folders() -> None:
             "event loop and sockets": 0.2,
         }
     )
+
+
+@pytest.fixture
+def bench(monkeypatch, tmp_path):
+    """Run the command with idle drivers, without programs and namespaces, and return its status."""
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr(
+        needs.fabric, "capabilities", lambda: SimpleNamespace(netns=False, reasons=["not root"])
+    )
+    monkeypatch.setattr(
+        command, "importlib", SimpleNamespace(import_module=lambda _: SimpleNamespace(run=dict))
+    )
+    monkeypatch.setattr(command, "signal", mock.Mock())
+    monkeypatch.setattr(command.report, "write", lambda name, _: name)
+
+    def run(*names: str) -> int:
+        monkeypatch.setattr("sys.argv", ["bench", *names])
+        return command.main()
+
+    return run
+
+
+def test_a_bare_run_begins_with_the_table_and_goes_on_after_what_it_skips(bench, capsys) -> None:
+    assert bench() == 0
+    output = capsys.readouterr().out
+    assert output.startswith("quick …")
+    assert "commands: skipped, since it needs kubectl on the PATH\nenvtest …" in output
+    assert "egress: skipped, since it needs network namespaces (not root)" in output
+
+
+def test_a_driver_that_was_named_and_cannot_run_fails_the_command(bench) -> None:
+    assert (bench("quick"), bench("commands", "quick")) == (0, 1)
+
+
+def test_the_table_leaves_out_what_was_not_measured() -> None:
+    assert list(quick.table([quick.Row("failover", "puts", 4321.4, 2.345678, None, 0.14, 0)])) == [
+        "PART      LOAD  PER SECOND  P50 MS  P99 MS  OUTAGE S  ERRORS",
+        "failover  puts       4,321    2.35       -      0.14       0",
+    ]
+
+
+def test_only_errors_without_a_fault_fail_the_table() -> None:
+    rows = [quick.Row("failover", "kill", 1, 1, 1, 9.0, 5), quick.Row("API", "get", 1, 1, errors=1)]
+    with pytest.raises(SystemExit, match=r"without a fault: get$"):
+        quick.check(rows)

@@ -17,6 +17,7 @@ from tests.imitation import container
 
 REPORTS = Path("build/reports")
 _NEWEST_PYTHON = "python3.14"  # for 3.15, Debian 12 would have to compile orjson
+_SMALL_BENCH = ("env", "BENCH_SCALE=0.02", sys.executable, "-m", "bench")
 _FIRST_STEPS = (
     "tests/e2e/test_first_session.py",
     "tests/e2e/test_tutorial.py::test_the_shop_needs_no_namespaces",
@@ -41,14 +42,15 @@ class Job(NamedTuple):
 
 
 def gate(cores: int) -> list[Job]:
-    """Return the checks, the quick tier, the integration tier, the last release's upgrade, the core, and the
-    README's lines in a container."""
+    """Return the checks, the quick tier, the integration tier, the last release's upgrade, the core, the
+    README's lines in a container, and a small table of `make bench`."""
     core = [each for group in _of(tiers.E2E) for each in groups.files_of(group) if _has_core(each)]
     upgrade = [each for group in _of(tiers.UPGRADE) for each in groups.files_of(group) if _has_core(each)]
     return [
         *_first(cores, "test"),
         *(_e2e(f"core-{user}", user, core, "--gate") for user in _users()),
         _first_steps("root"),
+        Job("bench", [*_SMALL_BENCH, "quick"], has_cluster=True),
         _pytest("upgrade", tiers.UPGRADE, upgrade, "--gate"),
         *(job for group in _of(tiers.INTEGRATION) for job in _jobs_of(group, "--gate")),
     ]
@@ -56,7 +58,8 @@ def gate(cores: int) -> list[Job]:
 
 def full(cores: int) -> list[Job]:
     """Return every group with its long tests, the quick tier with its coverage, the README in each kind of
-    container, other versions of the dependencies, the manual, the soak, the galleries, and all mutants."""
+    container, other versions of the dependencies, the benchmarks, the manual, the soak, the galleries, and all
+    mutants."""
     guards = [each for each in table.PACKAGES if any(file.startswith(each) for file in table.GUARDS)]
     return [
         *_first(cores, "coverage"),
@@ -64,6 +67,7 @@ def full(cores: int) -> list[Job]:
         *(_first_steps(kind) for kind in container.KINDS),
         *(_from_archive(kind, cores) for kind in container.KINDS),
         *(_with_versions(each, cores) for each in ("lowest", "newest")),
+        Job("bench", [*_SMALL_BENCH, "quick", "micro"], has_cluster=True),
         Job("docs", ["make", "docs"]),
         Job("soak", [sys.executable, "-m", "tests.soak"], has_cluster=True),
         *(_gallery(each, cores) for each in ("applications", "servers")),
