@@ -30,6 +30,7 @@ _MOST_FILES_SHARE = 2  # the files may take this multiple of the store's size
 # Mod revision, create revision, lease and size of the value; start, size and `Checksum` of what is stored.
 _ROW = Struct("<qqqIIIII")
 _ROW_BYTES, _pack_row, _unpack_row = _ROW.size, _ROW.pack, _ROW.unpack_from
+_unpack_modified, _unpack_created, _unpack_lease = (Struct(f"<{8 * at}xq").unpack_from for at in range(3))
 
 
 class _Block(msgspec.Struct, gc=False):
@@ -55,17 +56,17 @@ class ColdRecord(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def mod_revision(self) -> int:
-        revision: int = _unpack_row(self.block.rows, self.number * _ROW_BYTES)[0]
+        revision: int = _unpack_modified(self.block.rows, self.number * _ROW_BYTES)[0]
         return revision
 
     @property
     def create_revision(self) -> int:
-        revision: int = _unpack_row(self.block.rows, self.number * _ROW_BYTES)[1]
+        revision: int = _unpack_created(self.block.rows, self.number * _ROW_BYTES)[0]
         return revision
 
     @property
     def lease(self) -> int:
-        lease: int = _unpack_row(self.block.rows, self.number * _ROW_BYTES)[2]
+        lease: int = _unpack_lease(self.block.rows, self.number * _ROW_BYTES)[0]
         return lease
 
     @property

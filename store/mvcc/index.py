@@ -14,7 +14,7 @@ key.
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from heapq import merge
 from itertools import islice
 from operator import attrgetter
@@ -24,6 +24,7 @@ import msgspec
 from sortedcontainers import SortedList
 
 from store.mvcc.messages import KeptRecord
+from store.mvcc.sorted_keys import SortedKeys
 
 TO_THE_END = b"\x00"  # as range_end: no upper bound
 
@@ -47,8 +48,8 @@ _Entry = KeptRecord | _History
 class KeyIndex:
     def __init__(self) -> None:
         self._shards: list[dict[bytes, _Entry]] = [{} for _ in range(1 << _SHARD_BITS)]
-        self._live: SortedList[bytes] = SortedList()
-        self._dead: SortedList[bytes] = SortedList()
+        self._live = SortedKeys()
+        self._dead = SortedKeys()
 
     def __len__(self) -> int:
         """Return the number of live keys."""
@@ -83,6 +84,13 @@ class KeyIndex:
             return None
         record = entry.records[position - 1]
         return record if record.version else None
+
+    def all_current(self, live_keys: Sequence[bytes]) -> list[KeptRecord]:
+        """Return the records of keys that are all live, without a call for each."""
+        shards = self._shards
+        entries = [shards[hash(key) >> _SHIFT & _MASK][key] for key in live_keys]
+        # `isinstance` would narrow the type, but is slow to say no.
+        return [each.records[-1] if type(each) is _History else each for each in entries]  # type: ignore[misc]
 
     def since(self, key: bytes, revision: int, limit: int) -> list[KeptRecord]:
         """Return up to `limit` changes of a key from a revision on, which must be later than the compacted one."""
@@ -166,6 +174,18 @@ class KeyIndex:
         elif not record.version:
             self._live.remove(key)
             self._dead.add(key)
+
+    def insert_deletions(self, deletions: Sequence[KeptRecord]) -> None:
+        """Add the deletions of all live keys of some range, which come in the order of the keys."""
+        keys = [each.key for each in deletions]
+        for key, deletion in zip(keys, deletions, strict=True):
+            shard = self._shards[hash(key) >> _SHIFT & _MASK]
+            if not isinstance(entry := shard[key], _History):
+                entry = shard[key] = _History([entry])
+            assert entry.records[-1].mod_revision < deletion.mod_revision, "a key changes once per revision"
+            entry.records.append(deletion)
+        self._live.remove_run(keys)
+        self._dead.add_sorted(keys)
 
     def insert_new_keys(self, records: Iterable[KeptRecord]) -> Iterator[KeptRecord]:
         """Add the records of keys that the index lacks, and yield the others, each to be handled before the

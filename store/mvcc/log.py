@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_left, bisect_right
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from math import inf
 from operator import attrgetter
 from struct import Struct
@@ -17,10 +17,12 @@ from struct import Struct
 from isal.isal_zlib import crc32
 
 from store.mvcc.messages import KeptRecord, Record
+from store.mvcc.turnover import Turnover
 
 Checksum = tuple[int, int]
 """The number from which a value's CRC-32 is continued, and the result."""
 
+_BLOCK_CHANGES = 1024
 _numbers = Struct("<qqqq")
 _mod_revision = attrgetter("mod_revision")
 
@@ -32,6 +34,7 @@ class RevisionLog:
         self._base_hash = self.last_hash = base_hash
         self.last_revision = 0  # the newest change's revision, which may be unfinished
         self.dropped = 0  # the number of dropped changes; a position plus this identifies a change for good
+        self._turnovers: dict[int, Turnover] = {}  # at most one for each whole block that the log has
 
     def __len__(self) -> int:
         return len(self._records)
@@ -98,6 +101,23 @@ class RevisionLog:
         end = bisect_right(self._records, self._records[end - 1].mod_revision, key=_mod_revision)
         return self._records[start:end]
 
+    def turnovers(self, start: int) -> Iterator[Turnover]:
+        """Yield the turnover of the changes from a position on, a block at a time, and keep that of whole blocks.
+
+        Changes that are appended after the first block do not count. Those from `start` on must not be dropped.
+        """
+        first, end = self.dropped + start, self.dropped + len(self._records)
+        while first < end:
+            block = first // _BLOCK_CHANGES
+            count = min((block + 1) * _BLOCK_CHANGES, end) - first
+            if count < _BLOCK_CHANGES:
+                yield Turnover.of(self.slice(first - self.dropped, count))
+            else:
+                if block not in self._turnovers:
+                    self._turnovers[block] = Turnover.of(self.slice(first - self.dropped, count))
+                yield self._turnovers[block]
+            first += count
+
     def hash_at(self, revision: int) -> int:
         position = bisect_right(self._records, revision, key=_mod_revision)
         return self._hashes[position - 1] if position else self._base_hash
@@ -105,11 +125,14 @@ class RevisionLog:
     def drop_last(self, count: int) -> None:
         """Free the last records of a log that is no longer in use."""
         del self._records[-count:], self._hashes[-count:]
+        self._turnovers.pop((self.dropped + len(self._records)) // _BLOCK_CHANGES, None)
 
     def drop_first(self, count: int) -> None:
         """Forget the oldest changes; `count` must end at the end of a revision."""
         if count:
             self._base_hash = self._hashes[count - 1]
+            for block in range(self.dropped // _BLOCK_CHANGES, (self.dropped + count) // _BLOCK_CHANGES):
+                self._turnovers.pop(block, None)
             self.dropped += count
             del self._records[:count]
             del self._hashes[:count]

@@ -2,7 +2,7 @@
 
 `count` is the number of keys in the range at that revision, whatever limit and filters leave out. It must
 not cost a walk over the range, since Kubernetes asks for it on every page of a list: at the current
-revision it is two binary searches, at a past one the changes since then are undone.
+revision it is two binary searches, at a past one the creations and deletions since then are undone.
 
 A long range is read in slices. The store may change between them, but must keep the revision that is read.
 """
@@ -21,7 +21,10 @@ from store.mvcc.log import RevisionLog
 from store.mvcc.messages import KeptRecord, RangeRequest, RangeResponse, Record
 from store.mvcc.slices import Steps
 
-UNDO_LIMIT = 20_000  # with more changes than this since the revision, the range is walked instead
+# With more changes since the revision than this for every `_UNDO_KEYS` keys, the range is walked instead.
+UNDO_LIMIT = 20_000
+_UNDO_KEYS = 100
+_UNDO_SLICE_BLOCKS = 16
 
 _SORT_KEYS: dict[str, Callable[[KeptRecord], Any]] = {
     "VERSION": attrgetter("version"),
@@ -96,22 +99,24 @@ def walk(
 ) -> Iterator[tuple[Iterator[KeptRecord], bool]]:
     """Yield the records of a range at a revision in slices, each with whether another one follows.
 
-    A slice is looked up as it is iterated, which must be before the store changes. The first is short if few
+    A slice may be looked up as it is iterated, which must be before the store changes. The first is short if few
     records are `wanted`.
     """
     limit = min(wanted or slices.SLICE_KEYS, slices.SLICE_KEYS)
     while True:
         past = revision < log.last_revision
         keys, following = index.slice(key, end, limit, with_deleted=past)
-        records = map(index.at, keys, repeat(revision)) if past else map(index.current, keys)
-        yield filter(None, records), following is not None
+        if past or not end:
+            yield filter(None, map(index.at, keys, repeat(revision))), following is not None
+        else:
+            yield iter(index.all_current(keys)), following is not None
         if following is None:
             return
         key, limit = following, slices.SLICE_KEYS
 
 
 def plain(records: Sequence[KeptRecord]) -> list[Record]:
-    return [record.plain() for record in records]
+    return [record if type(record) is Record else record.plain() for record in records]
 
 
 def _read_key(record: KeptRecord | None, request: RangeRequest, now: int) -> RangeResponse:
@@ -124,11 +129,12 @@ def _read_key(record: KeptRecord | None, request: RangeRequest, now: int) -> Ran
 
 
 def _count_in_steps(index: KeyIndex, log: RevisionLog, key: bytes, end: bytes, revision: int) -> Steps[int]:
+    live = index.count_live(key, end)
     if revision >= log.last_revision:
-        return index.count_live(key, end)
+        return live
     start = log.position(revision + 1)
-    if len(log) - start <= UNDO_LIMIT:
-        return _count_by_undoing(index, log, key, end, revision, start)
+    if len(log) - start <= UNDO_LIMIT * (1 + live // _UNDO_KEYS):
+        return live - (yield from _growth_since(log, key, end, start))
     count = 0
     for records, goes_on in walk(index, log, key, end, revision):
         count += len(list(records))
@@ -137,13 +143,14 @@ def _count_in_steps(index: KeyIndex, log: RevisionLog, key: bytes, end: bytes, r
     return count
 
 
-def _count_by_undoing(
-    index: KeyIndex, log: RevisionLog, key: bytes, end: bytes, revision: int, start: int
-) -> int:
-    count = index.count_live(key, end)
-    for changed in {record.key for record in log.slice(start, UNDO_LIMIT) if in_range(record.key, key, end)}:
-        count += (index.at(changed, revision) is not None) - (index.current(changed) is not None)
-    return count
+def _growth_since(log: RevisionLog, key: bytes, end: bytes, start: int) -> Steps[int]:
+    """Return how many live keys a range has gained from a position of the log until this work begins."""
+    growth = 0
+    for number, turnover in enumerate(log.turnovers(start), 1):
+        growth += turnover.growth(key, end)
+        if number % _UNDO_SLICE_BLOCKS == 0:
+            yield
+    return growth
 
 
 def in_range(key: bytes, start: bytes, end: bytes) -> bool:

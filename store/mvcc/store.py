@@ -309,15 +309,14 @@ class MvccStore:
     def _execute(self, plan: Plan, revision: int) -> TxnResponse:
         responses: list[RangeResponse | PutResponse | DeleteRangeResponse | TxnResponse] = []
         for step in plan.steps:
-            match step:
-                case PutRequest():
-                    responses.append(self._put(step, revision))
-                case RangeRequest():
-                    responses.append(self._range(step, self._written(revision)))
-                case DeleteRangeRequest():
-                    responses.append(self._delete(step, revision))
-                case Plan():
-                    responses.append(self._execute(step, revision))
+            if isinstance(step, PutRequest):  # `match` is slow
+                responses.append(self._put(step, revision))
+            elif isinstance(step, RangeRequest):
+                responses.append(self._range(step, self._written(revision)))
+            elif isinstance(step, DeleteRangeRequest):
+                responses.append(self._delete(step, revision))
+            else:
+                responses.append(self._execute(step, revision))
         return TxnResponse(self._written(revision), plan.succeeded, responses)
 
     def _execute_in_steps(self, plan: Plan, revision: int) -> Steps[TxnResponse]:
@@ -369,11 +368,12 @@ class MvccStore:
         else:
             if request.ignore_value:
                 value = before.value
+            old_lease = before.lease
             if request.ignore_lease:
-                lease = before.lease
+                lease = old_lease
             record = Record(key, value, before.create_revision, revision, before.version + 1, lease)
-            if before.lease and before.lease != lease:
-                self.leases.detach(before.lease, key)
+            if old_lease and old_lease != lease:
+                self.leases.detach(old_lease, key)
         if lease:
             self.leases.attach(lease, key)
         self._write(record, before)
@@ -391,7 +391,7 @@ class MvccStore:
         response, key = DeleteRangeResponse(0), request.key
         while True:
             keys, following = self.index.slice(key, request.range_end, slices.SLICE_KEYS)
-            previous = self._delete_keys(keys, revision)
+            previous = self._delete_run(keys, revision)
             response.deleted += len(previous)
             if request.prev_kv:
                 response.prev_kvs += plain(previous)
@@ -400,6 +400,19 @@ class MvccStore:
                 return response
             key = following
             yield
+
+    def _delete_run(self, keys: list[bytes], revision: int) -> list[KeptRecord]:
+        """Delete all live keys of some range together, and return their last records."""
+        previous = self.index.all_current(keys)
+        for each in previous:
+            if lease := each.lease:
+                self.leases.detach(lease, each.key)
+        deletions = [Record(key, b"", 0, revision, 0) for key in keys]
+        self.index.insert_deletions(deletions)
+        self.log.extend(deletions, self.log.checksums(deletions))
+        self.size_bytes += sum(map(len, keys)) + len(keys) * RECORD_OVERHEAD_BYTES
+        self._events += map(Event, deletions, previous)
+        return previous
 
     def _delete_keys(self, keys: Sequence[bytes], revision: int) -> list[KeptRecord]:
         return [before for key in keys if (before := self._delete_key(key, revision)) is not None]

@@ -127,11 +127,11 @@ def _check_intervals(ops: Sequence[RequestOp]) -> tuple[set[bytes], list[Interva
             _refuse_overlap(puts, set(), then_deletes + else_deletes)
             puts |= then_puts | else_puts
             nested_deletes += then_deletes + else_deletes
-    for op in ops:
-        if op.request_put is not None:
-            _refuse_overlap({op.request_put.key}, puts, deletes + nested_deletes)
-            puts.add(op.request_put.key)
-    return puts, deletes + nested_deletes
+    keys = [op.request_put.key for op in ops if op.request_put is not None]
+    if len(own := set(keys)) < len(keys):
+        raise DuplicateKey
+    _refuse_overlap(own, puts, deletes + nested_deletes)
+    return puts | own, deletes + nested_deletes
 
 
 def _refuse_overlap(new: set[bytes], puts: set[bytes], deletes: Sequence[Interval]) -> None:
@@ -160,7 +160,7 @@ class Plan:
     def __init__(self, index: KeyIndex, request: TxnRequest) -> None:
         self.succeeded = all(_holds(index, compare) for compare in request.compare)
         branch = request.success if self.succeeded else request.failure
-        self.steps = [_plan_step(index, op.request) for op in branch if op.request is not None]
+        self.steps = [step for op in branch if (step := op.request_put or _plan_step(index, op.request))]
 
 
 Step = RangeRequest | PutRequest | DeleteRangeRequest | Plan
@@ -194,7 +194,7 @@ def _holding(index: KeyIndex, log: RevisionLog, compare: Compare, revision: int)
     return not is_empty or (compare.target != "VALUE" and _compare_holds(compare, None))
 
 
-def _plan_step(index: KeyIndex, operation: Operation) -> Step:
+def _plan_step(index: KeyIndex, operation: Operation | None) -> Step | None:
     return Plan(index, operation) if isinstance(operation, TxnRequest) else operation
 
 
@@ -243,13 +243,12 @@ def _compared_values(compare: Compare, record: KeptRecord | None) -> tuple[Any, 
 
 def check_operations(index: KeyIndex, leases: Leases, plan: Plan, revision: int, compacted: int) -> None:
     for step in plan.steps:
-        match step:
-            case PutRequest():
-                check_put_possible(index, leases, step)
-            case RangeRequest():
-                read_revision(step.revision, revision, compacted)
-            case Plan():
-                check_operations(index, leases, step, revision, compacted)
+        if isinstance(step, PutRequest):  # `match` is slow
+            check_put_possible(index, leases, step)
+        elif isinstance(step, RangeRequest):
+            read_revision(step.revision, revision, compacted)
+        elif isinstance(step, Plan):
+            check_operations(index, leases, step, revision, compacted)
 
 
 def check_put_possible(index: KeyIndex, leases: Leases, request: PutRequest) -> None:

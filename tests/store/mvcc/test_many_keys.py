@@ -1,0 +1,96 @@
+"""What handles many keys together has the result of handling them one by one."""
+
+from __future__ import annotations
+
+import random
+from pathlib import Path
+
+import pytest
+
+from store.lease.table import LeaseTable
+from store.mvcc import log, query
+from store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest
+from store.mvcc.sorted_keys import SortedKeys
+from store.mvcc.store import MvccStore
+from tests.growth import counted_lines
+from tests.store.mvcc.test_slices import ALL, each_slice, key
+
+
+def change(store: MvccStore, draw: random.Random) -> None:
+    first = draw.randrange(30)
+    if draw.random() < 0.15:
+        store.delete_range(DeleteRangeRequest(key(first), key(first + 5)))
+    else:
+        store.put(PutRequest(key(first)))
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_count_in_the_past_holds_while_the_log_grows_and_is_dropped(seed, monkeypatch) -> None:
+    monkeypatch.setattr(log, "_BLOCK_CHANGES", 4)
+    monkeypatch.setattr(query, "_UNDO_SLICE_BLOCKS", 2)
+    store, draw, pauses = MvccStore(LeaseTable()), random.Random(seed), []
+
+    def between(step: int) -> None:
+        pauses.append(step)
+        change(store, draw)
+        store.release_some(3)
+
+    for _ in range(150):
+        change(store, draw)
+        if store.revision > store.compact_revision + 60:
+            store.compact(CompactionRequest(store.revision - 30))
+        span = key(draw.randrange(20)), draw.choice([b"\0", key(draw.randrange(30))])
+        revision = draw.randint(store.compact_revision, store.revision)
+        listed = store.range(RangeRequest(*span, revision=revision)).kvs
+        counted = each_slice(store.reading(RangeRequest(*span, revision=revision, count_only=True)), between)
+        assert counted.count == len(listed)
+        assert len(store.log._turnovers) <= len(store.log) // 4 + 1
+    assert pauses
+    assert store.log.dropped
+
+
+def test_later_pages_at_an_old_revision_look_neither_at_each_key_nor_at_each_change(monkeypatch) -> None:
+    monkeypatch.setattr("tests.growth.SOURCE", str(Path(query.__file__).parent))
+    monkeypatch.setattr(log, "_BLOCK_CHANGES", 100)
+    monkeypatch.setattr(query, "UNDO_LIMIT", 200)
+    store = MvccStore(LeaseTable())
+    for number in range(4000):
+        store.put(PutRequest(b"%04d" % number))
+    store.range(RangeRequest(**ALL, revision=2001, limit=5))
+    with counted_lines() as lines:
+        assert store.range(RangeRequest(b"0005", b"\0", revision=2001, limit=5)).count == 1995
+    assert 0 < lines.total() < 1000
+
+
+def test_deleting_a_range_equals_deleting_each_of_its_keys() -> None:
+    stores = together, singly = MvccStore(LeaseTable()), MvccStore(LeaseTable())
+    for store in stores:
+        store.leases.grant(1, 60)
+        for number in range(30):
+            store.put(PutRequest(key(number % 20), b"v", lease=number % 2))
+    together.delete_range(DeleteRangeRequest(key(5), key(15)))
+    singly.delete_keys([key(number) for number in range(5, 15)])
+    first, second = (
+        (it.hash_at(0), it.size_bytes, it.take_events(), it.leases.keys_of(1), it.range(RangeRequest(**ALL)))
+        for it in stores
+    )
+    assert first == second
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_sorted_keys_stay_a_sound_sorted_list(seed) -> None:
+    keys, model, draw = SortedKeys(), [], random.Random(seed)
+    keys._reset(8)  # sublists of about eight keys
+    for _ in range(300):
+        first = draw.randrange(200)
+        if draw.random() < 0.5:
+            new = sorted({key(first + draw.randrange(60)) for _ in range(draw.randrange(50))} - set(model))
+            keys.add_sorted(new)
+            model = sorted(model + new)
+        else:
+            run = slice(first // 2, first // 2 + draw.randrange(60))
+            keys.remove_run(model[run])
+            del model[run]
+        keys._check()
+        assert list(keys) == model
+        assert keys.bisect_left(key(150)) == sum(each < key(150) for each in model)
