@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import cast
 
-from store.raft.packed_entries import BlockFiles, PackedData, packed
+from store.raft.packed_entries import BlockFiles, HeldData, Packer
 from store.raft.wal import Entry, Wal, WalState
 from store.raft.watermark import Position
 
@@ -20,7 +20,7 @@ FIRST = (b"", 1, 0)
 
 PLAIN_BYTES, BLOCK_BYTES = 2 * 1024 * 1024, 256 * 1024
 
-_Held = tuple[bytes | PackedData, int, int]
+_Held = tuple[HeldData, int, int]
 
 
 class RaftLog:
@@ -38,6 +38,7 @@ class RaftLog:
         self.replaced: list[_Held] = []
         self.on_truncate: Callable[[int, int, int], None] = lambda first, last, term: None
         self.block_files: BlockFiles | None = None
+        self._packer = Packer()
         self._packed_index = self.base_index  # entries up to this index are compressed
         # This is an upper bound of the uncompressed entries' size.
         self._plain_bytes = sum(len(each[0]) for each in self.entries)
@@ -106,7 +107,7 @@ class RaftLog:
             return
         block = [each for each in self.batch(self._packed_index + 1, size_bytes) if each[1] <= self.commit]
         for data, (_, index, term) in zip(
-            packed([each[0] for each in block], self.block_files), block, strict=True
+            self._packer.pack([each[0] for each in block], self.block_files), block, strict=True
         ):
             self.entries[index - self.base_index] = (data, index, term)
             self._packed_index = index

@@ -17,6 +17,9 @@ from component_base.program import scratch
 from component_base.program.scratch import ScratchFile, ScratchSpace
 
 LEVEL = -1
+_MOST_SHARE = 0.97  # a block that does not shrink to this share of its size was not worth compressing
+_LARGE_ENTRY_BYTES = 16 * 1024  # such an entry is worth a write of its own
+_SKIPPED_BLOCKS = 15  # so many are not tried after such a block
 
 
 class _FiledBlock(msgspec.Struct, frozen=True, gc=False):
@@ -24,6 +27,9 @@ class _FiledBlock(msgspec.Struct, frozen=True, gc=False):
     offset: int
     size_bytes: int
     checksum: int
+
+    def __len__(self) -> int:
+        return self.size_bytes
 
     def __bytes__(self) -> bytes:
         return self.file.read(self.offset, self.size_bytes, self.checksum)
@@ -62,6 +68,26 @@ class PackedData(msgspec.Struct, frozen=True, gc=False):
 
     def __bytes__(self) -> bytes:
         return _decompress(self.block)[self.start : self.end]
+
+
+HeldData = bytes | PackedData | _FiledBlock
+"""An entry's data in any form. `len` and `bytes` give its plain size and content."""
+
+
+class Packer:
+    """Packs one block after another, and spares the effort while large entries do not compress."""
+
+    def __init__(self) -> None:
+        self._skips = 0
+
+    def pack(self, data: Sequence[bytes], files: BlockFiles | None) -> Sequence[HeldData]:
+        size_bytes = sum(map(len, data))
+        if self._skips and size_bytes >= len(data) * _LARGE_ENTRY_BYTES:
+            self._skips -= 1
+            return list(map(files.kept, data)) if files else data
+        held = packed(data, files)
+        self._skips = _SKIPPED_BLOCKS if len(held[0].block) > size_bytes * _MOST_SHARE else 0
+        return held
 
 
 def packed(data: Sequence[bytes], files: BlockFiles | None = None) -> list[PackedData]:

@@ -11,7 +11,7 @@ import pytest
 from component_base.program.scratch import ScratchSpace
 from store.raft import log as raft_log
 from store.raft.log import FIRST, RaftLog
-from store.raft.packed_entries import BlockFiles
+from store.raft.packed_entries import BlockFiles, PackedData
 from store.raft.wal import Wal, WalState
 from tests.store import scratch_files
 from tests.store.raft.memory_disk import MemoryDisk
@@ -110,3 +110,19 @@ def test_a_damaged_block_is_never_sent(log: RaftLog, space: ScratchSpace, tmp_pa
         flip_bit(path, 100)
     with pytest.raises(Ended):
         log.entry(2)
+
+
+@pytest.mark.parametrize("state_bytes", [0, LARGE_BYTES])
+def test_compression_pauses_for_large_random_entries_and_then_resumes(
+    log: RaftLog, space: ScratchSpace, state_bytes: int
+) -> None:
+    log.block_files = BlockFiles(space, lambda: state_bytes)
+    values = [random.Random(number).randbytes(20_000) for number in range(20)] + [bytes(20_000)] * 20
+    entries = [(value, index, 1) for index, value in enumerate(values, 2)]
+    for entry in entries:
+        log.append(entry)
+        log.set_commit(entry[1])
+    compressed = [index for data, index, _ in log.entries if isinstance(data, PackedData)]
+    assert compressed == [2, 18, *range(34, 41)]
+    assert (plain_bytes(log) == 20_000) == bool(state_bytes)
+    assert (log.batch(2, 1 << 30), log.bytes_after(1)) == (entries, 40 * 20_000)
