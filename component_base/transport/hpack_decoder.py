@@ -56,7 +56,12 @@ class HpackDecoder:
         position, end, total = 0, len(block), 0
         while position < end:
             first = block[position]
-            if first & 0x80:
+            if 0x80 < first < 0xFF:  # an index in one byte, as most fields are
+                index, position = first - 0x80, position + 1
+                field = (
+                    _STATIC[index - 1] if index < _FIRST_DYNAMIC else self._entries[index - _FIRST_DYNAMIC]
+                )
+            elif first & 0x80:
                 index, position = _number(block, position, 0x7F)
                 field = self._field(index)
             elif first & 0x40:

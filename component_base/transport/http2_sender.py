@@ -182,7 +182,7 @@ class Sender:
         stream.queued_bytes -= size
         self.queued_bytes -= size
         self.spoke = True
-        self.output.append(f.frame(f.DATA, 0, stream.id, bytes(piece)))
+        self.output.append(f.frame(f.DATA, 0, stream.id, piece))
         if not stream.queue:
             del self._waiting[stream.id]
             self.drained.append(stream.id)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from binascii import b2a_base64
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import aclosing
 
 from store.api import json_encode as encode
@@ -142,6 +142,10 @@ def _wants_leader(request: HttpRequest) -> bool:
     return request.headers.get(b"grpc-metadata-hasleader") == b"true"
 
 
+def _for_each(encode_one: Callable[[Event, bool], bytes]) -> Callable[[list[Event], bool], list[bytes]]:
+    return lambda events, prev_kv: [encode_one(each, prev_kv) for each in events]
+
+
 def _encode_once(event: Event, prev_kv: bool) -> bytes:
     """Encode an event without caching the result in it, since a million cached ones would be freed in one step."""
     return encode.encode_event(Event(event.record, event.prev), prev_kv)
@@ -177,7 +181,7 @@ class JsonWatch(WatchSession):
         return encode.encode_watch_lines(header, response, FRAGMENT_BYTES)
 
     def encoding(self, response: WatchResponse, batch: Batch) -> Steps[Iterable[bytes]]:
-        groups = yield from self._grouping(response, batch, _encode_once, b",")
+        groups = yield from self._grouping(response, batch, _for_each(_encode_once), b",")
         header = encode.encode_header(self._service.header(response.revision))
         if len(groups) == 1 and sum(map(len, groups[0])) > _WHOLE_LINE_BYTES:
             return encode.watch_line_pieces(header, response, groups[0])
@@ -206,5 +210,5 @@ class _PackedWatch(JsonWatch):
         return packed_watch.frame(response, batch.encoded_msgpack)
 
     def encoding(self, response: WatchResponse, batch: Batch) -> Steps[Iterable[bytes]]:
-        groups = yield from self._grouping(response, batch, packed_watch.encode_event, b"")
+        groups = yield from self._grouping(response, batch, _for_each(packed_watch.encode_event), b"")
         return packed_watch.frame(response, [piece for group in groups for piece in group])

@@ -39,13 +39,19 @@ async def renewals(
             if wants_leader:
                 service.require_leader()
             results: list[LeaseResult] = []
-            for outcome in await asyncio.gather(*(_renew(service, id) for id in ids)):
+            for outcome in await _renew_all(service, ids):
                 if isinstance(outcome, RequestError):
                     if results:
                         yield results
                     raise outcome
                 results.append(outcome)
             yield results
+
+
+async def _renew_all(service: StoreService, ids: list[int]) -> list[LeaseResult | RequestError]:
+    if len(ids) == 1:  # without a task, its answer leaves before the next sync
+        return [await _renew(service, ids[0])]
+    return await asyncio.gather(*(_renew(service, id) for id in ids))
 
 
 async def _renew(service: StoreService, id: int) -> LeaseResult | RequestError:

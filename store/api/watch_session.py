@@ -103,7 +103,11 @@ class WatchSession(ABC):
                 await asyncio.sleep(0)
 
     def _grouping(
-        self, response: WatchResponse, batch: Batch, encode: Callable[[Event, bool], bytes], separator: bytes
+        self,
+        response: WatchResponse,
+        batch: Batch,
+        encode: Callable[[list[Event], bool], list[bytes]],
+        separator: bytes,
     ) -> Steps[list[list[bytes]]]:
         """Encode a large batch of watch events step by step, and return the pieces grouped by the message
         that carries them. Watchers of one batch share the work."""
@@ -111,7 +115,7 @@ class WatchSession(ABC):
         done = batch.slices.setdefault(type(self), [])
         while (start := len(done) * slices.SLICE_KEYS) < len(batch.events):
             events = batch.events[start : start + slices.SLICE_KEYS]
-            done.append([*map(separator.join, fragments(encode(each, batch.prev_kv) for each in events))])
+            done.append([*map(separator.join, fragments(encode(events, batch.prev_kv)))])
             yield
         pieces = [piece for each in done for piece in each]
         return fragments(pieces) if response.may_fragment else [pieces]
@@ -147,6 +151,9 @@ class WatchSession(ABC):
 
 def fragments(pieces: Iterable[bytes], limit_bytes: int = FRAGMENT_BYTES) -> list[list[bytes]]:
     """Split the encoded events of one response into groups below the limit; a single longer one stands alone."""
+    pieces = list(pieces)
+    if sum(map(len, pieces)) <= limit_bytes:
+        return [pieces]
     groups: list[list[bytes]] = [[]]
     size = 0
     for piece in pieces:

@@ -150,16 +150,18 @@ class WatchStream:
 
 
 def make_batch(events: list[Event], prev_kv: bool) -> Batch:
-    return Batch(events, prev_kv, sum(_size_bytes(event, prev_kv) for event in events))
+    return Batch(events, prev_kv, _size_bytes(events, prev_kv))
 
 
 def extend_batch(batch: Batch, events: list[Event]) -> None:
     batch.events += events
-    batch.size_bytes += sum(_size_bytes(event, batch.prev_kv) for event in events)
+    batch.size_bytes += _size_bytes(events, batch.prev_kv)
 
 
-def _size_bytes(event: Event, prev_kv: bool) -> int:
-    size = len(event.record.key) + len(event.record.value) + EVENT_OVERHEAD_BYTES
-    if prev_kv and event.prev is not None:
-        size += event.prev.value_bytes
+def _size_bytes(events: list[Event], prev_kv: bool) -> int:
+    size = len(events) * EVENT_OVERHEAD_BYTES
+    for event in events:
+        size += len(event.record.key) + len(event.record.value)
+        if prev_kv and event.prev is not None:
+            size += event.prev.value_bytes
     return size

@@ -44,6 +44,7 @@ STREAMS: dict[bytes, Stream] = {
 }
 _AUTHENTICATE = b"/etcdserverpb.Auth/Authenticate"
 SHORT = [b"/etcdserverpb.KV/" + name for name in (b"Put", b"Txn", b"Range", b"DeleteRange")]
+SHORT += [b"/etcdserverpb.Lease/" + name for name in (b"LeaseGrant", b"LeaseRevoke")]
 
 
 def offer(context: ssl.SSLContext) -> None:

@@ -19,12 +19,14 @@ Reader = Callable[[Any, int], Any]  # (wire value, depth) → value
 
 
 class Field:
-    __slots__ = ("name", "read", "repeated", "wire")
+    __slots__ = ("kind", "name", "read", "repeated", "wire")
 
     def __init__(self, name: str, hint: Any) -> None:
         self.name = name
         self.repeated = get_origin(hint) is list
         self.wire, self.read = _reader(get_args(hint)[0] if self.repeated else hint)
+        inner = (get_args(hint) or (hint,))[0]
+        self.kind = inner if isinstance(inner, type) and issubclass(inner, msgspec.Struct) else None
 
 
 def _reader(hint: Any) -> tuple[int, Reader]:
@@ -134,8 +136,14 @@ def read(kind: type[T], data: bytes, depth: int = 0) -> T:
             else:
                 raise Malformed("unknown wire type")
             field = table.get(tag >> 3)
-            if field is not None:
+            if field is None:
+                continue
+            if field.kind is None or wire != BYTES:
                 _store(values, field, wire, value, depth)
+            elif field.repeated:  # a transaction has two nested messages for each operation
+                values.setdefault(field.name, []).append(read(field.kind, value, depth + 1))
+            else:
+                values[field.name] = read(field.kind, value, depth + 1)
     except IndexError:
         raise Malformed("the message is cut off") from None
     if position > end:

@@ -5,6 +5,7 @@ Keys, events and headers are on the hot path, so they are put together with few 
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from functools import lru_cache
 
 from component_base.encodings.protobuf import bytes_field, message_field, number_field, text_field, varint
@@ -35,6 +36,22 @@ MEMBERS_KEPT = 16  # cached member identities; a process has one, and may have h
 
 ALARMS = {"NONE": 0, "NOSPACE": 1, "CORRUPT": 2}
 
+_VARINTS_KEPT = 4096
+_LOW_BITS = [bytes((0x80 | low,)) for low in range(0x80)]  # the first byte of a longer varint
+
+
+class _Varints(dict[int, bytes]):
+    """The encodings of recent numbers."""
+
+    def __missing__(self, number: int) -> bytes:
+        if len(self) >= _VARINTS_KEPT:
+            self.clear()
+        encoded = self[number] = varint(number)
+        return encoded
+
+
+_VARINTS = _Varints()
+
 
 def header_field(header: Header) -> bytes:
     """Encode etcd's ResponseHeader as protobuf field 1, which it is in every response."""
@@ -49,25 +66,54 @@ def _around_revision(cluster_id: int, member_id: int, term: int) -> tuple[bytes,
 
 
 def record(record: Record) -> bytes:
-    body = b"\x0a" + varint(len(record.key)) + record.key
-    if record.version:
-        body += b"\x10" + varint(record.create_revision)
-    body += b"\x18" + varint(record.mod_revision)
-    if record.version:
-        body += b" " + varint(record.version)
-    if record.value:
-        body += b"*" + varint(len(record.value)) + record.value
-    return body + b"0" + varint(record.lease) if record.lease else body
+    return _key_values((record,))[0]
 
 
 def records(records: list[Record]) -> bytes:
     """Encode records as the repeated field 2 of a range's response."""
-    return b"".join([b"\x12" + varint(len(each)) + each for each in map(record, records)])
+    return _repeated(b"\x12", _key_values(records))
+
+
+def _key_values(records: Iterable[Record]) -> list[bytes]:
+    """Encode each record as a KeyValue.
+
+    A call for each number would take most of the time. So numbers are looked up, a revision in two parts, and
+    those that equal the previous record's are used again.
+    """
+    encoded, join, varints = [], b"".join, _VARINTS
+    key_bytes = value_bytes = version = -1
+    head = tail = b""
+    for each in records:
+        key, value, at = each.key, each.value, each.mod_revision
+        if len(key) != key_bytes:
+            head = b"\x0a" + varints[key_bytes := len(key)]
+        created = modified = _LOW_BITS[at & 0x7F] + varints[at >> 7] if at > 0x7F else varints[at]
+        if len(value) != value_bytes or each.version != version:
+            value_bytes, version = len(value), each.version
+            tail = (b" " + varints[version] if version else b"") + (
+                b"*" + varints[value_bytes] if value else b""
+            )
+        if version:
+            if each.create_revision != at:
+                at = each.create_revision
+                created = _LOW_BITS[at & 0x7F] + varints[at >> 7] if at > 0x7F else varints[at]
+            body = join((head, key, b"\x10", created, b"\x18", modified, tail, value))
+        else:
+            body = join((head, key, b"\x18", modified, tail, value))
+        encoded.append(body + b"0" + varints[each.lease] if each.lease else body)
+    return encoded
+
+
+def _repeated(tag: bytes, messages: list[bytes]) -> bytes:
+    pieces = [tag] * (3 * len(messages))
+    pieces[1::3] = map(_VARINTS.__getitem__, map(len, messages))
+    pieces[2::3] = messages
+    return b"".join(pieces)
 
 
 def previous_records(records: list[Record]) -> bytes:
     """Encode records as the repeated field 3 of a deletion's response."""
-    return b"".join([message_field(3, record(each)) for each in records])
+    return _repeated(b"\x1a", _key_values(records))
 
 
 # -- keys and values --
@@ -98,10 +144,12 @@ OPERATIONS: dict[type, int] = {RangeResponse: 1, PutResponse: 2, DeleteRangeResp
 
 
 def _txn(header: bytes, response: TxnResponse) -> bytes:
-    parts = [
-        message_field(3, message_field(OPERATIONS[type(each)], kv(inner_header(each), each)))
-        for each in response.responses
-    ]
+    parts, last, part = [], None, b""
+    for each in response.responses:
+        if each != last:  # the responses of plain puts are all equal
+            last = each
+            part = message_field(3, message_field(OPERATIONS[type(each)], kv(inner_header(each), each)))
+        parts.append(part)
     return header + number_field(2, response.succeeded) + b"".join(parts)
 
 
@@ -117,11 +165,17 @@ def inner_header(response: KvResponse) -> bytes:
 
 def event(event: Event, prev_kv: bool) -> bytes:
     """Encode one event as field 11 of a watch's response."""
-    body = b"\x08\x01" if event.is_delete else b""
-    body += message_field(2, record(event.record))
-    if prev_kv and event.prev is not None:
-        body += message_field(3, record(event.prev.plain()))
-    return b"Z" + varint(len(body)) + body
+    return events([event], prev_kv)[0]
+
+
+def events(events: list[Event], prev_kv: bool) -> list[bytes]:
+    """Encode each event as field 11 of a watch's response."""
+    encoded, varints = [], _VARINTS
+    for each, changed in zip(events, _key_values([each.record for each in events]), strict=True):
+        head = (b"\x12" if each.record.version else b"\x08\x01\x12") + varints[len(changed)]
+        rest = changed + message_field(3, record(each.prev.plain())) if prev_kv and each.prev else changed
+        encoded.append(b"".join((b"Z", varints[len(head) + len(rest)], head, rest)))
+    return encoded
 
 
 def watch_start(header: bytes, response: WatchResponse) -> bytes:

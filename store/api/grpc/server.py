@@ -1,6 +1,6 @@
 """The asyncio protocol around an HTTP/2 `Connection`: one `Call` and one task per request.
 
-A short call needs neither: it reads or writes keys, and its one message came together with its head.
+A short call needs neither: it concerns keys or a lease, and its one message came together with its head.
 
 What is written in one turn of the event loop goes out in one piece. Bounds: the connection's streams and
 windows, what waits to be sent and what is buffered of requests; a client beyond them is refused, or cut off
@@ -216,7 +216,8 @@ class GrpcConnection(asyncio.Protocol):
         except CallReset:
             pass
         except asyncio.CancelledError:
-            call.fail(ServerStopped())  # this sends nothing if the client has gone
+            if not call.reset or self._server.stopping:
+                call.fail(ServerStopped())
         except Exception:
             log.exception("a call failed", path=call.head.path.decode("latin-1"))
             call.fail(Internal())
@@ -231,7 +232,8 @@ class GrpcConnection(asyncio.Protocol):
         if stream_id in self._calls:
             self._buffered_bytes -= size_bytes
             self._http.consume(stream_id, size_bytes)
-            self._schedule()
+            if self._http.sender.output:
+                self._schedule()
 
     def expanded(self, message: bytes, encoding: bytes, limit_bytes: int) -> bytes:
         """Expand a compressed message, unless this connection has had its share of this second. Raises

@@ -34,7 +34,7 @@ class GrpcWatch(WatchSession):
         return map(framed, watch_messages(header, response))
 
     def encoding(self, response: WatchResponse, batch: Batch) -> Steps[Iterable[bytes]]:
-        groups = yield from self._grouping(response, batch, encode.event, b"")
+        groups = yield from self._grouping(response, batch, encode.events, b"")
         start = encode.watch_start(encode.header_field(self._service.header(response.revision)), response)
         pieces = []
         for group in groups:
@@ -70,5 +70,5 @@ def watch_messages(header: bytes, response: WatchResponse) -> list[bytes]:
 def _events(batch: Batch) -> bytes:
     """Return a batch's encoded events, which are cached for all watchers that share the batch."""
     if batch.encoded_protobuf is None:
-        batch.encoded_protobuf = b"".join([encode.event(each, batch.prev_kv) for each in batch.events])
+        batch.encoded_protobuf = b"".join(encode.events(batch.events, batch.prev_kv))
     return batch.encoded_protobuf

@@ -1,12 +1,20 @@
 """Numbers at the edges of each length, as protobuf's own code writes them."""
 
+import random
+from itertools import product, starmap
+
 import pytest
+from aetcd.rpc import rpc_pb2 as pb
 from google.protobuf.wrappers_pb2 import BytesValue, Int64Value
+from msgspec.structs import asdict
 
 from component_base.encodings.protobuf import Malformed, number_field
-from store.api.grpc import requests  # noqa: F401  (declares the field numbers)
+from store.api.grpc import (
+    requests,  # noqa: F401  (declares the field numbers)
+    responses,
+)
 from store.api.grpc.protobuf import read
-from store.mvcc.messages import PutRequest
+from store.mvcc.messages import PutRequest, Record
 
 EDGES = [2**bits + offset for bits in (7, 14, 21) for offset in (-1, 0, 1)]
 
@@ -23,3 +31,14 @@ def test_lengths_are_read(size):
     for end in (1, 2, 3, -1):
         with pytest.raises(Malformed):
             read(PutRequest, message[:end])
+
+
+def test_records_in_a_row_have_the_bytes_that_protobuf_gives_them(monkeypatch) -> None:
+    monkeypatch.setattr(responses, "_VARINTS_KEPT", 4)
+    monkeypatch.setattr(responses, "_VARINTS", responses._Varints())
+    revisions = (1, 127, 128, 2**14, 2**40 + 5)
+    fields = product((b"k", b"k" * 200), (b"", b"v", b"v" * 128), revisions, revisions, (1, 300), (0, -5))
+    records = [*starmap(Record, fields), Record(b"k", b"", 0, 200, 0)]
+    random.Random(0).shuffle(records)
+    assert responses.records(records) == pb.RangeResponse(kvs=map(asdict, records)).SerializeToString()
+    assert len(responses._VARINTS) <= 4
