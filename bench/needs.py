@@ -16,6 +16,7 @@ _PROGRAMS = {
     "commands": "kubectl",
     "pods": "ldd",
     "store": "go",
+    "store-loads": "go",
     "store-start": "go",
     "store-large": "go",
     "store-large-requests": "etcdctl",

@@ -13,7 +13,7 @@ _PAGE = "docs/performance.md"
 _MAX_NAMED_LOSSES = 3  # for each peer
 # what is measured, its blocks, and the peer
 _COMPARISONS = (
-    ("the store", ("store",), "three members of etcd 3.7"),
+    ("the store", ("store", "store-loads"), "three members of etcd 3.7"),
     ("writes to the API", ("durability",), "Kubernetes on three members of etcd"),
     ("the API and whole clusters", ("pods", "others", "requests"), "Kubernetes on one etcd"),
 )

@@ -26,6 +26,7 @@ SECTIONS = {  # of the page, by their first block
     "requests": "API server",
     "durability": "Equal durability",
     "store": "Store",
+    "store-loads": "Other loads of the store",
     "faults": "Faults",
     "handover": "Handover",
     "cluster": "Cluster",
@@ -37,7 +38,7 @@ _SIDES = (OURS, "kubernetes")
 _GROUPS = ("pods", "others", "requests")
 # The parts that fill each block, unless it is one of the loads.
 _FILLED_BY = {
-    **{each: (each,) for each in ("cores", "durability", "store", "faults", "growth")},
+    **{each: (each,) for each in ("cores", "durability", "store", "store-loads", "faults", "growth")},
     "handover": ("handover", "handover-large"),
     "cluster": ("start", "commands", "real-pods", "envtest"),
     "network": ("dns", "services", "egress", "ingress"),
@@ -66,6 +67,7 @@ def blocks(saved: Saved) -> dict[str, str]:
         "requests": _requests(requests),
         "durability": _durability(drivers.get("durability", {})),
         "store": _store(drivers.get("store", {})),
+        "store-loads": _store(drivers.get("store-loads", {})),
         "faults": _faults(drivers.get("faults", {})),
         "handover": _handover([drivers[each] for each in _FILLED_BY["handover"] if each in drivers]),
         "cluster": _listed(

@@ -1,16 +1,20 @@
 """The store beside the etcd of tests/peers/go, measured with etcd's own Go client: three members each, with TLS
-and every sync on the checkout's disk, in turns. Each load gets new stores. A ratio is Balsa's figure divided by
-etcd's."""
+and every sync on the checkout's disk, in turns. Each load that writes gets new stores. A ratio is Balsa's figure
+divided by etcd's. BENCH_ROWS, a regular expression, chooses loads by their names."""
 
 from __future__ import annotations
 
 import asyncio
 import json
+import os
+import re
 import statistics
 import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -38,11 +42,55 @@ _REQUESTS = {
 }
 
 
+@dataclass(frozen=True)
+class _Group:
+    """Loads that share their stores. All but the names of the rows are flags of the Go client."""
+
+    rows: Mapping[str, str]
+    prepare: Sequence[str] = ()
+    before_each: Sequence[str] = ()
+
+
+_FILL = "--work=put --clients=256 --total=20000"
+_OTHER_FLAGS = "--keys=20000 --for=2s"
+_OTHER_REST_S = 0.3
+_OTHER_LOADS = (
+    _Group(
+        {
+            "ranges of 100 keys, 16 clients": "--work=range --span=100 --clients=16",
+            "ranges of 10,000 keys, 2 clients": "--work=range --span=10000 --clients=2",
+            "ranges of 1,000 keys sorted by revision, 4 clients": "--work=sorted --span=1000 --clients=4",
+            "watches that catch up on 20,000 events, 4 clients": "--work=catch-up --clients=4",
+        },
+        prepare=[_FILL],
+    ),
+    _Group(
+        {
+            "pages of 500 keys at one old revision, 4 clients": "--work=page --revision=20010 --span=1 --clients=4",
+            "pages at 400 old revisions in turn, 4 clients": "--work=page --revision=20010 --span=400 --clients=4",
+        },
+        prepare=[_FILL, "--work=txn --clients=8 --total=700"],
+    ),
+    _Group({"puts of 64 KiB, 8 clients": "--work=put --size=65536 --values=bytes --clients=8"}),
+    _Group({"transactions of 100 puts, 8 clients": "--work=txn --clients=8"}),
+    _Group(
+        {"deletions of 100 keys, 8 clients": "--work=delete --clients=8 --keys=40000 --total=400"},
+        before_each=["--work=txn --clients=8 --keys=40000 --total=400"],
+    ),
+    _Group({"renewals of a lease, 16 clients": "--work=renew --clients=16"}),
+    _Group({"new leases with a key each, 64 clients": "--work=leases --clients=64"}),
+    _Group({"turns at one lock, 16 clients": "--work=lock --clients=16"}),
+)
+
+
 def run_requests() -> dict[str, Any]:
     """Measure single requests, also of the commit that BENCH_BASELINE names if it is set."""
-    with versions.chosen() as codes:
-        baseline = {BASELINE: codes[BASELINE].program("store.api")} if BASELINE in codes else {}
-        return uvloop.run(_requests(_programs() | baseline))
+    return _run([_Group({row: " ".join(flags)}) for row, flags in _REQUESTS.items()], "", _REST_S)
+
+
+def run_other_loads() -> dict[str, Any]:
+    """Measure ranges, large writes, leases and locks, also of the commit that BENCH_BASELINE names."""
+    return _run(_OTHER_LOADS, _OTHER_FLAGS, _OTHER_REST_S)
 
 
 def run_start() -> dict[str, Any]:
@@ -64,21 +112,46 @@ def _programs() -> dict[str, list[str]]:
     return {**PROGRAMS, "etcd": [go_programs.built("etcd"), *PROGRAMS["etcd"][1:]]}
 
 
-async def _requests(programs: dict[str, list[str]]) -> dict[str, Any]:
+def _run(groups: Sequence[_Group], common: str, rest_s: float) -> dict[str, Any]:
+    names = [row for group in groups for row in group.rows]
+    try:
+        chosen = [row for row in names if re.search(os.environ.get("BENCH_ROWS", ""), row)]
+    except re.error as error:
+        raise SystemExit(f"BENCH_ROWS is no regular expression: {error}") from None
+    if not chosen:
+        raise SystemExit(f"BENCH_ROWS matches none of these: {'; '.join(names)}")
+    figures: dict[str, Any] = {}
+    with versions.chosen() as codes:
+        baseline = {BASELINE: codes[BASELINE].program("store.api")} if BASELINE in codes else {}
+        for group in groups:
+            if rows := [row for row in group.rows if row in chosen]:
+                figures |= uvloop.run(_requests(_programs() | baseline, group, rows, common, rest_s))
+    return figures
+
+
+async def _requests(
+    programs: dict[str, list[str]], group: _Group, rows: Sequence[str], common: str, rest_s: float
+) -> dict[str, Any]:
+    async def rates(turn: int, *loads: str) -> dict[str, float]:
+        """Run these loads on each store, and return the rates of the last."""
+        found = {}
+        for kind, cluster in clusters.items():
+            first = (leaders[kind] + turn) % len(NAMES)
+            for flags in loads:
+                await asyncio.sleep(rest_s)
+                found[kind] = (await _load(cluster, first, *common.split(), *flags.split()))["per_s"]
+        return found
+
     figures = {}
-    for row, flags in _REQUESTS.items():
-        async with running(list(programs), programs) as clusters:
-            leaders = {kind: await each.leader() for kind, each in clusters.items()}
-            turns = [
-                {
-                    kind: (await _load(each, (leaders[kind] + turn) % len(NAMES), *flags))["per_s"]
-                    for kind, each in clusters.items()
-                }
-                for turn in range(_ROUNDS)
-            ]
-        by_round = [round(each["balsa"] / each["etcd"], 2) for each in turns]
-        figures[f"{row}, per s"] = {**_compared(turns), "by round": by_round}
-        print(row, figures[f"{row}, per s"], flush=True)
+    async with running(list(programs), programs) as clusters:
+        leaders = {kind: await each.leader() for kind, each in clusters.items()}
+        await rates(0, *group.prepare)
+        for row in rows:
+            turns = [await rates(turn, *group.before_each, group.rows[row]) for turn in range(_ROUNDS)]
+            by_round = [round(each["balsa"] / each["etcd"], 2) for each in turns]
+            ratios = {"ratio": statistics.median(by_round), "by round": by_round}
+            figures[f"{row}, per s"] = {**_compared(turns), **ratios}
+            print(row, figures[f"{row}, per s"], flush=True)
     return figures
 
 
@@ -133,7 +206,6 @@ def _start_balsa() -> float:
 
 async def _load(cluster: Cluster, first: int, *flags: str) -> dict[str, Any]:
     """Run the Go client, which begins at the member `first`, and return its figures."""
-    await asyncio.sleep(_REST_S)
     reach = go_programs.client_flags(cluster.urls[first:] + cluster.urls[:first], cluster.pki)
     command = [go_programs.built("load"), *reach, *flags]
     done = await asyncio.to_thread(subprocess.run, command, stdout=subprocess.PIPE, check=True)

@@ -25,7 +25,7 @@ import (
 )
 
 var (
-	work     = flag.String("work", "put", "put, get, scan: every key at every member, or watch: puts that every watcher has to see")
+	work     = flag.String("work", "put", "put, get, scan, watch, txn, delete, range, sorted, page, catch-up, renew, leases or lock")
 	clients  = flag.Int("clients", 1, "how many requests are under way at once")
 	watchers = flag.Int("watchers", 100, "how many watches there are, for watch")
 	idle     = flag.Int("idle-watches", 0, "how many watches of other prefixes each member has meanwhile")
@@ -33,7 +33,9 @@ var (
 	total    = flag.Int64("total", 0, "make so many requests instead, however long they take")
 	keys     = flag.Int64("keys", 10000, "how many different keys are used")
 	size     = flag.Int("size", 256, "bytes in a value")
-	values   = flag.String("values", "random", "random, or pods: JSON objects that differ in names, IDs and numbers")
+	values   = flag.String("values", "random", "random: text, bytes: which do not compress, or pods: JSON objects that differ in names, IDs and numbers")
+	span     = flag.Int64("span", 100, "how many keys a txn or a range has; for page, how many revisions take turns")
+	revision = flag.Int64("revision", 0, "the first revision that page reads")
 )
 
 const (
@@ -74,6 +76,24 @@ func main() {
 		measured = scan(members)
 	case "watch":
 		measured = measureEvents(members)
+	case "txn":
+		measured = measure(members, putSpan)
+	case "delete":
+		measured = measure(members, deleteSpan)
+	case "range":
+		measured = measure(members, getSpan())
+	case "sorted":
+		measured = measure(members, getSpan(clientv3.WithSort(clientv3.SortByModRevision, clientv3.SortDescend)))
+	case "page":
+		measured = measure(members, getPage)
+	case "catch-up":
+		measured = measure(members, catchUp)
+	case "renew":
+		measured = measure(members, renew(members[0]))
+	case "leases":
+		measured = measure(members, putWithLease)
+	case "lock":
+		measured = measure(members, lock(members))
 	default:
 		log.Fatalf("there is no work %q", *work)
 	}
@@ -96,16 +116,22 @@ func watchOtherPrefixes(members []*clientv3.Client) {
 }
 
 func put(ctx context.Context, member *clientv3.Client, number int64) error {
-	value := randomText
-	if *values == "pods" {
-		value = pod
-	}
-	_, err := member.Put(ctx, fmt.Sprintf("%s%012d", prefix, number%*keys), value(number))
+	_, err := member.Put(ctx, key(number%*keys), value(number))
 	return err
 }
 
+func value(number int64) string {
+	switch *values {
+	case "pods":
+		return pod(number)
+	case "bytes":
+		return string(randomBytes(*size))
+	}
+	return randomText()
+}
+
 // randomText compresses only by a quarter.
-func randomText(int64) string {
+func randomText() string {
 	return base64.StdEncoding.EncodeToString(randomBytes(*size))[:*size]
 }
 
@@ -179,10 +205,10 @@ func measure(members []*clientv3.Client, ask request) result {
 				}
 				ctx, cancel := context.WithTimeout(context.Background(), timeout)
 				sent := time.Now()
-				if ask(ctx, members[client%len(members)], number) == nil {
+				if err := ask(ctx, members[client%len(members)], number); err == nil {
 					latencies[client] = append(latencies[client], time.Since(sent))
-				} else {
-					failed.Add(1)
+				} else if failed.Add(1) == 1 {
+					log.Print(err)
 				}
 				cancel()
 			}
