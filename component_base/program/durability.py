@@ -13,10 +13,18 @@ from collections.abc import Callable
 from pathlib import Path
 
 FULL_SYNC: int | None = getattr(fcntl, "F_FULLFSYNC", None)
+NO_FSYNC_VARIABLE = "BALSA_BENCH_NO_FSYNC"  # names the state directory of a temporary cluster
 # These errors mean that a network file system lacks the call. Any other is a failed sync, which a retry would hide.
 _UNSUPPORTED = (errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.EINVAL)
 
 _thread = threading.local()
+is_on = True
+
+
+def turn_off() -> None:
+    """Skip every flush of this process from now on, so that a benchmark can tell what they cost."""
+    global is_on
+    is_on = False
 
 
 def sync(descriptor: int) -> None:
@@ -56,5 +64,6 @@ def flushes() -> int:
 
 
 def _flush(call: Callable[..., object], *arguments: int) -> None:
-    call(*arguments)
-    _thread.flushes = flushes() + 1
+    if is_on:
+        call(*arguments)
+        _thread.flushes = flushes() + 1

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import argparse
+import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from component_base.program import durability
 from component_base.program.flags import Parser, parse_duration
 from component_base.program.process import FatalError
 from store.api import hash_check
@@ -383,6 +385,20 @@ def joins(args: argparse.Namespace) -> bool:
 
 def data_dir(args: argparse.Namespace) -> Path:
     return Path(args.data_dir or f"{args.name}.balsa")
+
+
+def choose_durability(args: argparse.Namespace) -> None:
+    """Turn fsync off if `balsa bench` asks for that, and this member's cluster is deleted when its owner ends.
+
+    It is no flag, so that no configuration of a lasting store can have it.
+    """
+    home = os.environ.get(durability.NO_FSYNC_VARIABLE)
+    if (
+        home
+        and Path(home, "owner").exists()
+        and data_dir(args).resolve().is_relative_to(Path(home).resolve())
+    ):
+        durability.turn_off()
 
 
 def split(text: str) -> list[str]:

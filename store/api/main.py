@@ -84,6 +84,7 @@ def main(argv: list[str]) -> int:
 
 async def serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     flags.check(args)
+    flags.choose_durability(args)
     new_cluster.prepare(flags.data_dir(args), args.name, args.force_new_cluster)
     if flags.is_alone(args) or flags.has_plain_peers(args):
         lone_member.make_certificates(args)

@@ -39,7 +39,8 @@ class SegmentFile:
             raise
         self._is_dirty = False
         self._buffer = _aligned(BUFFER_BYTES)
-        self._is_direct = hasattr(os, "O_DIRECT") and self._set_flags(os.O_DIRECT)
+        # A direct write waits for the disk even without a sync.
+        self._is_direct = durability.is_on and hasattr(os, "O_DIRECT") and self._set_flags(os.O_DIRECT)
 
     def write(self, data: bytes) -> None:
         self._pending.append(data)
