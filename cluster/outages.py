@@ -23,6 +23,7 @@ _MISSING = {
     RECONCILING: "no reconciling",
 }
 _SLACK_S = 0.05
+_EARLY_S = 0.002  # a timer may send a request so long before it is due
 
 
 class Span(NamedTuple):
@@ -67,6 +68,25 @@ class Account:
     def lasting(self, now_s: float) -> Span:
         """Return the span that no success has ended yet."""
         return Span(self.served_s, now_s)
+
+
+class PacedAccount(Account):
+    """An account of requests that are due at even intervals. Nobody misses the service between them, so an outage
+    begins when the first request after a success is due."""
+
+    def __init__(self, from_s: float, first_due_s: float, interval_s: float) -> None:
+        self._first_due_s, self._interval_s = first_due_s, interval_s
+        # With slack, a slow answer would not count, and the idle time until the next request would.
+        super().__init__(self._due_after(from_s + _EARLY_S), _SLACK_S if interval_s < _SLACK_S else 0.0)
+
+    def succeed(self, sent_s: float, answered_s: float) -> Span | None:
+        ended = super().succeed(sent_s + _EARLY_S, answered_s)
+        if answered_s <= self.served_s:
+            self.restart(max(self.served_s, self._due_after(max(answered_s, sent_s + _EARLY_S))))
+        return ended
+
+    def _due_after(self, at_s: float) -> float:
+        return self._first_due_s + math.ceil((at_s - self._first_due_s) / self._interval_s) * self._interval_s
 
 
 @dataclass(slots=True)

@@ -7,6 +7,7 @@ the generator     generator.py drives the clients; tally.py and histogram.py (pu
 a run             run.py; faults.py injects, budget.py (pure) bounds what is written
 its test data     places.py: namespace.py and key_space.py hold and remove it, with chores.py
 the result        result.py, verdict.py, text.py (all pure); report.py
-its limit         meter.py measures CPU time and syncs, limits.py (pure) concludes
+its limit         meter.py measures CPU time and syncs, quotas.py throttling; limits.py (pure) concludes
 several of them   variants.py has the clusters of `--vary`; comparison.py and comparison_views.py (pure)
+their statistics  samples.py has percentiles and the rank test; gate.py what else `--max-regression` checks (pure)
 """

@@ -1,19 +1,23 @@
 """Sums up repeated measurements, and compares any number of runs and of the clusters that a run has varied. Pure.
 
 A row has the measurements of one step on one kind of cluster in one run. Its figures are their medians, and its
-spread is half their range. Two rows whose ranges overlap differ by no more than the noise.
+spread is half their range. A rank test says whether two rows differ by more than the noise.
 """
 
 from __future__ import annotations
 
+import math
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from statistics import median
 from typing import Any
 
+from cluster.bench import samples
 from cluster.bench.plan import Step
-from cluster.bench.result import Outcome, Result
+from cluster.bench.result import PERCENTILES, Outcome, Result
+
+OUTAGE_PERCENTILES = ("p50", "p90", "p99", "max")
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,13 +65,38 @@ class Row:
     @property
     def is_noise(self) -> bool | None:
         """Tell whether the difference from the baseline is within the noise, or return None if that is unknown."""
-        if self.baseline is None or (self.spread is None and self.baseline.spread is None):
+        return None if (p_value := self.p_value) is None else p_value >= samples.ALPHA
+
+    @property
+    def p_value(self) -> float | None:
+        if self.baseline is None:
             return None
-        return max(self.bounds[0], self.baseline.bounds[0]) <= min(self.bounds[1], self.baseline.bounds[1])
+        return samples.p_value(*([each.per_s for each in row.results] for row in (self, self.baseline)))
+
+    @property
+    def outages_s(self) -> list[float]:
+        """List the longest outage of each measurement that had a fault."""
+        return [max(fault.pause_s for fault in each.faults) for each in self.results if each.faults]
+
+    @property
+    def unended_outages(self) -> int:
+        """Count the outages that began during a fault and lasted until their measurement ended."""
+        return sum(
+            math.isclose(fault.pause_from_s + fault.pause_s, each.seconds, abs_tol=0.002)
+            for each in self.results
+            for fault in each.faults
+        )
+
+    def outage_s(self, name: str) -> float | None:
+        return samples.percentile(self.outages_s, PERCENTILES[name])
 
     def latency_ms(self, name: str) -> float | None:
-        known = [each.latency_ms[name] for each in self.results if name in each.latency_ms]
-        return median(known) if known else None
+        return _median(each.supported_ms(name) for each in self.results)
+
+    def fault_latency_ms(self, name: str) -> float | None:
+        """Return a percentile of the latency during a fault; of several faults, during the worst."""
+        by_result = ([fault.during_latency_ms.get(name) for fault in each.faults] for each in self.results)
+        return _median(max(filter(None, each), default=None) for each in by_result)
 
     def __str__(self) -> str:
         return ", ".join(filter(None, (self.run, self.results[0].title)))
@@ -99,11 +128,12 @@ def gated(found: Sequence[Row]) -> list[Row]:
 
 
 def regressions(found: Sequence[Row], tolerated: float) -> Iterator[str]:
-    """Describe each row that has lost more than this share of its baseline's throughput, beyond the noise."""
+    """Describe each row that has lost more than this share of its baseline's throughput, unless that is noise."""
     for row in gated(found):
         if row.ratio is not None and row.ratio < 1 - tolerated and not row.is_noise:
             loss = f"{1 - row.ratio:.0%} less throughput than {row.baseline}"
-            yield f"{row} has {loss}; --max-regression allows {tolerated * 100:g}%."
+            doubt = " There are too few repeats to put that down to noise." if row.is_noise is None else ""
+            yield f"{row} has {loss}; --max-regression allows {tolerated * 100:g}%.{doubt}"
 
 
 def document(row: Row) -> dict[str, Any]:
@@ -123,7 +153,20 @@ def document(row: Row) -> dict[str, Any]:
         "ratio": _rounded(row.ratio),
         "is_noise": row.is_noise,
         "limited_by": row.limited_by,
+        "p_value": row.p_value,
+        "size_bytes": row.step.size_bytes or None,
+        "rate": row.step.rate or None,
+        **{f"fault_{name}_ms": _rounded(row.fault_latency_ms(name)) for name in ("p50", "p99")},
+        **{f"outage_{name}_s": _rounded(row.outage_s(name)) for name in OUTAGE_PERCENTILES},
+        "outages_s": row.outages_s,
     }
+
+
+def _median(values: Iterable[float | None]) -> float | None:
+    """Return the median, or None if half the values are unknown: those are the slow measurements."""
+    given = list(values)
+    known = [each for each in given if each is not None]
+    return median(known) if 2 * len(known) > len(given) else None
 
 
 def _rounded(value: float | None) -> float | None:

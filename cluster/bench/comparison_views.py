@@ -8,13 +8,13 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from cluster.bench import comparison, report
+from cluster.bench import comparison, report, samples
 from cluster.bench.comparison import Row
 from cluster.bench.plan import Step
 from cluster.bench.result import Outcome
-from cluster.bench.text import NONE
+from cluster.bench.text import NONE, milliseconds
 from cluster.report import page as parts
-from cluster.report.chart import Curve, duration, number
+from cluster.report.chart import Curve, distributions, number
 from cluster.report.markup import Markup, tag
 from cluster.wording import counted
 
@@ -43,8 +43,12 @@ def as_csv(rows: Sequence[Row]) -> str:
     for row in rows:
         record = comparison.document(row)
         del record["settings"]
+        record["outages_s"] = " ".join(map(str, row.outages_s))
         records.append(record | {name: row.settings.get(name, "") for name in _varied(rows)})
-    writer = csv.DictWriter(out := io.StringIO(), list(records[0]), lineterminator="\n")
+    # The settings follow `limited_by`, where scripts that count columns expect them.
+    names = list(records[0])
+    header = dict.fromkeys([*names[: names.index("limited_by") + 1], *_varied(rows), *names])
+    writer = csv.DictWriter(out := io.StringIO(), list(header), lineterminator="\n")
     writer.writeheader()
     writer.writerows({name: _as_text(value) for name, value in each.items()} for each in records)
     return out.getvalue()
@@ -54,7 +58,7 @@ def page(rows: Sequence[Row], runs: Sequence[Outcome], verdict: parts.Verdict) -
     header, cells = _cells(rows)
     texts = [at for at, name in enumerate(header) if name in _TEXTS]
     figures = parts.table(
-        [each if each in _LATENCIES else each.capitalize() for each in header], cells, texts
+        [each if re.match(r"p\d", each) else each.capitalize() for each in header], cells, texts
     )
     overview = parts.card(
         "Comparison" if "workload" in header else rows[0].step.title, figures, *map(parts.note, _notes(rows))
@@ -63,7 +67,8 @@ def page(rows: Sequence[Row], runs: Sequence[Outcome], verdict: parts.Verdict) -
         "The runs" if len(runs) > 1 else "This run", *(tag("pre", each.command) for each in runs)
     )
     facts = [*dict.fromkeys(fact for each in runs for fact in (each.target, f"{each.cores} cores"))]
-    return parts.document("bench", runs[-1].began, facts, verdict, overview, *_charts(rows), commands)
+    charts = [*_outage_chart(rows), *_charts(rows)]
+    return parts.document("bench", runs[-1].began, facts, verdict, overview, *charts, commands)
 
 
 def _cells(rows: Sequence[Row]) -> tuple[list[str], list[list[str]]]:
@@ -73,7 +78,8 @@ def _cells(rows: Sequence[Row]) -> tuple[list[str], list[list[str]]]:
         **{name: [each.settings.get(name, NONE) for each in rows] for name in _varied(rows)},
         "clients": [str(each.step.clients) for each in rows],
         "per second": [_throughput(each) for each in rows],
-        **{name: [_latency(each.latency_ms(name)) for each in rows] for name in _LATENCIES},
+        **{name: [milliseconds(each.latency_ms(name)) for each in rows] for name in _LATENCIES},
+        **_fault_columns(rows),
         "errors": [f"{each.failed:,}" for each in rows],
         "ratio": [_ratio(each) for each in rows],
         "limited by": [each.limited_by or NONE for each in rows],
@@ -81,7 +87,28 @@ def _cells(rows: Sequence[Row]) -> tuple[list[str], list[list[str]]]:
     for name in ("workload", "run", "ratio"):
         if len(set(columns[name])) == 1:
             del columns[name]
-    return list(columns), [list(each) for each in zip(*columns.values(), strict=True)]
+    if all(each.outages_s for each in rows):
+        del columns["limited by"]  # it is not measured with a fault
+    return _headings(list(columns)), [list(each) for each in zip(*columns.values(), strict=True)]
+
+
+def _headings(names: Sequence[str]) -> list[str]:
+    """Shorten a component's flag, such as store.election-timeout, to its words, unless that is ambiguous."""
+    short = [each.partition(".")[2].replace("-", " ") or each for each in names]
+    return [each if short.count(each) == 1 else name for name, each in zip(names, short, strict=True)]
+
+
+def _fault_columns(rows: Sequence[Row]) -> dict[str, list[str]]:
+    """Return the latency during the faults, and the percentiles of the outages that some row supports."""
+    columns = {}
+    if any(during := [each.fault_latency_ms("p50") for each in rows]):
+        columns["p50 in fault"] = list(map(milliseconds, during))
+    prefix = "outage "
+    for name in comparison.OUTAGE_PERCENTILES:
+        if set(lengths_s := [each.outage_s(name) for each in rows]) != {None}:
+            heading = f"outage {name}" if name in _LATENCIES else prefix + name
+            columns[heading], prefix = [milliseconds(each and each * 1e3) for each in lengths_s], ""
+    return columns
 
 
 def _varied(rows: Sequence[Row]) -> list[str]:
@@ -92,25 +119,48 @@ def _throughput(row: Row) -> str:
     return number(row.per_s) + ("" if row.spread is None else f" ± {row.spread * 100:2.0f} %")
 
 
-def _latency(ms: float | None) -> str:
-    return NONE if ms is None else duration(ms)
-
-
 def _ratio(row: Row) -> str:
-    return "" if row.ratio is None else f"{row.ratio:.2f} ×" + (" (noise)" if row.is_noise else "")
+    if row.ratio is None:
+        return ""
+    if (p_value := row.p_value) is None:
+        return f"{row.ratio:.2f} ×"
+    chance = "p<0.001" if p_value < 0.001 else f"p={p_value:.3f}"
+    return f"{row.ratio:.2f} × ({'noise, ' if row.is_noise else ''}{chance})"
 
 
 def _notes(rows: Sequence[Row]) -> Iterator[str]:
     if any(each.spread is not None for each in rows):
         yield "Figures are medians, and ± is half the range of the repeats."
     if any(each.is_noise for each in rows):
-        yield "A difference is noise if the ranges of the two rows overlap."
+        yield f"A difference is noise unless the Mann-Whitney U test gives p < {samples.ALPHA}."
     if any(each.baseline and each.is_noise is None for each in rows):
-        yield "Without --repeat, a difference cannot be told from noise."
+        yield f"Too few repeats to tell a difference from noise; use --repeat {samples.ADVISED_REPEATS} or more."
+    for row in rows:
+        if row.run != rows[0].run and not row.baseline:
+            yield f"{row} has no baseline."
+        if count := row.unended_outages:
+            yield f"{row}: the measurement ended during {counted(count, 'outage')}, so the true length is greater."
 
 
 def _as_text(value: object) -> object:
     return f"'{value}" if isinstance(value, str) and value.startswith(_FORMULA) else value
+
+
+def _outage_chart(rows: Sequence[Row]) -> Iterator[Markup]:
+    """Yield a card with the distribution of each row's outages, if any has some."""
+    drawn = [
+        (
+            f"{row} ({counted(len(found), 'outage')})",
+            f"series-{at % _COLOURS + 1}",
+            [each * 1e3 for each in found],
+        )
+        for at, row in enumerate(rows)
+        if (found := row.outages_s)
+    ]
+    if drawn:
+        yield parts.card(
+            "Outages", distributions("Share of the outages that were over within this time", drawn)
+        )
 
 
 def _charts(rows: Sequence[Row]) -> Iterator[Markup]:

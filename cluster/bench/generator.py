@@ -114,7 +114,8 @@ class Generator:
             clients = [opened.enter_context(self._load.client(each)) for each in range(self._pace.clients)]
             await self._connect(clients)
             self._start_s = monotonic()
-            self._load.tally = Tally(self._start_s + self._pace.warm_up_s, self._pace.seconds)
+            pace = self._pace
+            self._load.tally = Tally(self._start_s + pace.warm_up_s, pace.seconds, pace.rate, pace.warm_up_s)
             self.started.set()
             tasks = [asyncio.create_task(self._send(client)) for client in clients]
             try:

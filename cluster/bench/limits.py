@@ -27,12 +27,15 @@ class Shares:
     )  # by process; empty for another target than one's own
     syncs: Mapping[str, float] = field(default_factory=dict)  # by member
     leader: str = ""
+    quota_cores: float = 0.0  # the smallest CPU quota that was exhausted for most of the time, if any
 
 
 def limited_by(shares: Shares, generator: float, has_reached_rate: bool = False) -> str:
     """Name the limit of a measurement in which the generator used this share of a core."""
     if has_reached_rate:
         return RATE
+    if shares.quota_cores:
+        return f"the CPU quota of {shares.quota_cores:.3g} core{'' if shares.quota_cores == 1 else 's'}"
     busy = {name: cpu + shares.syncs.get(name, 0.0) for name, cpu in shares.cpu.items()}
     busiest = max(busy, key=busy.__getitem__, default="")
     if generator >= max(SATURATED, shares.cpu.get(busiest, 0.0)):

@@ -6,11 +6,12 @@ from __future__ import annotations
 import os
 import re
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from time import monotonic
 
 from cluster import client, health
+from cluster.bench import quotas
 from cluster.bench.limits import Shares
 from cluster.bench.targets import Target
 from cluster.supervisor import process_table
@@ -28,6 +29,7 @@ class Reading:
     cpu_s: dict[tuple[str, int], float]  # by name and PID
     synced_s: dict[str, float]
     leader: str
+    cgroups: dict[Path, quotas.Quota] = field(default_factory=dict)
 
     def since(self, before: Reading) -> Shares:
         """Return how the time between two readings was used. A process that was restarted is left out."""
@@ -40,8 +42,14 @@ class Reading:
         }
         synced = self.synced_s.keys() & before.synced_s.keys() & cpu.keys()
         syncs = {name: (self.synced_s[name] - before.synced_s[name]) / elapsed_s for name in synced}
+        exhausted = (
+            now.cores
+            for group, now in self.cgroups.items()
+            if now.exhausted_s - before.cgroups.get(group, now).exhausted_s > elapsed_s / 2
+        )
+        machine = 1 - idle / ticks if ticks else 0.0
         return Shares(
-            len(os.sched_getaffinity(0)), 1 - idle / ticks if ticks else 0.0, cpu, syncs, self.leader
+            len(os.sched_getaffinity(0)), machine, cpu, syncs, self.leader, min(exhausted, default=0.0)
         )
 
 
@@ -51,6 +59,7 @@ def read(target: Target) -> Reading:
     rows = [row for row in health.processes(target.own.home) if row["pid"]] if target.own else []
     at_s, ticks = monotonic(), _ticks()
     cpu_s = {(row["name"], row["pid"]): process_table.cpu_s(row["pid"]) for row in rows}
+    cgroups = quotas.read([os.getpid(), *(row["pid"] for row in rows)])
     synced_s, leader = {}, ""
     for row in health.store_rows(rows):
         assert target.own is not None
@@ -60,7 +69,7 @@ def read(target: Target) -> Reading:
             if found := _SYNCED.search(text):
                 synced_s[row["name"]] = float(found[1])
             leader = row["name"] if _LEADS.search(text) else leader
-    return Reading(at_s, ticks, cpu_s, synced_s, leader)
+    return Reading(at_s, ticks, cpu_s, synced_s, leader, cgroups)
 
 
 def _ticks() -> tuple[int, int]:

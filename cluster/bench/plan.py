@@ -6,6 +6,7 @@ import itertools
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from difflib import get_close_matches
+from typing import Any
 
 from cluster.errors import ClusterError
 from cluster.wording import counted
@@ -13,8 +14,12 @@ from cluster.wording import counted
 STORE, API = "store", "api"
 PROTOBUF, JSON, TABLE = ENCODINGS = ("protobuf", "json", "table")
 POD, CONFIG_MAP = KINDS = ("pod", "configmap")
+LINEARIZABLE, SERIALIZABLE = CONSISTENCIES = ("linearizable", "serializable")
+UNIFORM, ZIPFIAN = DISTRIBUTIONS = ("uniform", "zipfian")
+STORE_MIX, MIX, SCAN_KEYS = "store-mix", "80:15:5", 100
 CLIENTS, SECONDS, FAULT_SECONDS = 16, 10.0, 15.0
 VALUE_BYTES = 256
+_READING = ("store-range", STORE_MIX)
 CLUSTER_LOAD, PODS = "cluster-load", 3000
 CREATE, REST, ROLLOUT, DELETE = PHASES = ("create", "rest", "rollout", "delete")
 TOUR = ("store-put", "store-range", "api-create", "api-get")  # a plain `balsa bench` runs these
@@ -47,7 +52,8 @@ def _store(text: str, objects: int = 0, watchers: int = 0, clients: int = CLIENT
 
 WORKLOADS = {
     "store-put": Workload("write a key", STORE, kinds=(), objects=10_000),
-    "store-range": Workload("read a key, linearizably", STORE, kinds=(), objects=1000),
+    "store-range": Workload("read a key", STORE, kinds=(), objects=1000),
+    STORE_MIX: _store(f"read a key, write one or scan {SCAN_KEYS}, at random", objects=10_000),
     "store-txn": _store("compare a key's revision and write it, as an API server does", objects=1000),
     "store-watch": _store("write keys that are watched; counts events", objects=1000, watchers=10, clients=1),
     "store-lease": _store("grant a lease, attach a key, keep it alive, revoke it"),
@@ -88,6 +94,9 @@ class Step:
     rate: float = 0.0
     phase: str = ""  # the phase of cluster-load, such as `pods`
     pods: int = 0
+    consistency: str = LINEARIZABLE
+    mix: str = ""  # the weights of store-mix, as READS:WRITES:SCANS
+    distribution: str = ""  # of the keys of store-mix
 
     @property
     def title(self) -> str:
@@ -98,6 +107,9 @@ class Step:
         words = (
             self.workload,
             self.phase,
+            self.mix,
+            self.distribution,
+            self.consistency if self.consistency != usual.consistency else "",
             counted(self.pods, "pod") if self.pods else "",
             self.kind if self.kind != usual.kind else "",
             self.encoding if not is_store or self.encoding != usual.encoding else "",
@@ -117,7 +129,8 @@ def step(name: str) -> Step:
     it = WORKLOADS[name]
     encoding, kind = (next(iter(each), "") for each in (it.encodings, it.kinds))
     size_bytes = VALUE_BYTES if it.side == STORE else 0
-    return Step(name, it.clients, encoding, kind, size_bytes, it.objects, it.watchers)
+    usual = Step(name, it.clients, encoding, kind, size_bytes, it.objects, it.watchers)
+    return replace(usual, mix=MIX, distribution=UNIFORM) if name == STORE_MIX else usual
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,11 +140,14 @@ class Choices:
     clients: Sequence[int] = ()
     encoding: Sequence[str] = ()
     kind: Sequence[str] = ()
-    size: int = 0
+    size: int | Sequence[int] = 0
     objects: int = 0
     watchers: Sequence[int] = ()
-    rate: float = 0.0
+    rate: float | Sequence[float] = 0.0
     pods: int = 0
+    consistency: Sequence[str] = ()
+    mix: Sequence[str] = ()
+    distribution: Sequence[str] = ()
 
 
 def steps(names: Sequence[str], choices: Choices, sides: Sequence[str] = (STORE, API)) -> list[Step]:
@@ -150,6 +166,9 @@ def steps(names: Sequence[str], choices: Choices, sides: Sequence[str] = (STORE,
         "watchers": any(each.watchers for each in found),
         "rate": any(each.rate for each in found),
         "pods": any(each.pods for each in found),
+        "consistency": any(each in _READING for each in chosen),
+        "mix": STORE_MIX in chosen,
+        "distribution": STORE_MIX in chosen,
     }
     for option, is_used in used.items():
         if getattr(choices, option) and not is_used:
@@ -176,18 +195,19 @@ def _combinations(name: str, choices: Choices, is_tour: bool) -> list[Step]:
     encodings = choices.encoding or ((PROTOBUF, JSON) if is_tour and it.side == API else [usual.encoding])
     if it.encodings and (others := set(encodings) - set(it.encodings)):
         raise BadUsage(f"{name} has no encoding {min(others)}; it has {', '.join(it.encodings)}")
-    same = replace(
-        usual,
-        size_bytes=(choices.size or usual.size_bytes) if it.has_size else 0,
-        objects=it.objects and (choices.objects or it.objects),
-        rate=choices.rate,
-    )
+    options: dict[str, Any] = {  # by the fields of a step; false where one does not apply or was not chosen
+        "mix": usual.mix and choices.mix,
+        "distribution": usual.distribution and choices.distribution,
+        "consistency": name in _READING and choices.consistency,
+        "objects": it.objects and choices.objects,
+        "size_bytes": it.has_size and choices.size,
+        "rate": choices.rate,
+        "kind": it.kinds and choices.kind,
+        "encoding": it.encodings and encodings,
+        "watchers": it.watchers and choices.watchers,
+        "clients": choices.clients,
+    }
+    lists = {field: each if isinstance(each, Sequence) else [each] for field, each in options.items() if each}
     return [
-        replace(same, kind=kind, encoding=encoding, watchers=watchers, clients=clients)
-        for kind, encoding, watchers, clients in itertools.product(
-            (it.kinds and choices.kind) or [usual.kind],
-            encodings if it.encodings else [""],
-            (choices.watchers if it.watchers else ()) or [it.watchers],
-            choices.clients or [it.clients],
-        )
+        replace(usual, **dict(zip(lists, each, strict=True))) for each in itertools.product(*lists.values())
     ]

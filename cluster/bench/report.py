@@ -8,6 +8,7 @@ from dataclasses import replace
 from cluster.bench import text, verdict
 from cluster.bench.plan import Step
 from cluster.bench.result import PERCENTILES, Outcome, Result
+from cluster.bench.samples import supports
 from cluster.report import page as parts
 from cluster.report.chart import (
     AREA,
@@ -64,12 +65,13 @@ def _curves(outcome: Outcome, baseline: Outcome | None) -> Iterator[Markup]:
     several numbers of clients."""
     alike: dict[Step, list[Result]] = {}
     for each in sorted(outcome.results, key=lambda each: each.step.clients):
-        if each.succeeded:
+        if each.succeeded and each.supported_ms("p99"):
             alike.setdefault(replace(each.step, clients=0), []).append(each)
     for step, results in alike.items():
         if len(results) < 2:
             continue
         others = list(filter(None, (baseline.result_of(each.step) for each in results))) if baseline else []
+        others = [each for each in others if each.supported_ms("p99")]
         drawn = [_curve("this run", "series-1", results)]
         drawn += [_curve("baseline", "baseline", others)] if others else []
         yield latency_over_throughput(step, results[0].unit, drawn)
@@ -108,7 +110,7 @@ def _measurement(result: Result, other: Result | None) -> Iterator[Markup]:
         objectives = (
             (
                 each.name.capitalize(),
-                duration(each.p99_ms),
+                text.p99(each),
                 duration(each.limit_ms),
                 "met" if each.is_met else "missed",
             )
@@ -126,10 +128,11 @@ def _measurement(result: Result, other: Result | None) -> Iterator[Markup]:
 
 def _figures(result: Result, other: Result | None) -> Markup:
     def latency(name: str, meaning: str) -> tuple[str, str, str]:
+        below = meaning if result.supported_ms(name) else "too few requests"
         return (
             f"{'Write' if result.objectives else 'Latency'} {name}",
             text.latency(result, name),
-            f"baseline {text.latency(other, name)}" if other else meaning,
+            f"baseline {text.latency(other, name)}" if other else below,
         )
 
     counted = f"{result.succeeded:,} in {result.seconds:.3g} s"
@@ -170,9 +173,13 @@ def _charts(result: Result, other: Result | None) -> Markup:
         ),
         Series("baseline", "baseline", [(0, result.seconds, other.per_s)] if other else []),
     ]
+    is_dense = all(
+        supports(round(each.per_s * (each.to_s - each.from_s)), 99) for each in points if each.p99_ms
+    )
+    slowest = "p99" if is_dense else "p99, or the maximum where a point has under 100 requests"
     latencies = [
         Series("p50", "series-2", [(each.from_s, each.to_s, each.p50_ms) for each in points]),
-        Series("p99", "series-3", [(each.from_s, each.to_s, each.p99_ms) for each in points]),
+        Series(slowest, "series-3", [(each.from_s, each.to_s, each.p99_ms) for each in points]),
     ]
     is_log = _needs_log([value for each in latencies for _, _, value in each.points if value] or [1.0])
     shades = [Band("shade", each.from_s, each.to_s, each.fault) for each in result.faults]
@@ -204,7 +211,9 @@ def _faults(result: Result) -> Markup:
         (
             *(each.fault, f"{each.from_s:.1f} s", f"{each.to_s:.1f} s", duration(each.pause_s * 1e3)),
             *map(text.rate, (each.before_per_s, each.during_per_s, each.after_per_s)),
+            *(text.milliseconds(each.during_latency_ms.get(name)) for name in ("p50", "p99")),
         )
         for each in result.faults
     )
-    return parts.table(["Fault", "From", "To", "Longest pause", "Per second before", "During", "After"], rows)
+    header = ["Fault", "From", "To", "Longest pause", "Per second before", "During", "After"]
+    return parts.table([*header, "p50 during", "p99 during"], rows)

@@ -12,12 +12,14 @@ import msgspec
 
 from cluster.bench.generator import Measured
 from cluster.bench.histogram import Histogram
-from cluster.bench.plan import BadUsage, Step
+from cluster.bench.plan import SERIALIZABLE, WORKLOADS, BadUsage, Step
+from cluster.bench.samples import supports
 from cluster.bench.tally import Tally
 from cluster.chaos.elections import Election
 from cluster.chaos.outcome import InjectedFault
 
 FORMAT = 1
+_FORMAT_WITH_READ_OPTIONS = 2  # a reader of format 1 would take such steps for others
 BUSY_LOAD = 1.5  # the load average per core at which a machine counts as busy
 FILE_MARK = re.compile(rb'\{\s*"balsa_bench":')
 PERCENTILES = {"p50": 50, "p90": 90, "p99": 99, "p99.9": 99.9, "max": 100}
@@ -51,6 +53,7 @@ class Impact(msgspec.Struct):
     after_per_s: float | None
     later_pause_from_s: float = 0.0
     later_pause_s: float = 0.0
+    during_latency_ms: dict[str, float] = {}  # the percentiles that the answers during the fault support
 
 
 class Comparison(msgspec.Struct):
@@ -68,6 +71,7 @@ class Objective(msgspec.Struct):
     name: str
     p99_ms: float
     limit_ms: float
+    is_maximum: bool = False  # there were too few samples for a p99, so the slowest stands in
 
     @property
     def is_met(self) -> bool:
@@ -108,6 +112,12 @@ class Result(msgspec.Struct, kw_only=True):
     cpu_s: float | None = None  # of all `processes`
     limited_by: str = ""
     settings: dict[str, str] = {}  # those that `--vary` gave its cluster
+    samples: int | None = None  # the number of latencies; earlier releases did not save it
+
+    def supported_ms(self, name: str) -> float | None:
+        """Return a percentile of the latency, or None if there were too few requests for it."""
+        count = max(self.succeeded, 1) if self.samples is None else self.samples
+        return self.latency_ms.get(name) if supports(count, PERCENTILES[name]) else None
 
     @property
     def varied(self) -> str:
@@ -140,6 +150,12 @@ class Outcome(msgspec.Struct, kw_only=True):
         return next((each for each in self.results if each.step == step and each.succeeded), None)
 
 
+def format_of(steps: Sequence[Step]) -> int:
+    """Return the oldest format that can hold the results of these steps."""
+    has_options = any(each.mix or each.consistency == SERIALIZABLE for each in steps)
+    return _FORMAT_WITH_READ_OPTIONS if has_options else FORMAT
+
+
 def varied(settings: Mapping[str, str]) -> str:
     """Name a cluster by the settings that `--vary` gave it."""
     return " ".join(f"{name}={value}" for name, value in settings.items())
@@ -161,6 +177,7 @@ def of(
         succeeded=succeeded,
         per_s=round(succeeded / tally.seconds, 2) if tally.seconds else 0.0,
         latency_ms=percentiles_ms(Histogram(each.latencies for each in tally.slices)),
+        samples=sum(len(each.latencies) for each in tally.slices),
         first_ms=None if first_s is None else round(first_s * 1e3, 3),
         failed=tally.errors.total(),
         errors=dict(tally.errors.most_common()),
@@ -178,7 +195,7 @@ def compare(ours: Result, baseline: Outcome) -> Comparison | None:
     theirs = baseline.result_of(ours.step)
     if theirs is None or not theirs.per_s:
         return None
-    our_p99, their_p99 = ours.latency_ms.get("p99"), theirs.latency_ms.get("p99")
+    our_p99, their_p99 = ours.supported_ms("p99"), theirs.supported_ms("p99")
     p99_ratio = round(our_p99 / their_p99, 3) if our_p99 and their_p99 else None
     return Comparison(
         theirs.per_s,
@@ -207,6 +224,11 @@ def percentiles_ms(latencies: Histogram) -> dict[str, float]:
         return {}
     found_s = {name: latencies.percentile_s(percent) for name, percent in PERCENTILES.items()}
     return {name: round(each * 1e3, 3) for name, each in (found_s | {"max": latencies.max_s}).items()}
+
+
+def _supported_ms(latencies: Histogram) -> dict[str, float]:
+    found = percentiles_ms(latencies)
+    return {name: ms for name, ms in found.items() if supports(len(latencies), PERCENTILES[name])}
 
 
 def _points(tally: Tally, succeeded: int) -> Iterator[Point]:
@@ -252,6 +274,7 @@ def _impacts(tally: Tally, faults: Sequence[InjectedFault]) -> Iterator[Impact]:
             during,
             after,
             *later,
+            _supported_ms(tally.latencies(fault.from_s, to_s)),
         )
         healthy_from_s = to_s
 
@@ -265,8 +288,11 @@ def decode(data: bytes, name: str) -> Outcome:
     BadUsage."""
     try:
         document = json.loads(data)
-        if (written := document["balsa_bench"]) != FORMAT:
-            raise BadUsage(f"{name} has format {written}, and this version of Balsa reads {FORMAT}")
-        return msgspec.convert(document, Outcome)
+        if (written := document["balsa_bench"]) not in (FORMAT, _FORMAT_WITH_READ_OPTIONS):
+            raise BadUsage(f"{name} has format {written}, and this version of Balsa reads 1 and 2")
+        outcome = msgspec.convert(document, Outcome)
     except (ValueError, KeyError, TypeError, RecursionError, msgspec.ValidationError) as error:
         raise BadUsage(f"{name} is not what `balsa bench --save` writes") from error
+    if unknown := {each.step.workload for each in outcome.results} - WORKLOADS.keys():
+        raise BadUsage(f"{name} has the workload {min(unknown)!r}, which this version of Balsa lacks")
+    return outcome

@@ -116,7 +116,7 @@ class Run:
         sides = {WORKLOADS[each.workload].side for each in self._settings.steps}
         for place in await places.reach(self._target, sides, self._outcome.remarks):
             self._outcome.remarks.append(f"An earlier run has left {place}; {CLEAN} removes that.")
-        if self._target.own:
+        if self._target.own and not self._target.is_temporary:
             self._outcome.remarks += await asyncio.to_thread(in_force, self._target.own)
         self._faults()  # this refuses faults that have no target
 

@@ -30,14 +30,14 @@ class Slice:
 
 
 class Tally:
-    def __init__(self, from_s: float, seconds: float) -> None:
+    def __init__(self, from_s: float, seconds: float, rate: float = 0.0, warm_up_s: float = 0.0) -> None:
         self.from_s, self.to_s = from_s, from_s + seconds
         count = min(max(int(seconds / SLICE_S), 1), MAX_SLICES)
         self.slice_s = seconds / count
         self.slices = [Slice() for _ in range(count)]
         self.errors: Counter[str] = Counter()
         self.last_success_s = from_s
-        self._account = outages.Account(0.0)
+        self._account = outages.PacedAccount(0.0, -warm_up_s, 1 / rate) if rate else outages.Account(0.0)
 
     @property
     def seconds(self) -> float:
@@ -77,9 +77,15 @@ class Tally:
     def per_s(self, from_s: float, to_s: float) -> float | None:
         """Return the successful requests per second between two times of the measurement, over the whole time
         slices in that span, or None if it has none."""
-        first, end = math.ceil(round(from_s / self.slice_s, 6)), int(round(to_s / self.slice_s, 6))
-        inside = self.slices[first:end]
+        inside = self._between(from_s, to_s)
         return sum(each.succeeded for each in inside) / (len(inside) * self.slice_s) if inside else None
+
+    def latencies(self, from_s: float, to_s: float) -> Histogram:
+        """Return the latencies of the answers that came between two times of the measurement."""
+        return Histogram(each.latencies for each in self._between(from_s, to_s))
+
+    def _between(self, from_s: float, to_s: float) -> list[Slice]:
+        return self.slices[math.ceil(round(from_s / self.slice_s, 6)) : int(round(to_s / self.slice_s, 6))]
 
     def _slice(self, now_s: float) -> Slice:
         number = int((now_s - self.from_s) / self.slice_s)

@@ -44,6 +44,7 @@ class Target:
     store: Server | None = None
     own: ClusterClient | None = None
     login: tuple[str, str] | None = None
+    is_temporary: bool = False  # `--vary` has started it, so it has only the faults that were asked for
 
     def require(self, api: bool) -> None:
         """Raise ClusterError with the cause if the target is the user's own cluster and its supervisor knows

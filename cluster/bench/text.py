@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from cluster.bench import verdict
 from cluster.bench.plan import Step
-from cluster.bench.result import Impact, Outcome, Result
+from cluster.bench.result import Impact, Objective, Outcome, Result
 from cluster.report.chart import duration, number
 from cluster.wording import counted
 
@@ -35,13 +35,19 @@ class Table:
         if result.first_ms is not None:
             yield f"  the first list took {duration(result.first_ms)}"
         if result.objectives:
-            p99s = ", ".join(f"of {each.name} {duration(each.p99_ms)}" for each in result.objectives)
+            p99s = ", ".join(f"of {each.name} {p99(each)}" for each in result.objectives)
             yield f"  {result.succeeded:,} pods in {result.seconds:.1f} s; p99 {p99s}"
         if result.ready_s is not None and result.late_events != 0:
             yield f"  {readiness(result)}"
         if result.processes:
             yield f"  {_usage(result)}"
-        yield from (f"  {_impact(each)}" for each in result.faults)
+        for impact in result.faults:
+            yield f"  {_impact(impact)}"
+            if during := impact.during_latency_ms:
+                known = (
+                    f"{name} {duration(during[name])}" for name in ("p50", "p99", "max") if name in during
+                )
+                yield f"    latency during it: {', '.join(known)}"
         if result.errors:
             yield f"  errors: {verdict.errors(result)}"
 
@@ -51,7 +57,15 @@ class Table:
 
 
 def latency(result: Result, name: str) -> str:
-    return duration(result.latency_ms[name]) if name in result.latency_ms else NONE
+    return milliseconds(result.supported_ms(name))
+
+
+def milliseconds(ms: float | None) -> str:
+    return NONE if ms is None else duration(ms)
+
+
+def p99(objective: Objective) -> str:
+    return duration(objective.p99_ms) + (" (max)" if objective.is_maximum else "")
 
 
 def rate(per_s: float | None) -> str:

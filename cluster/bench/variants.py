@@ -1,5 +1,7 @@
 """The clusters of `balsa bench --vary`: which settings they have, and how each is started and removed.
 
+A setting is one of `balsa up`, a component's flag as COMPONENT.FLAG, a delay of all store members, or `fsync`.
+
 A cluster lives beside the user's own ones, so that it syncs to the same disk; a temporary directory is often in
 memory. Its supervisor deletes it if this process is killed.
 """
@@ -8,21 +10,34 @@ from __future__ import annotations
 
 import itertools
 import os
+import re
 import shutil
 import subprocess
 import sys
 import tempfile
+from argparse import ArgumentTypeError
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from dataclasses import asdict
 from difflib import get_close_matches
+from importlib import import_module
 from pathlib import Path
 
-from cluster import settings, source
+from cluster import control, health, settings, source
 from cluster.bench.plan import BadUsage
+from cluster.chaos.words import BadPlan, seconds
+from cluster.components import COMPONENTS
 from cluster.errors import ClusterError
+from cluster.faults.kinds import MAX_LEASE_S, Fault
 from cluster.home import HOME_VARIABLE, NAME_VARIABLE, Home, clusters_directory
+from component_base.program.durability import NO_FSYNC_VARIABLE
 
 MAX_VARIANTS = 64
+_DELAYS = {"disk-delay": "slow-disk", "network-delay": "slow-network"}  # with the kinds of their faults
+_MAX_DELAY_S = 0.5  # a store that is slower counts as not answering
+_FSYNC = "fsync"
+_ELECTION, _HEARTBEAT = "store.election-timeout", "store.heartbeat-interval"
+_PLACE = re.compile(r"(?:dir|directory|root|file|path|config|urls?|address|servers?|endpoints?)=|[/:]")
 _BALSA = "import sys; sys.path[0] = sys.argv.pop(1); from cluster.cli import main; sys.exit(main())"
 
 Variant = Mapping[str, str]  # the values of settings, by their flags without the dashes
@@ -44,21 +59,84 @@ def parse(words: Sequence[str]) -> list[Variant]:
 
 
 def _check(name: str, values: Sequence[str]) -> None:
-    known = {each.name: each for each in settings.by_key().values()}
-    if (setting := known.get(name)) is None:
-        close = "".join(f" Did you mean {each}?" for each in get_close_matches(name, known, 1))
-        raise BadUsage(f"--vary takes a setting of `balsa up`, and {name!r} is none.{close}")
+    known = [*(each.name for each in settings.by_key().values()), *_DELAYS, _FSYNC]
+    if "." not in name and name not in known:
+        close = _suggestion(name, [*known, _ELECTION, _HEARTBEAT])
+        kinds = "a setting of `balsa up`, COMPONENT.FLAG, disk-delay, network-delay or fsync"
+        raise BadUsage(f"--vary takes {kinds}, and {name!r} is none.{close}")
     if not all(values):
         raise BadUsage(f"--vary {name} needs values, as in stores=1,3,5")
     for text in values:
         try:
-            value = setting.parse(text)
-        except ValueError as error:
+            if name in _DELAYS:
+                _delay_s(text)
+            elif "." in name:
+                _check_flag(name, text)
+            elif name != _FSYNC:
+                _check_setting(name, text)
+            elif text not in ("on", "off"):
+                raise BadUsage(f"--vary fsync: {text!r} is neither on nor off")
+        except (ValueError, ArgumentTypeError, BadPlan) as error:
             raise BadUsage(f"--vary {name}: {error}") from error
-        if why := setting.unavailable(value):
-            raise BadUsage(f"--vary {name}={text}: {why}")
-        if risks := setting.risks(value):
-            raise BadUsage(f"--vary {name}={text} {risks[0]}, which a temporary cluster must not")
+
+
+def _check_setting(name: str, text: str) -> None:
+    setting = settings.by_key()[name.replace("-", "_")]
+    value = setting.parse(text)
+    if why := setting.unavailable(value):
+        raise BadUsage(f"--vary {name}={text}: {why}")
+    if risks := setting.risks(value):
+        raise BadUsage(f"--vary {name}={text} {risks[0]}, which a temporary cluster must not")
+
+
+def _check_flag(name: str, text: str) -> None:
+    """Have a component's own parser check a value, so that a bad one is refused before any other is measured."""
+    component, _, flag = name.partition(".")
+    if component not in COMPONENTS:
+        raise ValueError(f"there is no component {component!r}.{_suggestion(component, list(COMPONENTS))}")
+    actions = import_module(COMPONENTS[component].module).parser()._option_string_actions
+    if (action := actions.get(f"--{flag}")) is None:
+        close = " Use fsync=on,off." if _FSYNC in flag else _suggestion(flag, [each[2:] for each in actions])
+        raise ValueError(f"{component} has no flag --{flag}.{close}")
+    if _PLACE.search(f"{flag}={text}"):
+        raise ValueError("a temporary cluster keeps its own files and addresses")
+    with suppress(ValueError):
+        value = (action.type or str)(text)
+        if not action.choices or value in action.choices:
+            return
+    raise ValueError(f"{text!r} is no value of --{flag}; see `balsa {component} --help`")
+
+
+def _suggestion(name: str, known: Sequence[str]) -> str:
+    return "".join(f" Did you mean {each}?" for each in get_close_matches(name, known, 1))
+
+
+def _delay_s(text: str) -> float:
+    return 0.0 if text == "0" else seconds("the delay", text, _MAX_DELAY_S)
+
+
+def is_of_store(variant: Variant) -> bool:
+    """Tell whether these settings concern only the store."""
+    return all(each in ("stores", _FSYNC, *_DELAYS) or each.startswith("store.") for each in variant)
+
+
+def flags_of(variant: Variant) -> list[str]:
+    """Return the flags of `balsa up` for these settings."""
+    chosen = {name: value for name, value in variant.items() if name not in (_FSYNC, *_DELAYS)}
+    if _ELECTION in chosen:  # a member refuses a timeout of only a few heartbeats
+        chosen.setdefault(_HEARTBEAT, str(max(1, int(chosen[_ELECTION]) // 10)))
+    return [
+        f"--flag={name.replace('.', '=--', 1)}={value}" if "." in name else f"--{name}={value}"
+        for name, value in chosen.items()
+    ]
+
+
+def remarks(variant: Variant) -> list[str]:
+    """Say what changes along with these settings."""
+    is_implied = _ELECTION in variant and _HEARTBEAT not in variant
+    return (
+        ["The heartbeat interval was a tenth of the election timeout, as by default."] if is_implied else []
+    )
 
 
 def in_turns(variants: Sequence[Variant], rounds: int) -> list[Variant]:
@@ -75,23 +153,37 @@ def running(variant: Variant, is_store_only: bool) -> Iterator[Home]:
         home = Home(Path(tempfile.mkdtemp(prefix="bench-", dir=beside)))
     except OSError as error:
         raise ClusterError(f"cannot make a directory for a temporary cluster: {error}") from error
-    flags = [
-        *(f"--{name}={value}" for name, value in variant.items()),
-        *(["--store-only"] if is_store_only else []),
-    ]
+    flags = [*flags_of(variant), *(["--store-only"] if is_store_only else [])]
     try:
-        if why := _balsa(home, "up", f"--delete-after={os.getpid()}", *flags):
+        if why := _balsa(
+            home, "up", f"--delete-after={os.getpid()}", *flags, syncs=variant.get(_FSYNC) != "off"
+        ):
             raise ClusterError(f"the cluster with {' '.join(flags)} does not start: {why}")
+        _delay_members(home, variant)
         yield home
     finally:
         if not _balsa(home, "down", "--delete", "--now") or not home.is_running():
             shutil.rmtree(home.root, ignore_errors=True)
 
 
-def _balsa(home: Home, *words: str) -> str:
+def _delay_members(home: Home, variant: Variant) -> None:
+    for name, kind in _DELAYS.items():
+        if delay_s := _delay_s(variant.get(name, "0")):
+            request: control.Inject = {
+                "op": "inject",
+                "fault": asdict(Fault(kind, delay_s)),
+                "processes": [row["name"] for row in health.store_rows(health.processes(home))],
+                "for_s": MAX_LEASE_S,
+                "holder": os.getpid(),
+            }
+            control.call(home, request)
+
+
+def _balsa(home: Home, *words: str, syncs: bool = True) -> str:
     """Run a command on a temporary cluster to its end, whatever is typed meanwhile, and return its last line if it
     fails. It runs outside the project, whose cluster file it would apply."""
     environment = {name: value for name, value in os.environ.items() if name != NAME_VARIABLE}
+    environment[NO_FSYNC_VARIABLE] = "" if syncs else str(home.root)
     with tempfile.TemporaryFile("w+") as output:
         process = subprocess.Popen(
             [sys.executable, "-c", _BALSA, str(source.ROOT), *words],

@@ -3,6 +3,7 @@ mislead. Pure."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 
 from cluster.bench.result import Impact, Outcome, Result
@@ -23,13 +24,13 @@ def status(outcome: Outcome) -> int:
     """Return the exit status of a run. Errors during an injected fault are expected and do not fail it."""
     if outcome.interrupted:
         return EXIT_INTERRUPTED
-    return EXIT_FAILED if outcome.failures or any(map(_failure, outcome.results)) else EXIT_MEASURED
+    return EXIT_FAILED if outcome.failures or any(map(failure, outcome.results)) else EXIT_MEASURED
 
 
 def of(outcome: Outcome) -> Verdict:
     results = outcome.results
-    failures = [f"{each.title}: {why}." for each in results if (why := _failure(each))] + outcome.failures
-    doubts = [f"{each.title}: {why}." for each in results for why in _doubts(each)]
+    failures = [f"{each.title}: {why}." for each in results if (why := failure(each))] + outcome.failures
+    doubts = _distinct_doubts(results)
     if outcome.was_busy:
         doubts.append(
             f"This machine was busy at the start: a load of {outcome.load_average:.1f} on {outcome.cores} cores."
@@ -51,7 +52,10 @@ def of(outcome: Outcome) -> Verdict:
 
 
 def of_comparison(
-    runs: Mapping[str, Outcome], measured: Outcome | None, regressions: Sequence[str]
+    runs: Mapping[str, Outcome],
+    measured: Outcome | None,
+    regressions: Sequence[str],
+    obstacles: Sequence[str] = (),
 ) -> Verdict:
     """Return the verdict on a comparison of runs, by their names. One of them may just have been `measured`."""
     own = of(measured) if measured else Verdict(GOOD, "Compared", f"{counted(len(runs), 'saved run')}.")
@@ -60,9 +64,10 @@ def of_comparison(
         for name, each in runs.items()
         for why in _unlike(each, next(iter(runs.values())), is_saved=each is not measured)
     ]
-    findings = [*regressions, *own.findings, *doubts]
-    if regressions and own.tone != BAD and not (measured and measured.interrupted):
-        return Verdict(BAD, "Throughput has regressed", own.summary, findings)
+    findings = [*regressions, *obstacles, *own.findings, *doubts]
+    if (regressions or obstacles) and own.tone != BAD and not (measured and measured.interrupted):
+        headline = "Throughput has regressed" if regressions else "A regression cannot be ruled out"
+        return Verdict(BAD, headline, own.summary, findings)
     if doubts and own.tone == GOOD:
         return Verdict(WARNING, f"{own.headline}, but read the figures with care", own.summary, findings)
     return Verdict(own.tone, own.headline, own.summary, findings)
@@ -73,6 +78,8 @@ def _unlike(run: Outcome, first: Outcome, is_saved: bool) -> Iterator[str]:
         yield f"its machine was busy, with a load of {run.load_average:.1f}"
     if is_saved and run.interrupted:
         yield "it was interrupted"
+    if is_saved and any(map(failure, run.results)):
+        yield "some of its measurements failed"
     if run.cores != first.cores:
         yield f"it had {run.cores} cores, and the first run {first.cores}"
     if _kinds_of_faults(run) != _kinds_of_faults(first):
@@ -92,7 +99,8 @@ def is_behind(result: Result) -> bool:
     return result.unsent > max(result.step.clients, BEHIND_SHARE * result.step.rate * result.seconds)
 
 
-def _failure(result: Result) -> str:
+def failure(result: Result) -> str:
+    """Say why a measurement has failed, or return ""."""
     if _stayed_down(result):
         return "nothing succeeded after the fault"
     if result.faults:
@@ -121,7 +129,7 @@ def _stayed_down(result: Result) -> bool:
 
 
 def _what_failed(outcome: Outcome) -> str:
-    failed = [each for each in outcome.results if _failure(each)]
+    failed = [each for each in outcome.results if failure(each)]
     if any(map(_stayed_down, failed)):
         return "The cluster did not recover"
     if failed and all(_missed(each) and not each.failed for each in failed):
@@ -132,10 +140,23 @@ def _what_failed(outcome: Outcome) -> str:
 def _recovery(impacts: list[Impact]) -> tuple[str, str]:
     if any(each.after_per_s is None for each in impacts):
         return WARNING, "The fault lasted too long to see a recovery"
-    if any((each.after_per_s or 0) < RECOVERED_SHARE * (each.before_per_s or 0) for each in impacts):
-        return WARNING, "The cluster answers again, but less than half as fast"
+    if slow := sum((each.after_per_s or 0) < RECOVERED_SHARE * (each.before_per_s or 0) for each in impacts):
+        how_often = f" after {slow} of {len(impacts)} faults" if slow < len(impacts) else ""
+        return WARNING, f"The cluster answers again, but less than half as fast{how_often}"
     pause_s = max(each.pause_s for each in impacts)
     return GOOD, f"The cluster recovered; the longest pause was {duration(pause_s * 1e3)}"
+
+
+def _distinct_doubts(results: Sequence[Result]) -> list[str]:
+    """List the doubts about measurements. Those of repeats that differ only in their figures are said once."""
+    alike: dict[tuple[str, str], list[str]] = {}
+    for each in results:
+        for why in _doubts(each):
+            alike.setdefault((each.title, re.sub(r"\d[\d,.]*", "", why)), []).append(why)
+    return [
+        f"{title}: {first}." + (f" Likewise in {counted(len(others), 'other repeat')}." if others else "")
+        for (title, _), (first, *others) in alike.items()
+    ]
 
 
 def _doubts(result: Result) -> Iterator[str]:
@@ -156,6 +177,8 @@ def _doubts(result: Result) -> Iterator[str]:
         if impact.later_pause_s >= _NOTABLE_PAUSE_S:
             pause = f"{duration(impact.later_pause_s * 1e3)} at {impact.later_pause_from_s:.1f} s"
             yield f"a longer pause, of {pause}, came after the fault had ended, and may have another cause"
+    if result.faults and 0 < result.step.rate <= 1 / _NOTABLE_PAUSE_S:
+        yield f"at this rate, an outage is known only to within {duration(1e3 / result.step.rate)}"
     if result.faults and MISSING in result.errors:
         yield f"{result.errors[MISSING]:,} events had not reached their watchers by the end"
     if result.latency_ms and not result.succeeded and not result.step.phase:
@@ -166,12 +189,12 @@ def _summary(outcome: Outcome) -> str:
     results = outcome.results
     failed = sum(each.failed for each in results)
     count = f"{failed:,} error{'' if failed == 1 else 's'}" if failed else "no errors"
-    if failed and all(each.faults and not _failure(each) for each in results):
+    if failed and all(each.faults and not failure(each) for each in results):
         count += " after the fault began"
     if len(results) != 1:
         return f"{len(results)} measurements, {count}." if results else "Nothing was measured."
     (only,) = results
     latency = "".join(
-        f", {each} {duration(only.latency_ms[each])}" for each in ("p50", "p99") if only.latency_ms
+        f", {each} {duration(ms)}" for each in ("p50", "p99") if (ms := only.supported_ms(each))
     )
     return f"{only.step}: {number(only.per_s)} {only.unit} per second{latency}, {count}."

@@ -195,6 +195,25 @@ def curves(title: str, drawn: Sequence[Curve], is_log: bool) -> Markup:
     return tag("figure", caption, plot, tag("div", *ticks, class_="axis"), class_="curves")
 
 
+def distributions(title: str, drawn: Sequence[tuple[str, str, Sequence[float]]]) -> Markup:
+    """Render the cumulative distribution of each sample, given as its name, its colour and durations in ms."""
+    across, up = Scale([ms for _, _, values in drawn for ms in values]), Scale([100])
+    lines, dots = [], []
+    for name, colour, values in drawn:
+        points = [(ms, across.share(ms), at / len(values)) for at, ms in enumerate(sorted(values), 1)]
+        steps = "".join(f"H{x * _SIZE:.0f}V{(1 - y) * _SIZE:.0f}" for _, x, y in points)
+        lines.append(tag("path", d=f"M{points[0][1] * _SIZE:.0f} {_SIZE}{steps}", class_=f"line {colour}"))
+        for ms, x, y in points:
+            place = f"left:{x:.2%};bottom:{y:.2%}"
+            dots.append(tag("i", class_=f"dot {colour}", style=place, title=f"{name}: {duration(ms)}"))
+    plot = tag("div", *_draw_grid(up, "{:g} %".format), _wrap_in_svg(title, lines), *dots, class_="plot")
+    ticks = (
+        tag("span", duration_tick(each), style=f"left:{across.share(each):.2%}") for each in across.ticks
+    )
+    caption = tag("figcaption", tag("b", title), legend((colour, name) for name, colour, _ in drawn))
+    return tag("figure", caption, plot, tag("div", *ticks, class_="axis"), class_="curves")
+
+
 def _draw_grid(scale: Scale, tick: Callable[[float], str]) -> list[Markup]:
     return [
         tag("div", tag("span", tick(each)), class_="grid", style=f"bottom:{scale.share(each):.2%}")

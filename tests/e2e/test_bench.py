@@ -163,6 +163,14 @@ def test_each_variant_has_a_cluster_of_its_own(tmp_path: Path) -> None:
     assert (process.returncode, left(tmp_path)) == (0, [])
 
 
+def test_a_flag_a_delay_and_no_fsync_go_together_with_a_failover(tmp_path: Path) -> None:
+    varied = "--vary store.election-timeout=300 --vary disk-delay=10ms --vary fsync=off"
+    with vary(tmp_path, f"{varied} --seconds 4 --clients 3 --fault 'kill store leader'") as process:
+        (row,) = json.loads(process.communicate()[0])["comparison"]
+    assert row["p50_ms"] >= 10, "no write can be quicker than its delay"
+    assert (len(row["outages_s"]), left(tmp_path)) == (1, [])
+
+
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
 def test_a_signal_leaves_no_temporary_cluster(tmp_path: Path, number: int) -> None:
     with vary(tmp_path, "--vary stores=1,3 --seconds 60 --rate 10") as process:

@@ -27,6 +27,7 @@ from cluster.bench.loads.pods import PodStart
 from cluster.bench.namespace import CONFLICT, NAMESPACES, NOT_FOUND, Namespace, ask, pages
 from cluster.bench.plan import Step
 from cluster.bench.result import Objective, Result
+from cluster.bench.samples import supports
 
 # The p99 that Kubernetes promises (SIG Scalability's SLOs): of a write, of a namespace's list, of a pod's start.
 WRITE_OBJECTIVE_S, LIST_OBJECTIVE_S, START_OBJECTIVE_S = 1.0, 30.0, 5.0
@@ -253,6 +254,7 @@ class _Measurement:
             succeeded=pods,
             per_s=round(pods / seconds, 2),
             latency_ms=result.percentiles_ms(probes.writes),
+            samples=len(probes.writes),
             failed=errors.total(),
             errors=dict(errors.most_common()),
             unsent=0,
@@ -268,7 +270,9 @@ class _Measurement:
 
 def _objectives(*rows: tuple[str, Histogram, float]) -> list[Objective]:
     return [
-        Objective(name, result.percentiles_ms(latencies)["p99"], limit_s * 1e3)
+        Objective(
+            name, result.percentiles_ms(latencies)["p99"], limit_s * 1e3, not supports(len(latencies), 99)
+        )
         for name, latencies, limit_s in rows
         if latencies
     ]

@@ -17,6 +17,7 @@ from cluster.bench.plan import JSON, Step
 OF_STORE: dict[str, type[store.StoreLoad[Any]]] = {
     "store-put": store.Put,
     "store-range": store.Range,
+    "store-mix": store.Mix,
     "store-txn": store.Txn,
     "store-watch": store.Watch,
     "store-lease": store.Lease,

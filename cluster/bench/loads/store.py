@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import math
+import random
 import secrets
 from base64 import b64encode
+from itertools import accumulate
 from typing import Any, TypeVar
 
 from cluster.bench import etcd, key_space, objects
@@ -13,12 +16,13 @@ from cluster.bench.grpc import GrpcClient
 from cluster.bench.http1 import HttpClient
 from cluster.bench.key_space import KeySpace
 from cluster.bench.loads.watching import Watcher, Watchers
-from cluster.bench.plan import Step
+from cluster.bench.plan import SCAN_KEYS, SERIALIZABLE, ZIPFIAN, Step
 from component_base.encodings.protobuf import fields
 
 REVISION_BYTES = 200  # a store needs this much for a revision beside its value
 LEASE_TTL_S = 60  # the leases of a killed run expire by themselves
 MAX_OPEN_LEASES = 10_000  # this many are remembered; further leases that a failure leaves have to expire
+_ZIPF_EXPONENT = 0.99  # as in YCSB
 _CREATED, _CANCELED, _CANCEL_REASON, _EVENTS = 3, 4, 6, 11  # fields of a WatchResponse
 
 C = TypeVar("C", bound=Client[Any])
@@ -31,6 +35,7 @@ class StoreLoad(Load[C]):
     def __init__(self, space: KeySpace, step: Step) -> None:
         super().__init__()
         self._space, self._step = space, step
+        self._is_serializable = step.consistency == SERIALIZABLE
         self._value = secrets.token_bytes(step.size_bytes)
         self.write_bytes = (step.size_bytes + REVISION_BYTES) * self.writes
         self.fill_bytes = (step.size_bytes + REVISION_BYTES) * step.objects * self.needs_keys
@@ -58,7 +63,33 @@ class Range(GrpcLoad):
     writes, needs_keys = False, True
 
     async def request(self, client: GrpcClient, number: int, began_s: float) -> None:
-        await client.call(etcd.RANGE, etcd.range_(self._key(number)))
+        await client.call(etcd.RANGE, etcd.range_(self._key(number), serializable=self._is_serializable))
+
+
+class Mix(GrpcLoad):
+    """Reads, writes and scans. They are drawn with a fixed seed, so that runs differ only in what they measure."""
+
+    needs_keys = True
+
+    def __init__(self, space: KeySpace, step: Step) -> None:
+        super().__init__(space, step)
+        self._reads, self._writes, scans = map(int, step.mix.split(":"))
+        self._total = self._reads + self._writes + scans
+        self.write_bytes = math.ceil(self.write_bytes * self._writes / self._total)
+        self._random = random.Random(0)  # noqa: S311 - it only shapes the load
+        self._by_popularity = self._random.sample(range(step.objects), step.objects)
+        exponent = _ZIPF_EXPONENT if step.distribution == ZIPFIAN else 0.0
+        self._weights = list(accumulate(rank**-exponent for rank in range(1, step.objects + 1)))
+
+    async def request(self, client: GrpcClient, number: int, began_s: float) -> None:
+        (index,) = self._random.choices(self._by_popularity, cum_weights=self._weights)
+        if (drawn := self._random.randrange(self._total)) < self._writes:
+            await client.call(etcd.PUT, etcd.put(self._key(index), self._value))
+        else:
+            end = b"" if drawn < self._writes + self._reads else self._space.key(index + SCAN_KEYS)
+            await client.call(
+                etcd.RANGE, etcd.range_(self._key(index), end, serializable=self._is_serializable)
+            )
 
 
 class Txn(GrpcLoad):
@@ -148,4 +179,5 @@ class JsonRange(GatewayLoad):
     writes, needs_keys = False, True
 
     async def request(self, client: HttpClient, number: int, began_s: float) -> None:
-        await client.request("POST", "/v3/kv/range", b'{"key":"%b"}' % b64encode(self._key(number)))
+        body = b'{"key":"%b","serializable":true}' if self._is_serializable else b'{"key":"%b"}'
+        await client.request("POST", "/v3/kv/range", body % b64encode(self._key(number)))

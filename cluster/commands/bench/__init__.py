@@ -29,6 +29,8 @@ workloads (without one: {", ".join(plan.TOUR)}, in about 30 s):
 examples:
   balsa bench store-put --clients 1,16,64 --seconds 10 -o json
   balsa bench store-put --vary stores=1,3,5 --clients 1,16,64 --repeat 3 --report raft.html
+  balsa bench store-put --fault 'pause store leader' --repeat 20 --vary store.election-timeout=300,1000
+  balsa bench store-mix --mix 95:5:0,50:45:5 --distribution zipfian --consistency linearizable,serializable
   balsa bench --saved main.json branch.json --max-regression 10%
   balsa bench api-create --fault 'kill store leader' --report bench.html
   balsa bench api-create --kubeconfig kind.yaml --save kind.json; balsa bench api-create --compare kind.json
@@ -54,14 +56,17 @@ def arguments(parser: ArgumentParser) -> None:
     add("--save", metavar="FILE", help="write the results as JSON, for --compare")
     add("--csv", metavar="FILE", help="write the table as CSV")
     add = parser.add_argument_group("comparisons").add_argument
-    text = "measure new clusters with each value of a setting of balsa up, as in stores=1,3,5; repeatable"
+    text = (
+        "measure a new cluster for each value: of a setting of balsa up (stores=1,3,5), a component's flag "
+        "(store.election-timeout=300,1000), disk-delay=0,5ms, network-delay=0,5ms or fsync=on,off; repeatable"
+    )
     add("--vary", action="append", default=[], metavar="SETTING=V,...", help=text)
     text = "measure N times, and show the median and the spread"
     add("--repeat", type=_number(int, 1, _MAX_REPEATS), default=1, metavar="N", help=text)
     text = "show the results beside saved ones; repeatable"
     add("--compare", action="append", default=[], metavar="FILE", help=text)
     add("--saved", nargs="+", default=[], metavar="FILE", help="compare saved results, and measure nothing")
-    text = "fail if a throughput is more than so much below its baseline, beyond the noise"
+    text = "fail if a throughput falls by more than this and that is not noise, or on errors or missing rows"
     add("--max-regression", type=_percent, metavar="PERCENT", help=text)
     add = parser.add_argument_group("another target than your cluster; no variable chooses one").add_argument
     add("--kubeconfig", metavar="FILE", help="measure the Kubernetes of this file")
@@ -75,19 +80,23 @@ def arguments(parser: ArgumentParser) -> None:
 
 def _load_arguments(parser: ArgumentParser) -> None:
     add = parser.add_argument_group(
-        "the load; a list such as 1,16,64 gives a measurement for each"
+        "the load; where a flag takes a list, such as 1,16,64, each value is measured"
     ).add_argument
     counts, rate = _list(_number(int, 1, MAX_CLIENTS)), _number(float, 0.01, MAX_RATE)
     encodings, kinds = _list(_choice(plan.ENCODINGS)), _list(_choice(plan.KINDS))
+    sizes, distributions = _list(_bytes(MAX_SIZE_BYTES)), _list(_choice(plan.DISTRIBUTIONS))
     for flag, parse, metavar, text in (
         ("--clients", counts, "N,...", "connections, each with one request at a time (default: 16 or 1)"),
         ("--seconds", _seconds(0.1), "N", "of each measurement (default: 10; 15 with a fault)"),
         ("--warm-up", _seconds(0), "N", "seconds before it, not counted (default: a fifth, up to 2)"),
-        ("--rate", rate, "N", "send N per second; latency counts from when due"),
+        ("--rate", _list(rate), "N,...", "send N per second; latency counts from when due"),
         ("--encoding", encodings, "E,...", "protobuf (default), json or table"),
         ("--kind", kinds, "K,...", "of the objects: pod (default) or configmap"),
-        ("--size", _bytes(MAX_SIZE_BYTES), "BYTES", "of a value (default: 256) or an object, as 16KiB"),
+        ("--size", sizes, "BYTES,...", "of a value (default: 256) or an object, as 16KiB"),
         ("--objects", _number(int, 1, MAX_OBJECTS), "N", "how many are read, listed or changed"),
+        ("--consistency", _list(_consistency), "C,...", "of reads: linearizable (default) or serializable"),
+        ("--mix", _list(_mix), "R:W:S,...", f"reads, writes and scans of store-mix (default: {plan.MIX})"),
+        ("--distribution", distributions, "D,...", "of the keys of store-mix: uniform (default) or zipfian"),
         ("--pods", _number(int, 1, MAX_OBJECTS), "N", "of cluster-load (default: 3,000)"),
         ("--watchers", counts, "N,...", "of a watch workload, whose clients write (default: 10)"),
         ("--image", str, "IMAGE", "of pod-start (default: Kubernetes' pause image)"),
@@ -128,6 +137,18 @@ def _choice(choices: tuple[str, ...]) -> Callable[[str], str]:
         return text.lower()
 
     return parse
+
+
+def _consistency(text: str) -> str:
+    """Parse a consistency, which etcd's tools also write as l or s."""
+    return {each[0]: each for each in plan.CONSISTENCIES}.get(text) or _choice(plan.CONSISTENCIES)(text)
+
+
+def _mix(text: str) -> str:
+    found = re.fullmatch(r"([0-9]{1,6}):([0-9]{1,6})(?::([0-9]{1,6}))?", text)
+    if not found or not any(weights := [int(each) for each in found.groups("0")]):
+        raise ArgumentTypeError(f"{text!r} is no READS:WRITES:SCANS, such as {plan.MIX}")
+    return ":".join(map(str, weights))
 
 
 def _number(kind: type[int] | type[float], least: float, most: float) -> Callable[[str], float]:

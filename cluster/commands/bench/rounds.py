@@ -8,6 +8,7 @@ import sys
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 
 import uvloop
 
@@ -76,12 +77,13 @@ class Rounds:
         if self._target is not None:
             yield self._target
             return
-        is_store_only = not self._needs_api and set(variant) == {"stores"}
+        is_store_only = not self._needs_api and variants.is_of_store(variant)
+        self._outcome.remarks += variants.remarks(variant)
         cluster = ExitStack()
         with self._progress.during(self._line(variant, "starting a cluster")):
             home = cluster.enter_context(variants.running(variant, is_store_only))
         try:
-            yield targets.in_home(home)
+            yield replace(targets.in_home(home), is_temporary=True)
         finally:
             with self._progress.during(self._line(variant, "deleting the cluster")):
                 cluster.close()

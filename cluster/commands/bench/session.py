@@ -23,6 +23,7 @@ from cluster.bench import (
     comparison,
     comparison_views,
     faults,
+    gate,
     objects,
     places,
     plan,
@@ -77,6 +78,7 @@ def measure(args: Namespace) -> int:
     _allow_connections(max(each.clients + each.watchers for each in settings.steps))
     target = None if args.vary else _target(args)
     outcome = Outcome(
+        balsa_bench=result.format_of(settings.steps),
         command=_command_line(),
         target=target.name if target else "new Balsa clusters",
         began=time.time(),
@@ -112,19 +114,20 @@ def _conclude(args: Namespace, runs: dict[str, Outcome], paths: _Paths, measured
     """Show the comparison of these runs, of which one may just have been measured, and return the exit status."""
     rows = comparison.rows(runs)
     slower = [] if args.max_regression is None else list(comparison.regressions(rows, args.max_regression))
-    decided = verdict.of_comparison(runs, measured, slower)
+    obstacles = [] if args.max_regression is None else list(gate.obstacles(runs, rows))
+    decided = verdict.of_comparison(runs, measured, slower, obstacles)
     out = sys.stderr if args.output in output.FOR_PROGRAMS else sys.stdout
     table = [*comparison_views.table(rows), ""] if rows else []
     _say(out, *table, f"{decided.headline}.", *decided.findings, *(measured.remarks if measured else ()))
     if args.output in output.FOR_PROGRAMS:
         document = msgspec.to_builtins(measured) if measured else {}
-        more = {"comparison": list(map(comparison.document, rows)), "regressions": slower}
+        more = {"comparison": list(map(comparison.document, rows)), "regressions": slower + obstacles}
         output.print_document(document | more, args.output)
     if rows:
         _say(
             out, *paths.write(measured, rows, lambda: comparison_views.page(rows, [*runs.values()], decided))
         )
-    return (verdict.status(measured) if measured else 0) or int(bool(slower))
+    return (verdict.status(measured) if measured else 0) or int(bool(slower or obstacles))
 
 
 def _measure_once(

@@ -12,7 +12,7 @@ from collections import Counter
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
 
-from cluster.bench import etcd, generator, http1, meter
+from cluster.bench import etcd, generator, http1, meter, quotas
 from cluster.bench.connection import Client, Failed
 from cluster.bench.etcd import bytes_field, message_field, number_field
 from cluster.bench.grpc import GrpcClient
@@ -38,6 +38,7 @@ class Servers:
         for module in (session, rounds):
             patch.setattr(module, "uvloop", SimpleNamespace(run=asyncio.run))
         patch.setattr(meter, "_ticks", lambda: (int(time.monotonic() * 100), int(time.monotonic() * 200)))
+        patch.setattr(quotas, "read", lambda _: {})
         patch.setattr(owner, "new_id", lambda: RUN)
         patch.setattr(os, "getloadavg", lambda: (3.0, 0, 0))
         patch.setattr(os, "sched_getaffinity", lambda _: {0, 1})

@@ -21,10 +21,10 @@ def test_the_workloads_of_a_store(sim, servers):
         Target: etcd at http://127.0.0.1:1
 
         WORKLOAD                              CLIENTS  PER SECOND       P50       P99       MAX  ERRORS  LIMITED BY
-        store-put, 250 objects                      2        49.0   30.1 ms   70.0 ms   70.0 ms       0  {UNKNOWN}
-        store-range, 250 objects                    2        50.0   30.1 ms   70.0 ms   70.0 ms       0  {UNKNOWN}
-        store-txn, 250 objects                      2        50.0   30.1 ms   70.0 ms   70.0 ms       0  {UNKNOWN}
-        store-lease                                 2        12.0    150 ms    190 ms    190 ms       0  {UNKNOWN}
+        store-put, 250 objects                      2        49.0   30.1 ms         -   70.0 ms       0  {UNKNOWN}
+        store-range, 250 objects                    2        50.0   30.1 ms         -   70.0 ms       0  {UNKNOWN}
+        store-txn, 250 objects                      2        50.0   30.1 ms         -   70.0 ms       0  {UNKNOWN}
+        store-lease                                 2        12.0    150 ms         -    190 ms       0  {UNKNOWN}
         store-watch, 250 objects, 3 watchers        2         153   30.1 ms   70.0 ms   70.0 ms       0  {UNKNOWN}
 
         Measured without errors.
@@ -95,12 +95,12 @@ def test_the_workloads_of_the_api(sim, own):
         "Target: Balsa with 1 store member\n"
         "\n"
         "WORKLOAD                     CLIENTS  PER SECOND       P50       P99       MAX  ERRORS  LIMITED BY\n"
-        "api-create, json                   2        50.0   30.1 ms   70.0 ms   70.0 ms       0  round trips\n"
-        "api-get, json, 3 objects           2        50.0   30.1 ms   70.0 ms   70.0 ms       0  round trips\n"
-        "api-list, json, 3 objects          2        50.0   30.1 ms   70.0 ms   70.0 ms       0  round trips\n"
+        "api-create, json                   2        50.0   30.1 ms         -   70.0 ms       0  round trips\n"
+        "api-get, json, 3 objects           2        50.0   30.1 ms         -   70.0 ms       0  round trips\n"
+        "api-list, json, 3 objects          2        50.0   30.1 ms         -   70.0 ms       0  round trips\n"
         "  the first list took 70.0 ms\n"
-        "api-patch, json, 3 objects         2        50.0   30.1 ms   70.0 ms   70.0 ms       0  round trips\n"
-        "api-apply, json, 3 objects         2        50.0   30.1 ms   70.0 ms   70.0 ms       0  round trips\n"
+        "api-patch, json, 3 objects         2        50.0   30.1 ms         -   70.0 ms       0  round trips\n"
+        "api-apply, json, 3 objects         2        50.0   30.1 ms         -   70.0 ms       0  round trips\n"
         "api-watch, json, 2 watchers        2        98.0   30.1 ms   70.0 ms   70.0 ms       0  round trips\n"
         "\n"
         "Measured without errors.\n"
@@ -130,7 +130,7 @@ def test_pods_are_waited_for(sim, own):
     own.on_pod = lambda pod: own.later(0.125, pod, spec={"nodeName": "node-1"}, status={})
     assert (
         sim.balsa(f"bench scheduling {SHORT}").splitlines()[3]
-        == "scheduling        2        9.00    156 ms    195 ms    195 ms       0  round trips"
+        == "scheduling        2        9.00    156 ms         -    195 ms       0  round trips"
     )
     own.on_pod = node_agent
     scheduled = {"type": "PodScheduled", "status": "True"}
@@ -144,7 +144,7 @@ def test_pods_are_waited_for(sim, own):
         {"phase": "Running"},
     ]
     assert sim.balsa("bench pod-start --image shop --seconds 2 --warm-up 0").splitlines()[3:5] == [
-        "pod-start        1        1.50    280 ms    319 ms    320 ms       3  round trips",
+        "pod-start        1        1.50    280 ms         -    320 ms       3  round trips",
         "  errors: 1 × Evicted, 1 × ErrImagePull, 1 × Unschedulable",
     ]
     own.on_pod = lambda _: None
@@ -167,6 +167,7 @@ def test_a_fault(sim, own, monkeypatch):
         "store-put        2        37.7   30.1 ms   70.0 ms   70.0 ms      50  -\n"
         "  pause store-1 (the leader) from 1.0 to 2.0 s: longest pause 1.02 s; per second 50.0 "
         "before, 1.00 during, 50.0 after\n"
+        "    latency during it: max 20.0 ms\n"
         "  pause apiserver-1, node-1, store-1 from 4.0 to 4.5 s: longest pause 520 ms; per second "
         "50.0 before, 0 during, 50.0 after\n"
         "  errors: 50 × timeout\n"
@@ -194,7 +195,7 @@ def test_a_fault(sim, own, monkeypatch):
         "30.1 ms",
         "70.0 ms",
         "70.0 ms",
-        "70.0 ms",
+        "-",
         "70.0 ms",
         "pause store-1 (the leader)",
         "1.0 s",
@@ -203,6 +204,8 @@ def test_a_fault(sim, own, monkeypatch):
         "50.0",
         "1.00",
         "50.0",
+        "-",
+        "-",
         "pause apiserver-1, node-1, store-1",
         "4.0 s",
         "4.5 s",
@@ -210,6 +213,8 @@ def test_a_fault(sim, own, monkeypatch):
         "50.0",
         "0",
         "50.0",
+        "-",
+        "-",
         "timeout",
         "50",
     ]
@@ -275,9 +280,9 @@ def test_results_are_saved_and_compared(sim, servers):
         "\n"
         "WORKLOAD           CLIENTS  PER SECOND       P50       P99       MAX  ERRORS  BASELINE/S  "
         " RATIO  P99 RATIO  LIMITED BY\n"
-        "store-put, at 7/s        2        7.00   30.1 ms   70.0 ms   70.0 ms       0        8.00  "
-        "0.88 ×     1.00 ×  --rate\n"
-        "store-put, at 7/s        1        7.00   30.1 ms   70.0 ms   70.0 ms       0           -  "
+        "store-put, at 7/s        2        7.00   30.1 ms         -   70.0 ms       0        8.00  "
+        "0.88 ×          -  --rate\n"
+        "store-put, at 7/s        1        7.00   30.1 ms         -   70.0 ms       0           -  "
         "     -          -  --rate\n"
         "\n"
         "Measured without errors.\n"
@@ -289,16 +294,16 @@ def test_results_are_saved_and_compared(sim, servers):
         "2",
         "7.00",
         "30.1 ms",
-        "70.0 ms",
+        "-",
         "0",
         "8.00",
         "0.88 ×",
-        "1.00 ×",
+        "-",
         '<a href="#step-2">store-put, at 7/s</a>',
         "1",
         "7.00",
         "30.1 ms",
-        "70.0 ms",
+        "-",
         "0",
         "-",
         "-",
@@ -307,7 +312,7 @@ def test_results_are_saved_and_compared(sim, servers):
     assert re.findall("<dt>(.*?)</dt><dd>(.*?)</dd>.*?>(.*?)<", page)[:4] == [
         ("Requests/s", "7.00", "0.88 × baseline"),
         ("Latency p50", "30.1 ms", "baseline 30.1 ms"),
-        ("Latency p99", "70.0 ms", "baseline 70.0 ms"),
+        ("Latency p99", "-", "baseline -"),
         ("Errors", "0", "none"),
     ]
 

@@ -20,7 +20,7 @@ ETCD = "--endpoints 127.0.0.1:1"
 
 
 def save(sim, name, *per_s, clients=16, cores=2, **settings):
-    figures = {"unit": "requests", "seconds": 1.0, "succeeded": 1, "failed": 0, "errors": {}, "unsent": 0}
+    figures = {"unit": "requests", "seconds": 1.0, "succeeded": 100, "failed": 0, "errors": {}, "unsent": 0}
     shares = {"generator_cpu_share": 0.1, "generator_busy_share": 0.1, "limited_by": "round trips"}
     results = [
         Result(
@@ -39,17 +39,17 @@ def save(sim, name, *per_s, clients=16, cores=2, **settings):
 
 
 def test_any_number_of_saved_runs_share_a_table(sim):
-    save(sim, "main", 1000, 900, 1100)
-    save(sim, "alike", 950, 850, 920)
-    save(sim, "slower", 500, 490, 510)
+    save(sim, "main", 1000, 900, 1100, 1000)
+    save(sim, "alike", 950, 850, 920, 920)
+    save(sim, "slower", 500, 490, 510, 500)
     assert sim.balsa("bench --saved main alike slower") == text("""
         store-put
-        RUN     CLIENTS    PER SECOND      P50      P99  ERRORS  RATIO           LIMITED BY
-        main         16  1,000 ± 10 %  1.00 ms  4.00 ms       0                  round trips
-        alike        16    920 ±  5 %  1.09 ms  4.35 ms       0  0.92 × (noise)  round trips
-        slower       16    500 ±  2 %  2.00 ms  8.00 ms       0  0.50 ×          round trips
+        RUN     CLIENTS    PER SECOND      P50      P99  ERRORS  RATIO                    LIMITED BY
+        main         16  1,000 ± 10 %  1.00 ms  4.00 ms       0                           round trips
+        alike        16    920 ±  5 %  1.09 ms  4.35 ms       0  0.92 × (noise, p=0.229)  round trips
+        slower       16    500 ±  2 %  2.00 ms  8.00 ms       0  0.50 × (p=0.029)         round trips
         Figures are medians, and ± is half the range of the repeats.
-        A difference is noise if the ranges of the two rows overlap.
+        A difference is noise unless the Mann-Whitney U test gives p < 0.05.
 
         Compared.
     """)
@@ -60,7 +60,7 @@ def test_any_number_of_saved_runs_share_a_table(sim):
     [
         ((500, 490, 510), "10%", True),
         ((500, 490, 510), "60", False),
-        ((500, 490, 900), "10%", False),
+        ((500, 490, 900), "10%", True),
         ((2000, 2100, 2200), "0", False),
         ((500,), "10%", True),
     ],
@@ -87,7 +87,7 @@ def test_single_measurements_and_unlike_machines_are_doubted(sim):
     save(sim, "a", 1000)
     save(sim, "b", 2000, cores=8)
     assert sim.balsa("bench --saved a b").splitlines()[-4:] == [
-        "Without --repeat, a difference cannot be told from noise.",
+        "Too few repeats to tell a difference from noise; use --repeat 6 or more.",
         "",
         "Compared, but read the figures with care.",
         "b: it had 8 cores, and the first run 2.",
@@ -148,6 +148,12 @@ def test_each_combination_is_measured_and_each_round_begins_with_another():
     [
         ("store=1", "Did you mean stores?"),
         ("stores", "needs values"),
+        ("stor.v=1", "Did you mean store?"),
+        ("store.election-timeot=1", "Did you mean election-timeout?"),
+        ("store.election-timeout=300,1s", "'1s' is no value"),
+        ("store.data-dir=a", "keeps its own files"),
+        ("fsync=no", "neither on nor off"),
+        ("disk-delay=-1ms", "must be between"),
         ("stores=1,,3", "needs values"),
         ("stores=x", "--vary stores: "),
         ("stores=1 stores=3", "names stores twice"),

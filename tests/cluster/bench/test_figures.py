@@ -44,8 +44,8 @@ def test_a_measurement_that_ends_early():
         (0.549, 0.654, 18.93, 0.0, 1.234, 1.234),
     ]
     assert [tuple(msgspec.to_builtins(each).values()) for each in found.faults] == [
-        ("kill a, b", 0.234, 0.346, 0.234, 0.222, 22.78, None, 9.11, 0.0, 0.0),
-        ("pause a", 0.555, 0.654, 0.601, 0.053, 9.11, None, None, 0.0, 0.0),
+        ("kill a, b", 0.234, 0.346, 0.234, 0.222, 22.78, None, 9.11, 0.0, 0.0, {}),
+        ("pause a", 0.555, 0.654, 0.601, 0.053, 9.11, None, None, 0.0, 0.0, {}),
     ]
 
 
@@ -77,7 +77,7 @@ CASES = {
     ),
     "down after the first fault": (
         {"faults": [impact(9, 0), impact(0, 9)]},
-        "The cluster answers again, but less than half as fast.",
+        "The cluster answers again, but less than half as fast after 1 of 2 faults.",
     ),
     "nearly saturated": ({"generator_busy_share": 0.89}, "Measured without errors."),
     "saturated": (

@@ -76,7 +76,7 @@ def test_a_long_run_shows_its_progress_and_ends_at_a_signal(sim, servers, monkey
         Target: etcd at http://127.0.0.1:1
 
         WORKLOAD             CLIENTS  PER SECOND       P50       P99       MAX  ERRORS  LIMITED BY
-        store-put, at 3/s          1        3.02   30.1 ms   70.0 ms   70.0 ms       0  --rate
+        store-put, at 3/s          1        3.02   30.1 ms         -   70.0 ms       0  --rate
 
         The run was interrupted.
         This machine was busy at the start: a load of 3.0 on 2 cores.

@@ -61,17 +61,17 @@ def test_the_four_phases(sim, controllers):
         Target: Balsa with 1 store member
 
         WORKLOAD                        CLIENTS  PER SECOND       P50       P99       MAX  ERRORS  LIMITED BY
-        cluster-load, create, 12 pods         4        5.45   30.1 ms   70.0 ms   70.0 ms       0  round trips
-          12 pods in 2.2 s; p99 of writes 70.0 ms, of lists 70.0 ms
+        cluster-load, create, 12 pods         4        5.45   30.1 ms         -   70.0 ms       0  round trips
+          12 pods in 2.2 s; p99 of writes 70.0 ms (max), of lists 70.0 ms (max)
           192 MiB of memory; 1 s of CPU time: store-1 0, apiserver-1 0, node-1 0
-        cluster-load, rest, 12 pods           4        3.13   30.1 ms   70.0 ms   70.0 ms       0  -
-          5 pods in 1.6 s; p99 of writes 70.0 ms, of lists 70.0 ms, of pod starts 319 ms
+        cluster-load, rest, 12 pods           4        3.13   30.1 ms         -   70.0 ms       0  -
+          5 pods in 1.6 s; p99 of writes 70.0 ms (max), of lists 70.0 ms (max), of pod starts 319 ms (max)
           192 MiB of memory; 1 s of CPU time: store-1 0, apiserver-1 0, node-1 0
-        cluster-load, rollout, 12 pods        4        2.27   30.1 ms   70.0 ms   70.0 ms       0  round trips
-          5 pods in 2.2 s; p99 of writes 70.0 ms, of lists 20.0 ms
+        cluster-load, rollout, 12 pods        4        2.27   30.1 ms         -   70.0 ms       0  round trips
+          5 pods in 2.2 s; p99 of writes 70.0 ms (max), of lists 20.0 ms (max)
           192 MiB of memory; 1 s of CPU time: store-1 0, apiserver-1 0, node-1 0
-        cluster-load, delete, 12 pods         4         120   70.0 ms   70.0 ms   70.0 ms       0  round trips
-          12 pods in 0.1 s; p99 of writes 70.0 ms, of lists 20.0 ms
+        cluster-load, delete, 12 pods         4         120         -         -   70.0 ms       0  round trips
+          12 pods in 0.1 s; p99 of writes 70.0 ms (max), of lists 20.0 ms (max)
           192 MiB of memory; 0 s of CPU time: store-1 0, apiserver-1 0, node-1 0
 
         Kubernetes' objectives were met.
@@ -92,9 +92,14 @@ def test_the_four_phases(sim, controllers):
         5,
         [],
         [
-            {"name": "writes", "p99_ms": 70.0, "limit_ms": 1000.0},
-            {"name": "lists", "p99_ms": 70.0, "limit_ms": 30000.0},
-            {"name": "pod starts", "p99_ms": pytest.approx(319, abs=0.5), "limit_ms": 5000.0},
+            {"name": "writes", "p99_ms": 70.0, "limit_ms": 1000.0, "is_maximum": True},
+            {"name": "lists", "p99_ms": 70.0, "limit_ms": 30000.0, "is_maximum": True},
+            {
+                "name": "pod starts",
+                "p99_ms": pytest.approx(319, abs=0.5),
+                "limit_ms": 5000.0,
+                "is_maximum": True,
+            },
         ],
     )
 

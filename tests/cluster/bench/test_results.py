@@ -73,7 +73,7 @@ def test_a_fault_has_its_throughput_before_during_and_after() -> None:
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_a_saved_run_is_compared_step_by_step(encoding: str) -> None:
-    saved = result.encode(outcome_of("---"))
+    saved = result.encode(outcome_of("-" * 10))
     assert result.FILE_MARK.match(saved)
     baseline = result.decode(saved.decode().encode(encoding), "saved")
     (ours,) = outcome_of("...").results
@@ -112,6 +112,13 @@ def test_a_comparison_names_how_the_runs_differed() -> None:
     assert "the baseline's machine was busy, with a load of 36.0" in findings
 
 
+def test_repeats_share_a_doubt() -> None:
+    outcome = outcome_of(".", unsent=500)
+    outcome.results += outcome_of(".", unsent=1500).results
+    (doubt,) = verdict.of(outcome).findings
+    assert doubt.endswith("Likewise in 1 other repeat.")
+
+
 def test_a_busy_machine_takes_the_green_from_the_banner() -> None:
     outcome = outcome_of("...")
     outcome.load_average = 36
@@ -121,7 +128,7 @@ def test_a_busy_machine_takes_the_green_from_the_banner() -> None:
 def test_several_numbers_of_clients_make_a_curve() -> None:
     def with_clients(*seconds: str) -> Outcome:
         outcome = outcome_of(".")
-        outcome.results = [outcome_of(each).results[0] for each in seconds]
+        outcome.results = [outcome_of(each * 10).results[0] for each in seconds]
         for clients, each in zip((16, 1, 64), outcome.results, strict=False):
             each.step = replace(STEP, clients=clients)
         return outcome

@@ -1,0 +1,70 @@
+"""Says what a sample supports: which percentiles, and whether it differs from another by more than chance. Pure."""
+
+from __future__ import annotations
+
+import math
+from bisect import bisect_left, bisect_right
+from collections import Counter
+from collections.abc import Sequence
+from statistics import NormalDist, median, variance
+
+ALPHA = 0.05  # as in benchstat
+ADVISED_REPEATS = 6  # four on each side can show a difference, and two may be outliers
+_MAX_EXACT_PAIRS = 400  # beyond this product of the two sizes, the rank sum is taken as normally distributed
+_OUTLIER_MADS, _OUTLIER_SHARE = 7, 0.2
+
+
+def supports(count: int, percent: float) -> bool:
+    """Tell whether a sample of this size has a value above the percentile. The maximum needs only one value."""
+    return count > 0 if percent == 100 else round(count * (100 - percent), 6) >= 100
+
+
+def percentile(values: Sequence[float], percent: float) -> float | None:
+    """Return the median or a nearest-rank percentile, or None if there are too few values for it."""
+    if not supports(len(values), percent):
+        return None
+    rank = math.ceil(round(len(values) * percent / 100, 6))
+    return median(values) if percent == 50 else sorted(values)[rank - 1]
+
+
+def p_value(first: Sequence[float], second: Sequence[float]) -> float | None:
+    """Test whether two samples differ, or return None if they are too small to ever show it.
+
+    One stalled round in five would hide any difference, so samples that show none are tested without outliers.
+    """
+    found = mann_whitney(first, second)
+    if found is None or found < ALPHA:
+        return found
+    return mann_whitney(_without_outliers(first), _without_outliers(second))
+
+
+def mann_whitney(first: Sequence[float], second: Sequence[float]) -> float | None:
+    """Return the p-value of the two-sided Mann-Whitney U test, or None if these sizes allow none below `ALPHA`."""
+    pooled, smaller = sorted([*first, *second]), min(first, second, key=len)
+    total, size = len(pooled), len(smaller)
+    if 2 / math.comb(total, size) >= ALPHA:
+        return None
+    # Equal values share their mean rank. Ranks are doubled to stay whole, and centred on zero.
+    rank = {each: bisect_left(pooled, each) + bisect_right(pooled, each) - total for each in pooled}
+    ranks, observed = [rank[each] for each in pooled], abs(sum(rank[each] for each in smaller))
+    if not observed:
+        return 1.0
+    if (pairs := size * (total - size)) > _MAX_EXACT_PAIRS:
+        return 2 * NormalDist(0, math.sqrt(variance(ranks) * pairs / total)).cdf(1 - observed)
+    extreme = sum(ways for each, ways in _sums(ranks, size).items() if abs(each) >= observed)
+    return extreme / math.comb(total, size)
+
+
+def _sums(ranks: Sequence[int], size: int) -> Counter[int]:
+    """Count the ways to choose `size` of the ranks, by their sum."""
+    by_size = [Counter([0]), *(Counter[int]() for _ in range(size))]
+    for rank in ranks:
+        for chosen in reversed(range(size)):
+            by_size[chosen + 1].update({each + rank: ways for each, ways in by_size[chosen].items()})
+    return by_size[size]
+
+
+def _without_outliers(values: Sequence[float]) -> list[float]:
+    middle = median(values)
+    most = max(_OUTLIER_MADS * median(abs(each - middle) for each in values), _OUTLIER_SHARE * middle)
+    return [each for each in values if abs(each - middle) <= most]

@@ -1,0 +1,113 @@
+"""The options for the usual questions about a store: lists, mixes, consistency, variants and quotas."""
+
+import asyncio
+import json
+from argparse import Namespace
+from collections import Counter
+from types import SimpleNamespace
+
+import pytest
+
+from cluster.bench import etcd, limits, loads, meter, plan, quotas, variants
+from cluster.bench.key_space import KeySpace
+from component_base.program import durability
+from store.api import flags
+
+
+def requests(workload, count, **choices):
+    async def call(method, message):
+        sent.append((method, dict(etcd.fields(message))))
+
+    async def send():
+        for number in range(count):
+            await load.request(SimpleNamespace(call=call), number, 0)
+
+    (step,) = plan.steps([workload], plan.Choices(**choices))
+    load, sent = loads.of(step, KeySpace(None, "run")), []
+    asyncio.run(send())
+    return sent
+
+
+@pytest.mark.parametrize(("distribution", "hottest"), [("uniform", 0.01), ("zipfian", 0.19)])
+def test_a_mix_has_its_shares_and_its_hot_keys(distribution, hottest):
+    sent = requests("store-mix", 1000, mix=["6:3:1"], distribution=[distribution], objects=100)
+    kinds = Counter(
+        "write" if method == etcd.PUT else "scan" if each.get(2) else "read" for method, each in sent
+    )
+    assert kinds == pytest.approx({"read": 600, "write": 300, "scan": 100}, abs=40)
+    assert max(Counter(each[1] for _, each in sent).values()) / 1000 == pytest.approx(hottest, abs=0.04)
+
+
+@pytest.mark.parametrize("workload", ["store-range", "store-mix"])
+@pytest.mark.parametrize("consistency", plan.CONSISTENCIES)
+def test_reads_have_the_chosen_consistency(workload, consistency):
+    sent = requests(workload, 50, consistency=[consistency])
+    assert {bool(each.get(7)) for method, each in sent if method == etcd.RANGE} == {
+        consistency == "serializable"
+    }
+
+
+def test_each_size_and_rate_is_measured_and_saved(sim, servers):
+    load = "store-mix --objects 5 --mix 1:1 --consistency s --size 8,1k --rate 5,9 --seconds 1"
+    sim.balsa(f"bench {load} --endpoints 127.0.0.1:1 --save a")
+    saved = json.loads((sim.directory / "a").read_text())
+    steps = [(each["step"]["size_bytes"], each["step"]["rate"]) for each in saved["results"]]
+    assert (saved["balsa_bench"], steps) == (2, [(8, 5), (8, 9), (1024, 5), (1024, 9)])
+
+
+def test_a_file_of_format_2_opens(sim, request):
+    assert "store-mix, 95:5:0, uniform" in sim.balsa(
+        f"bench --saved '{request.path.with_name('saved-2.json')}'"
+    )
+
+
+def test_a_components_flag_is_passed_on():
+    (variant,) = variants.parse(["store.election-timeout=300", "fsync=off", "disk-delay=5ms", "stores=3"])
+    assert variants.is_of_store(variant)
+    assert variants.flags_of(variant) == [
+        "--flag=store=--election-timeout=300",
+        "--stores=3",
+        "--flag=store=--heartbeat-interval=30",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("named", "has_owner", "syncs"), [("own", True, 0), ("own", False, 1), ("other", True, 1)]
+)
+def test_only_a_temporary_cluster_runs_without_fsync(tmp_path, monkeypatch, named, has_owner, syncs):
+    (tmp_path / named).mkdir()
+    if has_owner:
+        (tmp_path / named / "owner").touch()
+    monkeypatch.setattr(durability, "is_on", True)
+    monkeypatch.setenv(durability.NO_FSYNC_VARIABLE, str(tmp_path / named))
+    flags.choose_durability(Namespace(data_dir=tmp_path / "own/store"))
+    before = durability.flushes()
+    durability.sync_directory(tmp_path)
+    assert durability.flushes() - before == syncs
+
+
+@pytest.mark.parametrize(
+    ("controllers", "files"),
+    [
+        ("", {"cpu.max": "50000 100000"}),
+        ("cpu,cpuacct", {"cpu.cfs_quota_us": "50000", "cpu.cfs_period_us": "100000"}),
+    ],
+)
+def test_an_exhausted_quota_of_a_parent_cgroup_is_the_limit(tmp_path, controllers, files):
+    def reading(at_s, throttled):
+        for name, content in (files | {"cpu.stat": f"nr_throttled {throttled}\n"}).items():
+            (group / name).write_text(content)
+        return meter.Reading(at_s, (0, 0), {}, {}, "", quotas.read([7], tmp_path))
+
+    (group := tmp_path / "sys/fs/cgroup" / controllers / "a").mkdir(parents=True)
+    (tmp_path / "proc/7").mkdir(parents=True)
+    (tmp_path / "proc/7/cgroup").write_text(f"0:{controllers}:/a/b\n")
+    found = [limits.limited_by(reading(1, each).since(reading(0, 100)), 0.1) for each in (102, 109)]
+    assert found == [limits.UNKNOWN, "the CPU quota of 0.5 cores"]
+
+
+def test_a_core_that_waits_for_the_disk_is_idle(tmp_path, monkeypatch):
+    (tmp_path / "stat").write_text("cpu0 10 0 10 30 50 0 0 0 5 0\ncpu1 99 0 0 0 0 0 0 0 0 0\n")
+    monkeypatch.setattr(meter, "_STAT", tmp_path / "stat")
+    monkeypatch.setattr("os.sched_getaffinity", lambda _: {0})
+    assert meter._ticks() == (80, 100)
