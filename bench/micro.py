@@ -25,8 +25,8 @@ def medians_s(tests: Iterable[str]) -> dict[str, float]:
         file = Path(directory) / "results.json"
         flags = (f"--benchmark-json={file}", f"--benchmark-max-time={sizes.scaled(_EACH_MS) / 1000}")
         command = [sys.executable, "-m", "pytest", "--quiet", *flags, *tests]
-        done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False)
+        done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
         if done.returncode:
-            raise SystemExit(done.stdout)
+            raise SystemExit(done.stdout + done.stderr)
         measured = json.loads(file.read_text())["benchmarks"]
     return {each["fullname"]: each["stats"]["median"] for each in measured}

@@ -49,6 +49,7 @@ def run() -> dict[str, Any]:
     rows += _cores()
     print("", *table(rows), "", sep="\n")
     print("The store has three members, and syncs every write. The pure cores are timed by pytest-benchmark.")
+    print("No request is sent twice, so those that were under way at a killed member count as errors.")
     print(f"The machine has {os.cpu_count()} cores, and had a load average of {load_average:.1f} before.")
     check(rows)
     return {"scale": sizes.scale(), "load average": load_average, "rows": [each._asdict() for each in rows]}
