@@ -52,6 +52,7 @@ class Faults:
         """Choose the targets of the faults at random. Raises BadPlan if the cluster has none."""
         self._cluster = ask
         processes = strikes.victims(ask.home)
+        self._standing = {each for row in strikes.processes(ask.home).values() for each in row["faults"]}
         self._strikes = [_drawn(each, processes) for each in planned]
         self._landings: list[asyncio.Future[tuple[int, list[str]]]] = []
         self.blows: list[InjectedFault] = []
@@ -101,7 +102,7 @@ class Faults:
         """
         struck = {name for each in self.blows for name in each.struck}
         async for _ in Polls(RECOVERY_TIMEOUT_S, RECOVERY_INTERVAL_S):
-            if not (why := await asyncio.to_thread(steady.unwell, self._cluster, struck)):
+            if not (why := await asyncio.to_thread(steady.unwell, self._cluster, struck, self._standing)):
                 break
         return why
 

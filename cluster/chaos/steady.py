@@ -72,14 +72,14 @@ def failing(records: Sequence[Record], since_s: float) -> str:
     return ""
 
 
-def unwell(ask: ClusterClient, struck: Collection[str]) -> str:
-    """Return why the cluster is not ready for the next fault, or "" if it is. The call blocks. Raises
-    ClusterError.
+def unwell(ask: ClusterClient, struck: Collection[str], standing: Collection[str] = ()) -> str:
+    """Return why the cluster is not ready for the next fault, or "" if it is. The `standing` faults are meant to
+    stay. The call blocks. Raises ClusterError.
     """
     rows = strikes.processes(ask.home)
     for name, row in rows.items():
-        if row["faults"]:
-            return f"{name} has the fault {row['faults'][0]}"
+        if faults := [each for each in row["faults"] if each not in standing]:
+            return f"{name} has the fault {faults[0]}"
         if row["state"] in ("paused", "restarting"):
             return f"{name} is {row['state']}"
         if name in struck and (why := not_back(ask, name, row["component"])):

@@ -59,3 +59,9 @@ def test_idle_time_is_no_outage(successes, outage_s):
 def test_a_harmless_fault_at_a_low_rate_shows_only_the_latency(sim, own):
     output = sim.balsa("bench store-put --rate 1 --seconds 12 --warm-up 0.3 --fault 'clock store'")
     assert "longest pause 70.0 ms" in output
+
+
+def test_a_standing_delay_does_not_hold_up_the_recovery(sim, own):
+    sim.ask("inject", fault={"kind": "slow-disk", "delay_s": 0.01}, processes=["store-1"], for_s=3600)
+    output = sim.balsa("bench store-put --clients 2 --seconds 3 --fault 'pause store'")
+    assert ("had the fault slow-disk" in output, "The cluster recovered" in output) == (True, True)
