@@ -4,6 +4,8 @@ store              the state machine
 messages, errors   its requests, responses and errors
 query, txn         range reads and transactions; `slices` splits long ones into steps
 index, log         the records by key, and the changes by revision
+sorted_keys        the order of the index's keys
+turnover           what a part of the log has created and deleted, for counts in the past
 snapshot           writes and loads the whole state
 content_hash       the hash by which members compare their keys
 compression, cold  save memory by compressing values and moving them to files; `repacking` does so in the background
