@@ -29,10 +29,14 @@ def rewrite(page: str, blocks: Mapping[str, str | None]) -> str:
     return rewritten
 
 
+def text(page: str, name: str) -> str:
+    """Return a block with its markers, or nothing if the page lacks it."""
+    return next((each[0] for each in _BLOCK.finditer(page) if each[1] == name), "")
+
+
 def rows(page: str, name: str) -> dict[str, dict[str, str]]:
     """Read the first table of a block: for the first cell of each row, its other cells by their headings."""
-    text = next((each[0] for each in _BLOCK.finditer(page) if each[1] == name), "")
-    if not (table := re.search(r"(^\|.*\|\n)+", text, re.MULTILINE)):
+    if not (table := re.search(r"(^\|.*\|\n)+", text(page, name), re.MULTILINE)):
         return {}
     header, _, *body = ([cell.strip() for cell in line[1:-1].split("|")] for line in table[0].splitlines())
     return {first: dict(zip(header[1:], cells, strict=True)) for first, *cells in body}

@@ -32,10 +32,11 @@ def figures(page: str) -> str:
 def _comparisons(page: str) -> Iterator[Cells]:
     for subject, blocks, peer in _COMPARISONS:
         if speeds := sorted(_speeds(page, blocks).values()):
+            busy = ", on a busy machine" if tables.BUSY in markers.text(page, blocks[0]) else ""
             yield (
                 f"{subject}, median of {len(speeds)} loads",
                 _with_versions(peer, page, blocks[0]),
-                f"{median_low(speeds):.1f} × as fast ({speeds[0]:.2f} to {speeds[-1]:.1f})",
+                f"{median_low(speeds):.1f} × as fast ({speeds[0]:.2f} to {speeds[-1]:.1f}){busy}",
             )
 
 

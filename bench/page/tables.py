@@ -16,6 +16,8 @@ from bench.page import origins
 
 BASELINE = "9714a298"  # no table uses it, but it was released
 MISSING = "This has not been measured at this commit."
+BUSY = "**Other work kept the machine busy, so these ratios are rough, and the rates low.**"
+_BUSY_LOAD = 3  # the load average per core; the part before may leave about two
 START_ROW = "`balsa up` until three nodes are ready"
 MEMORY_ROW = "Memory of all processes together, idle"
 SECTIONS = {  # of the page, by their first block
@@ -65,7 +67,7 @@ def blocks(saved: Saved) -> dict[str, str]:
         "cores": _cores(drivers.get("cores", {})),
         "others": _phases(others),
         "requests": _requests(requests),
-        "durability": _durability(drivers.get("durability", {})),
+        "durability": _durability(drivers.get("durability", {}), saved["stamp"]["cpus"]),
         "store": _store(drivers.get("store", {})),
         "store-loads": _store(drivers.get("store-loads", {})),
         "faults": _faults(drivers.get("faults", {})),
@@ -156,13 +158,14 @@ def _requests(rows: Sequence[Row]) -> str:
     return table(header, cells) + _remarks(rows)
 
 
-def _durability(figures: Figures) -> str:
+def _durability(figures: Figures, cores: int) -> str:
     if not figures:
         return MISSING
     rows = list(medians.of(figures["rounds"]).values())
+    busy = f"{BUSY}\n" if figures["load averages"][0] > _BUSY_LOAD * cores else ""
     before, *after = (f"{each:.1f}" for each in figures["load averages"])
     return (
-        f"{_requests(rows)}\n\nThe machine's load average was {before} before the first round, and "
+        f"{_requests(rows)}\n\n{busy}The machine's load average was {before} before the first round, and "
         f"{', '.join(after)} after the rounds, which add to it.\n{_steal(rows)}"
     )
 

@@ -134,6 +134,12 @@ def test_the_readme_names_each_peer_and_the_losses() -> None:
     assert text.endswith(' than three members of etcd 3.7 in "puts".')
 
 
+@pytest.mark.parametrize(("load_average", "is_busy"), [(0.2, False), (14, True)])
+def test_both_pages_say_that_the_machine_was_busy(load_average: float, is_busy: bool) -> None:
+    page = measured(EMPTY, "new", durability=DURABILITY | {"load averages": [load_average, 15]})
+    assert ("busy" in page, "busy" in readme.figures(page)) == (is_busy, is_busy)
+
+
 def test_the_figures_of_the_readme_are_those_of_the_page_and_no_others() -> None:
     section = (run.ROOT / "README.md").read_text().partition("## Figures")[2].partition("\n## ")[0]
     figures = readme.figures((run.ROOT / "docs/performance.md").read_text())
