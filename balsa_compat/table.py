@@ -24,8 +24,10 @@ MODULES = {
     "cluster.chaos.disruptions": "cluster.chaos.fault_kind",
     "cluster.chaos.fault": "cluster.faults.kinds",
     "cluster.chaos.flags": "cluster.chaos.settings",
+    "cluster.chaos.history": "balsa_compat.chaos_history",
     "cluster.chaos.leases": "cluster.faults.leases",
     "cluster.chaos.link_cut": "cluster.chaos.catalog.links",
+    "cluster.chaos.load": "balsa_compat.chaos_load",
     "cluster.chaos.markup": "cluster.report.markup",
     "cluster.chaos.slow_cable": "cluster.faults.slow_cable",
     "cluster.client.store_access": "cluster.store_access",
@@ -187,10 +189,10 @@ NAMES = {
         "BY_KIND": "cluster.chaos.catalog:KINDS",
         "Disruption": "cluster.chaos.fault_kind:FaultKind",
     },
-    "cluster.chaos.history": {
-        "History.judge": "cluster.chaos.history:History.verify",
-        "judged": "cluster.chaos.history:verify_history",
-        "Judgement": "cluster.chaos.history:Verification",
+    "balsa_compat.chaos_history": {
+        "History.judge": "balsa_compat.chaos_history:History.verify",
+        "judged": "balsa_compat.chaos_history:verify_history",
+        "Judgement": "balsa_compat.chaos_history:Verification",
     },
     "cluster.chaos.operations": {"Asker": "cluster.chaos.operations:OperationChooser"},
     "cluster.chaos.outcome": {

@@ -10,7 +10,7 @@ from statistics import median
 
 from cluster import outages
 from cluster.chaos import verdicts
-from cluster.chaos.consistency import key_rules, summary, words
+from cluster.chaos.consistency import key_rules, situations, summary, words
 from cluster.chaos.consistency.records import Violation
 from cluster.chaos.consistency.summary import Activity, Checked
 from cluster.chaos.consistency.verify import Findings
@@ -313,11 +313,15 @@ class Outcome:
     not_checked: list[str] = field(default_factory=list)  # what no check of this run could have noticed
     services: list[outages.Availability] = field(default_factory=list)
     failed_api_requests: int = 0  # of the clients whose answers are checked
+    reached: dict[str, int] = field(
+        default_factory=dict
+    )  # how often the store's traffic met each rare situation
 
     def add_findings(self, findings: Findings) -> None:
         """Add what the check of one history, or of the API, has found."""
         self.add_violations(findings.violations)
         self.failed_api_requests += findings.failed_api_requests
+        self.reached = {each: self.reached.get(each, 0) + findings.reached[each] for each in situations.ALL}
         counts = Counter({each.rule: each.count for each in self.checked}) + findings.checked
         self.checked = summary.checked(Findings(self.evidence, counts))
         is_linearizable = all(each.rule != key_rules.RULE for each in self.evidence)

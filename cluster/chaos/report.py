@@ -85,10 +85,12 @@ def page(outcome: Outcome) -> str:
 
 
 def _checked_list(outcome: Outcome) -> Markup:
+    missed = "; ".join(name for name, count in outcome.reached.items() if not count)
     return tag(
         "div",
         *(tag("div", each, class_="" if each.has_held else parts.BAD) for each in outcome.checked),
         *map(parts.note, outcome.account_lines()),
+        *([parts.note(f"The traffic never met these cases: {missed}.")] if missed else []),
     )
 
 

@@ -8,9 +8,8 @@ import sys
 import tempfile
 from pathlib import Path
 
-from cluster.chaos.history import Undecided, Violation
 from tests.chaos import defects, planted_runs
-from tests.chaos.run import Chaos
+from tests.chaos.run import Chaos, Undecided, Violation
 
 
 def main(argv: list[str]) -> int:

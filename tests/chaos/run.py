@@ -1,33 +1,41 @@
 """One run: load, a fault at a time with rest between, members that are lost and removed meanwhile, then
 verification and a report.
 
-The faults, the load and the verification are those of `balsa chaos`. Besides, no client may be left without a word.
+The clients and the rules are those of `balsa chaos`. A search for a linearization gives a second opinion.
 """
 
 from __future__ import annotations
 
 import asyncio
 import errno
-import gc
 import random
 import signal
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from itertools import pairwise
 from pathlib import Path
 
-from cluster.chaos.history import History, Violation
-from cluster.chaos.load import Load
-from store.client import StoreClient
+from cluster import outages
+from cluster.chaos.consistency import records, situations, summary, words
+from cluster.chaos.consistency.compacting import Compaction
+from cluster.chaos.consistency.recording import SETTLE_TIMEOUT_S, Options, Recording
+from cluster.chaos.consistency.verify import Findings, verify
+from tests.chaos import second_opinion
 from tests.chaos.cluster import ChaosCluster, ChaosMember
 from tests.chaos.members import MemberFaults
 
 TICK_S = 0.01
 MIN_FAULTS = 3  # however long they take
 FLAGS = ["--snapshot-count=2000", "--rejoin"]
-HANGING_S = 12.0
-"""An operation has 5 s; whoever hears nothing for so much longer was left hanging."""
+_PAUSE_S, _FULL_OPERATIONS, _SILENT_S = 0.02, 20_000, 3.0
+
+
+class Violation(Exception):
+    """The store has broken a guarantee."""
+
+
+class Undecided(Exception):
+    """A history could not be checked."""
 
 
 @dataclass(slots=True)
@@ -35,7 +43,7 @@ class Episode:
     fault: str
     began: float
     ended: float = 0.0
-    longest_s: float = 0.0  # without any answer to anybody, until shortly after it ended
+    longest_s: float = 0.0  # without a write, until shortly after it ended
 
 
 @dataclass(slots=True)
@@ -44,23 +52,21 @@ class Report:
     seconds: float = 0.0
     operations: int = 0
     unanswered: int = 0
-    changes: int = 0
-    baseline_per_s: float = 0.0  # operations per second between faults
+    findings: Findings = field(default_factory=Findings)
     late_s: float = 0.0  # the load's own loop, at most: so much of what follows is not the store's
     steps: int = 0
-    longest_s: float = 0.0  # until a client was told something
     members: Counter[str] = field(default_factory=Counter)  # what befell some beside the faults
     episodes: list[Episode] = field(default_factory=list)
 
     def text(self) -> str:
         lines = [
             f"seed {self.seed}: {self.operations} operations in {self.seconds:.0f} s, {self.unanswered} without an "
-            f"answer, {self.changes} changes, each seen once and in order by every watcher",
-            f"linearizable ({self.steps} steps of search); {self.baseline_per_s:.0f} operations/s between faults; "
-            f"the load itself was late by {self.late_s:.2f} s at most",
-            f"beside the faults: {', '.join(f'{what} {number}' for what, number in self.members.items())}; the "
-            f"longest operation took {self.longest_s:.2f} s",
-            f"{'fault':<20} {'times':>5} {'longest without an answer (s)':>30} {'median':>8}",
+            f"answer; the load itself was late by {self.late_s:.2f} s at most",
+            *map(str, summary.checked(self.findings)),
+            f"a search of {self.steps} steps agrees that they are linearizable",
+            *(f"{self.findings.reached[each]:>6} times: {each}" for each in situations.ALL),
+            f"beside the faults: {', '.join(f'{what} {number}' for what, number in self.members.items())}",
+            f"{'fault':<20} {'times':>5} {'longest outage of writes (s)':>30} {'median':>8}",
         ]
         by_fault: dict[str, list[float]] = defaultdict(list)
         for episode in self.episodes:
@@ -77,8 +83,8 @@ class Chaos:
         self.rng = random.Random(seed)
         self.report = Report(seed)
         self._members = MemberFaults(self.cluster, random.Random(f"{seed}/members"))
-        self.finished: list[float] = []
-        self._clients: list[StoreClient] = []
+        self._recording: Recording | None = None
+        self._recorded: dict[str, str] = {}  # the URLs of its members
         self._seconds, self._rest_s, self._worker_count = seconds, rest_s, workers
         self._faults: list[Callable[[], Awaitable[str]]] = [
             self.kill,
@@ -97,13 +103,12 @@ class Chaos:
 
     async def run(self) -> Report:
         cluster, loop = self.cluster, asyncio.get_running_loop()
-        supervisor = history = None
+        supervisor = None
         try:
             await cluster.start()
             supervisor = asyncio.create_task(cluster.supervise())
             stop = asyncio.Event()
-            clients = [self._client() for _ in range(self._worker_count)]
-            history = History(clients, Load(b"/chaos/"), self.report.seed, revision=1)
+            await self._record()
             ticking = asyncio.create_task(self._tick(stop))
             losing = asyncio.create_task(self._members.run(stop))
             began = loop.time()
@@ -111,26 +116,25 @@ class Chaos:
             stop.set()
             await asyncio.gather(ticking, losing)
             self.report.seconds = loop.time() - began
-            await self._verify(history)
-            self._measure(began)
+            if silent := set(await self._verify(SETTLE_TIMEOUT_S)) & self._urls().keys():
+                raise Undecided(f"{', '.join(silent)} did not answer at the end")
+            self.report.members = self._members.counts
             return self.report
         finally:
             if supervisor is not None:
                 supervisor.cancel()
-            if history is not None:
-                await history.close()
-            for client in self._clients:
-                await client.close()
+            if self._recording is not None:
+                await self._recording.close()
             await cluster.stop()
-            gc.unfreeze()
 
-    def _client(self) -> StoreClient:
-        """One more client, that prefers another member than the one before. Every second one names its writes."""
-        number = len(self._clients)
-        self._clients.append(
-            self.cluster.client(*self.cluster.urls_from(number), named_writes=number % 2 == 1)
-        )
-        return self._clients[-1]
+    def _urls(self) -> dict[str, str]:
+        return {each.name: url for each, url in zip(self.cluster.members, self.cluster.urls, strict=True)}
+
+    async def _record(self) -> None:
+        self._recorded, seed = self._urls(), f"{self.report.seed}/{len(self.report.episodes)}"
+        options = Options(self._worker_count, _PAUSE_S, Compaction(), lease_holders=6)
+        self._recording = Recording(self._recorded, self.cluster.tls.client_context, seed, options)
+        await self._recording.start()
 
     async def _strike_until(self, end: float) -> None:
         loop = asyncio.get_running_loop()
@@ -144,7 +148,9 @@ class Chaos:
             episode.ended = loop.time()
             self.report.episodes.append(episode)
             await asyncio.sleep(self._rest_s)
-            gc.freeze()  # millions of operations, or to look for cycles among them stops the load for seconds
+            if self._recording.size >= _FULL_OPERATIONS or self._recorded != self._urls():
+                await self._verify(_SILENT_S)
+                await self._record()
 
     async def _tick(self, stop: asyncio.Event) -> None:
         loop = asyncio.get_running_loop()
@@ -230,8 +236,6 @@ class Chaos:
     async def replace(self) -> str:
         async with self.cluster.losing:
             await self.cluster.replace(await self._victim())
-        for turn, client in enumerate(self._clients):
-            client.set_endpoints(self.cluster.urls_from(turn))
         return "replace a member"
 
     async def mixed(self) -> str:
@@ -247,31 +251,30 @@ class Chaos:
 
     # Verification
 
-    async def _verify(self, history: History) -> None:
-        report, result = self.report, await history.verify(self.cluster.urls)
-        report.members = self._members.counts
-        report.longest_s = max(worker.longest_s for worker in history.workers)
-        if report.longest_s > HANGING_S:
-            raise Violation(f"a client heard nothing for {report.longest_s:.1f} s")
-        self.finished = [each.returned for each in result.operations if each.succeeded is not None]
-        report.operations = len(result.operations)
-        report.unanswered = report.operations - len(self.finished)
-        report.changes, report.steps = result.changes, result.steps
+    async def _verify(self, timeout_s: float) -> list[str]:
+        """End the history and check it. Return the members that did not answer."""
+        history, silent = await self._recording.finish(timeout_s, SETTLE_TIMEOUT_S)
+        await self._recording.close()
+        report, self._recording = self.report, None
+        report.findings.add(await asyncio.to_thread(verify, history))
+        for each in report.findings.violations:
+            raise Violation("\n".join([each.text, *words.lines(each)]))
+        verdict = await asyncio.to_thread(second_opinion.check, history)
+        if verdict.unknown or len(silent) == len(self._recorded):
+            raise Undecided("the search gave up" if verdict.unknown else "no member answered")
+        if not verdict.linearizable:
+            raise Violation("\n".join(["the search finds no order around", *map(str, verdict.operations)]))
+        report.steps += verdict.steps
+        self._measure(history.operations)
+        return silent
 
-    def _measure(self, began: float) -> None:
-        finished = sorted(self.finished)
-        episodes = self.report.episodes
-        baseline_s, baseline_operations, at = 0.0, 0, began
-        for number, episode in enumerate(episodes):
-            until = episodes[number + 1].began if number + 1 < len(episodes) else episode.ended + self._rest_s
-            inside = [episode.began, *(each for each in finished if episode.began <= each <= until), until]
-            episode.longest_s = max(b - a for a, b in pairwise(inside))
-        for episode in [*episodes, None]:
-            end = episode.began if episode is not None else began + self.report.seconds
-            settled = at + (1.0 if at > began else 0.0)  # after a fault it takes a moment
-            if end > settled:
-                baseline_s += end - settled
-                baseline_operations += sum(settled <= each < end for each in finished)
-            if episode is not None:
-                at = episode.ended
-        self.report.baseline_per_s = baseline_operations / baseline_s if baseline_s else 0.0
+    def _measure(self, operations: list[records.Operation]) -> None:
+        self.report.operations += len(operations)
+        self.report.unanswered += sum(
+            each.outcome in (records.UNKNOWN, records.NOT_SENT) for each in operations
+        )
+        written = [(each.called, each.returned) for each in operations if each.has_written]
+        found = outages.spans(written, operations[0].called, operations[-1].called)
+        for each in self.report.episodes:
+            outage = outages.longest(found, each.began, each.ended + self._rest_s)
+            each.longest_s = max(each.longest_s, outage.length_s)

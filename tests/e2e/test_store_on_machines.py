@@ -9,9 +9,9 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from balsa_cluster.balsa import COMMAND
+from balsa_compat.chaos_history import History
+from balsa_compat.chaos_load import Load
 from certs import tls
-from cluster.chaos.history import History
-from cluster.chaos.load import Load
 from store.client import StoreClient, StoreError
 from tests.lan import SMALL, Lan
 from tests.waiting import eventually, until

@@ -24,7 +24,7 @@ pure too, and take events from any source:
 
 clients     wire.py (etcd's messages), grpc.py, endpoints.py (gRPC and JSON at one member)
 recording   recording.py runs traffic.py, watching.py, compacting.py and padding.py, which share a recorder.py
-the history records.py; words.py describes its parts, and summary.py what was checked
+the history records.py; words.py describes its parts, summary.py what was checked, and situations.py what was met
 the rules   verify.py applies key_rules.py, watch_rules.py, member_rules.py and time_rules.py, on replay.py
 Kubernetes  kubernetes_rules.py and api_rules.py, which api_clients.py feeds from a real API
 """

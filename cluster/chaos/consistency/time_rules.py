@@ -19,6 +19,7 @@ from cluster.chaos.consistency.replay import Replay
 LEASES, PROGRESS = "leases", "progress"
 _EARLY_SLACK_S = 0.1  # for clocks that run at different rates
 _LATE_SLACK_S = 5.0  # a leader looks for expired leases every 2 s, and tries again after 1 s
+_ROUNDING_S = 1
 _MAX_GAP_S = 1.5  # between two writes of a steady stretch
 _TIMED_OUT_S, _HANGING_S = 6.0, 12.0  # a member gives up on a request between these
 
@@ -46,7 +47,9 @@ def lease_violations(history: History, replay: Replay) -> Iterator[Violation]:
     for lease in filter(None, by_lease):
         yield from _early(by_lease[lease], ends[lease])
         yield from _late(by_lease[lease], stretches)
+        yield from _too_much_left(by_lease[lease])
     yield from _survivors(history)
+    yield from _unexplained_deletions(replay)
 
 
 def ended_leases(history: History) -> int:
@@ -138,6 +141,30 @@ def _late(operations: list[Operation], stretches: list[_Stretch]) -> Iterator[Vi
                 text = f"a lease of {last.ttl_s} s was still there {age_s:.1f} s after its renewal"
                 steady = stretch.moment("the store", from_s, each.called)
                 yield Violation(LEASES, text, [words.of_operation(last), steady, words.of_operation(each)])
+
+
+def _too_much_left(operations: list[Operation]) -> Iterator[Violation]:
+    """Require that a lease has no more than its TTL left, in the term of its grant. A new leader may add to it."""
+    for grant in (each for each in operations if each.kind == r.GRANT and each.outcome == r.OK):
+        for each in operations:
+            if each.outcome == r.OK and each.term == grant.term and each.ttl_s > grant.ttl_s + _ROUNDING_S:
+                text = f"a lease of {grant.ttl_s} s had {each.ttl_s} s left"
+                yield Violation(LEASES, text, [words.of_operation(grant), words.of_operation(each)])
+
+
+def _unexplained_deletions(replay: Replay) -> Iterator[Violation]:
+    """Require that a key which nobody has deleted has gone with its lease, in one revision with its other keys."""
+    ended: dict[int, int] = {}  # by lease
+    for event in replay.expired:
+        key, revision, lease = event.kv.key, event.kv.mod_revision, event.prev.lease if event.prev else 0
+        if not lease or ended.setdefault(lease, revision) != revision:
+            text = (
+                f"{key} went later than other keys of its lease"
+                if lease
+                else f"{key} had no lease, and went unasked"
+            )
+            shown = words.of_response(*replay.sightings[event.kv], [event.kv])
+            yield Violation(LEASES, text, [*replay.origin(event.prev), shown])
 
 
 def _survivors(history: History) -> Iterator[Violation]:

@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import Sequence
 from random import Random
 
+from msgspec.structs import replace
+
 from cluster.chaos.consistency import records as r
 from cluster.chaos.consistency.endpoints import Endpoint
 from cluster.chaos.consistency.recorder import Client, Recorder
@@ -15,7 +17,8 @@ KEYS = tuple(f"k{number}" for number in range(6))
 EVERYTHING = Step(r.GET, "", r.LAST_KEY)
 _MAX_PENDING = 4  # of one client's reads, and of its writes
 _MOVE_ON_S = 0.4  # a client waits so long for an answer before it sends its next request
-_READ_SHARE = 0.45
+_READ_SHARES = (0.3, 0.6)
+_TTLS_S = (2, 2, 3, 3, 4, 5, 8)  # twice the longest is later than any lease may end
 _RECENT_REVISIONS = 40
 _LEASE_POLL_S = 0.25
 _MAX_LEASE_POLLS = 120
@@ -29,6 +32,8 @@ class KeyClient:
         self._recorder, self._name, self._endpoints = recorder, name, endpoints
         self._rng = recorder.random(name)
         self._seen: dict[str, KeyValue] = {}
+        mix = recorder.random("mix")  # the same for all clients of a history; few keys mean many conflicts
+        self._keys, self._read_share = KEYS[: mix.randint(3, len(KEYS))], mix.uniform(*_READ_SHARES)
 
     async def run(self, pause_s: float) -> None:
         """Send requests until cancelled. Writes that hang do not keep it from reading, nor the reverse."""
@@ -36,7 +41,7 @@ class KeyClient:
         pending: dict[bool, list[asyncio.Task[None]]] = {True: [], False: []}
         async with asyncio.TaskGroup() as tasks:
             while True:
-                is_read = rng.random() < _READ_SHARE
+                is_read = rng.random() < self._read_share
                 pending[is_read] = [each for each in pending[is_read] if not each.done()]
                 if len(pending[is_read]) < _MAX_PENDING:
                     client = Client(self._name, rng.choice(self._endpoints), rng.random() < 0.5)
@@ -55,7 +60,7 @@ class KeyClient:
 
     def _draw_read(self, operation: Operation) -> None:
         rng = self._rng
-        key, other = rng.sample(KEYS, 2)
+        key, other = rng.sample(self._keys, 2)
         old = Step(r.GET, "", r.LAST_KEY, revision=draw_revision(self._recorder, rng))
         operation.success = rng.choices(
             [
@@ -71,7 +76,7 @@ class KeyClient:
 
     def _draw_write(self, operation: Operation) -> None:
         rng, put = self._rng, self._recorder.put
-        key, other = rng.sample(KEYS, 2)
+        key, other = rng.sample(self._keys, 2)
         kind = rng.random()
         if kind < 0.35:
             operation.success = (put(key),)
@@ -104,8 +109,8 @@ def draw_revision(recorder: Recorder, rng: Random) -> int:
 
 
 async def hold_leases(recorder: Recorder, name: str) -> None:
-    """Take one short lease after another with a key, renew it a few times, and revoke it or see it expire."""
-    rng = recorder.random(name)
+    """Take one short lease after another with some keys, renew it a few times, and revoke it or see it expire."""
+    rng, keys = recorder.random(name), [f"{name}/{each}" for each in "abc"]
 
     async def ask(kind: str, lease: int = 0, ttl_s: int = 0) -> Operation:
         client = recorder.anywhere(name, rng)
@@ -114,16 +119,32 @@ async def hold_leases(recorder: Recorder, name: str) -> None:
 
     while True:
         await asyncio.sleep(_LEASE_POLL_S)
-        if (granted := await ask(r.GRANT, ttl_s=rng.randint(2, 5))).outcome != r.OK:
+        if (granted := await ask(r.GRANT, ttl_s=rng.choice(_TTLS_S))).outcome != r.OK:
             continue
-        await recorder.run(recorder.anywhere(name, rng), recorder.put(name, granted.lease))
+        for steps in _lease_writes(recorder, keys[: rng.randint(1, len(keys))], granted.lease, rng):
+            await recorder.run(recorder.anywhere(name, rng), *steps)
         for _ in range(rng.choice((0, 1, 2, 4))):
             await asyncio.sleep(granted.ttl_s * rng.uniform(0.3, 0.8))
             await ask(r.RENEW, granted.lease)
-        if rng.random() < 0.2:
+        if rng.random() < 0.3:
             await ask(r.REVOKE, granted.lease)
         for _ in range(_MAX_LEASE_POLLS):
             if (await ask(r.TTL, granted.lease)).outcome == r.NO_LEASE:
                 break
             await asyncio.sleep(_LEASE_POLL_S)
-        await recorder.run(recorder.anywhere(name, rng), Step(r.GET, name))
+        if rng.random() < 0.3:
+            await recorder.run(recorder.anywhere(name, rng), recorder.put(keys[0], granted.lease))
+        await recorder.run(recorder.anywhere(name, rng), Step(r.GET, f"{name}/", f"{name}0"))
+
+
+def _lease_writes(recorder: Recorder, keys: Sequence[str], lease: int, rng: Random) -> list[list[Step]]:
+    """Draw the transactions that give keys to a lease, and then may take the first from it, or write that again."""
+    key, moved = keys[0], recorder.put(keys[0])
+    afterwards = (
+        [],
+        [moved],
+        [replace(moved, lease=0)],
+        [replace(moved, lease=lease)],
+        [Step(r.DELETE, key), moved],
+    )
+    return [[recorder.put(each, lease) for each in keys], *([each] for each in rng.choice(afterwards))]

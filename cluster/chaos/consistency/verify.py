@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import dataclass, field
 
-from cluster.chaos.consistency import key_rules, member_rules, time_rules, watch_rules
+from cluster.chaos.consistency import key_rules, member_rules, situations, time_rules, watch_rules
 from cluster.chaos.consistency import records as r
 from cluster.chaos.consistency.records import History, Violation
 from cluster.chaos.consistency.replay import Replay
@@ -18,11 +18,13 @@ class Findings:
     violations: list[Violation] = field(default_factory=list)
     checked: Counter[str] = field(default_factory=Counter)
     failed_api_requests: int = 0
+    reached: Counter[str] = field(default_factory=Counter)  # by situation
 
     def add(self, other: Findings) -> None:
         broken = {each.rule for each in self.violations}
         self.violations += [each for each in other.violations if each.rule not in broken]
         self.checked += other.checked
+        self.reached += other.reached
 
 
 def verify(history: History) -> Findings:
@@ -30,6 +32,7 @@ def verify(history: History) -> Findings:
     leases, so those count as not checked.
     """
     replay, findings = Replay(history), Findings()
+    findings.reached = situations.count(history, replay)
     answered = [each for each in history.operations if each.outcome not in (r.UNKNOWN, r.NOT_SENT)]
     rules = {
         key_rules.RULE: (key_rules.violations(history, replay), len(key_rules.checked(history))),

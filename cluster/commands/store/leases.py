@@ -116,7 +116,7 @@ async def _use_in_turn(store: StoreClient, args: Namespace, own: KeyValue) -> in
             args.command, ETCD_LOCK_KEY=os.fsdecode(own.key), ETCD_LOCK_REV=str(found.revision)
         )
     show(args, answer(found.revision, kvs=[own], count=1), pairs(own))
-    return await asyncio.Future[None]()
+    return await asyncio.Future[int]()  # until it is cancelled
 
 
 async def _until_gone(store: StoreClient, own: KeyValue) -> None:

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from cluster.chaos.history import History, Undecided, Violation
-from cluster.chaos.load import Load, Worker
+from balsa_compat.chaos_history import History, Undecided, Violation
+from balsa_compat.chaos_load import Load, Worker
 from store.client import StoreClient
 from store.client.errors import OutcomeUnknown, StoreError
 from tests.cluster.simulated.store import WatchedStore

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from balsa_compat.chaos_history import Violation, verify_history
 from cluster.chaos import report
-from cluster.chaos.history import Violation, verify_history
 from cluster.chaos.linearizability import Do, Operation
 from cluster.chaos.outcome import UNREADABLE, InjectedFault, Mark, Outcome, Record, Round
 

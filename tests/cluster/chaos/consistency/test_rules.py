@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from cluster.chaos.consistency import records as r
 from cluster.chaos.consistency.records import Compare, Event, History, KeyValue, Response, Step
 from cluster.chaos.consistency.verify import verify
+from tests.chaos import second_opinion
 from tests.cluster.chaos.consistency.made_up import MadeUp
 
 NOT = "its history is not linearizable: "
@@ -258,3 +259,34 @@ def test_an_export_of_format_1_is_read_and_written_alike():
         [],
         ["linearizability"],
     )
+
+
+@pytest.mark.parametrize(
+    ("lease", "text"),
+    [(0, "b had no lease, and went unasked"), (7, "b went later than other keys of its lease")],
+)
+def test_a_key_goes_only_with_its_lease(lease, text):
+    made = MadeUp()
+    made.put("a", "b", lease=7)
+    made.put("b", lease=lease)
+    made.vanish("a")
+    made.vanish("b")
+    made.watch(2, made.events)
+    assert made.verdict() == [text]
+    assert verify(made.history).reached == ({} if lease else {"a key is freed from its lease": 1})
+
+
+@pytest.mark.parametrize(("left_s", "term", "is_wrong"), [(4, 1, False), (5, 1, True), (5, 2, False)])
+def test_a_doubled_ttl_shows_at_once(left_s, term, is_wrong):
+    made = MadeUp()
+    made.add(r.GRANT, lease=7, ttl_s=3)
+    made.add(r.TTL, lease=7, ttl_s=left_s, term=term)
+    assert made.verdict() == (["a lease of 3 s had 5 s left"] if is_wrong else [])
+
+
+@pytest.mark.parametrize("is_stale", [False, True])
+def test_the_search_gives_a_second_opinion(is_stale):
+    made = MadeUp()
+    made.put("k1")
+    made.get("k1", **({"results": ((),)} if is_stale else {}))
+    assert second_opinion.check(made.history).linearizable != is_stale
