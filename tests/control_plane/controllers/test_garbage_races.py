@@ -191,6 +191,24 @@ async def test_a_finalizer_is_removed_once(finalizers: list[str]) -> None:
         assert (await loop.step("uid-web"), loop.writes) == (None, [])
 
 
+async def test_a_finalizer_that_is_removed_meanwhile_does_not_come_back(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def read_and_change(*given: object) -> Object:
+        found = await read(*given)
+        loop.edit(JOBS, metadata={"finalizers": ["orphan", "a.io/stays"]})
+        return found
+
+    read = GarbageCollector._live
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        loop.add(JOBS, job(**{**DELETING, "finalizers": ["orphan", "a.io/stays", "a.io/goes"]}))
+        monkeypatch.setattr(GarbageCollector, "_live", read_and_change)
+        await loop.step("uid-web")
+        assert loop.writes == ["PATCH jobs web"]
+        assert "a.io/goes" not in meta.finalizers(loop.one(JOBS))
+
+
 # ---- a deletion that meets a change
 
 

@@ -422,3 +422,8 @@ def test_what_a_pod_needs_of_a_skip(
     skips = Skips().with_jump(NOW - 1, skipped_s)
     assert pod_waits.busy_since_s(found, skips, NOW) == (None if since_s is None else NOW + since_s)
     assert [math.floor(each - NOW) for each in pod_waits.deadlines(found, skips)] == deadlines_s
+
+
+def test_a_request_ends_when_it_expires() -> None:
+    skips = Skips(((5, 20),), Request(60), expires_s=10)
+    assert [skips.left_s(each) for each in (9.9, 10, 11)] == [40, 0, 0]
