@@ -141,7 +141,7 @@ test-peers: .venv/.dev ## compare Balsa with the real programs, such as kube-api
 test-machines: .venv/.dev ## try the table of hosts and a user's first hour, in Debian machines (ARGS=ubuntu)
 	@$(BIN)/python -m tests.machines $(ARGS)
 
-sim: .venv/.dev ## simulate stores with faults, from seeds (ARGS="--minutes 30", "--seed N --trace")
+sim: .venv/.dev ## simulate stores with faults, from seeds (ARGS="--minutes 30", "--seed N --trace", --exhaustive)
 	@$(BIN)/python -m tests.sim.store $(ARGS)
 
 sim-cluster: .venv/.dev ## simulate a whole cluster under faults, for 100 seeds (ARGS="--seed N --trace")

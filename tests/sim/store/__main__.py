@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import logging
 import os
 import sys
 import time
@@ -13,12 +14,15 @@ from multiprocessing import get_context
 from multiprocessing.pool import AsyncResult
 
 from tests.sim.store import mutations
+from tests.sim.store.exhaustive.search import Search
+from tests.sim.store.exhaustive.starts import STARTS
 from tests.sim.store.scenarios import SCENARIOS
 from tests.sim.store.simulation import Report
 
 SEEDS_PER_TASK = 10
 SHOWN_EVERY = 500
 MUTATION_SEEDS = 1000
+MAX_STATES = 200_000
 
 
 def main(argv: list[str]) -> int:
@@ -40,7 +44,20 @@ def main(argv: list[str]) -> int:
         default="client",
         help="raft: without the API server's client; hop: only that",
     )
+    parser.add_argument(
+        "--exhaustive",
+        nargs="*",
+        metavar="START",
+        help="try every order of events from all starts (or these)",
+    )
+    parser.add_argument(
+        "--states", type=int, default=MAX_STATES, help="with --exhaustive: the most of one start"
+    )
     args = parser.parse_args(argv)
+    if unknown := set(args.exhaustive or ()) - STARTS.keys():
+        parser.error(f"{min(unknown)} is none of: {', '.join(STARTS)}")
+    if args.exhaustive is not None:
+        return _search(args.exhaustive or list(STARTS), args.states, args.mutate)
     if args.mutations is not None:
         return _hunt(args.mutations, args.seeds, args.jobs)
     if args.seed is not None:
@@ -50,6 +67,25 @@ def main(argv: list[str]) -> int:
     if args.minutes is not None:
         seeds = count(args.first)
     return _many(seeds, args.minutes, args.jobs, args.mutate, args.scenario)
+
+
+def _search(names: list[str], max_states: int, mutate: str) -> int:
+    logging.disable()
+    for name in names:
+        began, start = time.process_time(), STARTS[name]
+        print(f"{name}: {len(start.voters)} voters; any deliveries, and at most: {start.bounds}", flush=True)
+        with mutations.applied(mutate):
+            found = Search(start).run(max_states)
+        reach = "every order" if found.is_complete else f"every order of up to {found.depth} events"
+        print(f"  {found.states:,} states, {reach}, {time.process_time() - began:.0f} s of CPU time")
+        if found.violation:
+            steps = (f"  {number:2}. {each}" for number, each in enumerate(found.trace, 1))
+            print(f"  after: {start.script or 'nothing'}", *steps, f"  {found.violation}", sep="\n")
+            return 1
+    print(
+        "No violation within these bounds. That is no proof: docs/maintainers/raft-safety.md has what lies beyond."
+    )
+    return 0
 
 
 def _one(seed: int, trace: bool, raising: bool, mutate: str, scenario: str) -> int:

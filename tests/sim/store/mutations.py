@@ -8,7 +8,9 @@ the product knows of it.
 
 from __future__ import annotations
 
+import inspect
 import math
+import textwrap
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
@@ -28,7 +30,7 @@ from store.client.errors import OutcomeUnknown, SessionExpired
 from store.client.fence import Fence
 from store.client.session import Session
 from store.lease.table import LeaseTable
-from store.raft import adapter, applier, safety, watermark
+from store.raft import adapter, applier, pending_changes, safety, watermark
 from store.raft.adapter import Core
 from store.raft.applier import Applier
 from store.raft.codec import LATEST_VERSION
@@ -40,6 +42,7 @@ from store.raft.proposals import Proposals
 from store.raft.read_index import Reads, Rounds
 from store.raft.record import Kind, Record, pack_batch, pack_header
 from store.raft.replica import Replica
+from store.raft.replication import Replication
 from store.raft.requests import Requests
 from store.raft.snapshot import SnapshotStore
 from store.raft.wal import Wal
@@ -48,6 +51,29 @@ from store.watch.hub import WatchHub
 TABLE: dict[str, list[tuple[Any, str, Callable[[Any], Any]]]] = {}
 """Name → where, attribute, and what makes the defective one of the right one; several, where defences overlap."""
 
+CONDITIONS = {
+    "vouch-to-a-learner": (Replication, "vouch", " or peer not in self._electorate.voters", ""),
+    "own-round-of-a-learner": (Requests, "_is_own_round", " and peer in electorate.voters", ""),
+    "own-round-before-noop": (Requests, "_is_own_round", " and core.commit >= core.noop_index", ""),
+    "heartbeat-unmatched": (Core, "is_heartbeat", " == self.log.entries[-1][1:]", ""),
+    "any-change-is-certain": (pending_changes, "last_certain", "followed = False", "followed = True"),
+    "removed-votes-for-any": (
+        Candidacy,
+        "_log_end_of",
+        "is_only_one_left and end[1] >= self._core.applied",
+        "self._electorate.is_removed",
+    ),
+    "vote-below-floor": (Candidacy, "on_request_vote", "(term, index) < self._core.log.wal.floor", "False"),
+    "stands-below-floor": (Candidacy, "_may_stand", " and not self._core.log.has_lost_entries", ""),
+    "match-rises-by-rejection": (
+        Core,
+        "_receive_acknowledgement",
+        "min(self.match(peer), first - 1)",
+        "first - 1",
+    ),
+}
+"""Conditions that make a departure from Raft safe, each with what replaces it. `exhaustive` finds these."""
+
 
 @contextmanager
 def applied(name: str) -> Iterator[None]:
@@ -55,9 +81,20 @@ def applied(name: str) -> Iterator[None]:
         yield
         return
     with ExitStack() as stack:
-        for where, attribute, make in TABLE[name]:
+        for where, attribute, make in TABLE.get(name) or [_rewritten(*CONDITIONS[name])]:
             stack.enter_context(patch.object(where, attribute, make(where.__dict__[attribute])))
         yield
+
+
+def _rewritten(where: Any, attribute: str, right: str, wrong: str) -> tuple[Any, str, Callable[[Any], Any]]:
+    def make(original: Any) -> Any:
+        function = getattr(original, "fget", original)
+        source, made = textwrap.dedent(inspect.getsource(function)), {}
+        assert right in source, f"{attribute} has changed, so its defect has to be planted anew"
+        exec(source.replace(right, wrong, 1), function.__globals__, made)
+        return made[attribute]
+
+    return where, attribute, make
 
 
 def scenario(name: str) -> str:

@@ -100,13 +100,20 @@ class SimulatedMember:
             replica.apply_ahead()
             replica.sync()
         replica.complete()
-        if replica.installer.received is not None:
-            replica.installer.received[0].finish()
-            deque(replica.installer.load(), maxlen=0)
-            replica.install_received()
-            self._clean_up()
+        self.install_received()
         if replica.snapshot_due:
             self.take_snapshot()
+
+    def install_received(self) -> bool:
+        """Install the leader's snapshot if it has arrived, and tell whether it had."""
+        installer = self.replica.installer
+        if installer.received is None:
+            return False
+        installer.received[0].finish()
+        deque(installer.load(), maxlen=0)
+        self.replica.install_received()
+        self._clean_up()
+        return True
 
     def take_snapshot(self) -> None:
         self.write_snapshot()

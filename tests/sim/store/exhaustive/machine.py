@@ -1,0 +1,296 @@
+"""A real replica on the simulated disk, as an automaton whose states are numbered.
+
+A replica cannot be copied, but it is deterministic. So a state is the inputs that first led to it, and each
+transition is computed once, by a replay. States are compared by reflection: a new field counts unless it is ignored
+here. The clock stands still, and timeouts are inputs.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections import deque
+from dataclasses import replace
+from functools import cache
+from pathlib import Path
+from types import FunctionType, SimpleNamespace
+from typing import NamedTuple
+
+from store.raft import Join, Limits
+from store.raft.codec import LENGTH, decode, encode
+from store.raft.interface import Member
+from store.raft.membership import Change, Membership, Operation
+from tests.sim.store.disk import PowerLoss, SimDisk
+from tests.store.raft.simulated import TOKEN, SimulatedMember, ident, url
+
+RECONNECT = b""  # in place of a message: the sender has restarted
+QUEUED = (
+    -1
+)  # as a mode: the message waits for the turn of the next input. A positive mode is the sync that fails.
+_MAX_TURNS = 20
+_LIMITS = Limits(append_bytes=1, burst_turns=10**6)  # each entry travels alone, and nothing is held back
+_IGNORED = {
+    "settings": "_config _limits _storage _handlers _SyncObj__conf _SyncObj__properies _SyncObj__serializer",
+    "reports": "_events changes appended_bytes _plain_bytes restores indexes counts _SyncObj__leaderCommitIndex",
+    "timing": "_pace _writes _reads _elections _asked_term _stood_at _leader_gone _SyncObj__onReadyCalled",
+    "files, for which `state` has what a restart finds": "wal _snapshots _disk _file",
+    "not driven": "greeter",
+}
+_IGNORED_NAMES = frozenset(" ".join(_IGNORED.values()).split())
+_PLAIN = (int, str, bytes, type(None))
+
+
+class Input(NamedTuple):
+    kind: str
+    peer: str = ""
+    message: bytes = b""
+    mode: int = 0
+
+
+class View(NamedTuple):
+    """What the rules see of a member. `log` has index, term and data of each entry after `base`."""
+
+    term: int
+    is_leader: bool
+    base: int
+    log: tuple[tuple[int, int, bytes], ...]
+    commit: int
+    commands: tuple[bytes, ...]  # that were applied
+
+
+class Transition(NamedTuple):
+    state: int
+    sent: tuple[tuple[str, bytes], ...]
+    # Of a write, its command and its place among all; of a read, its number and how many commands it saw.
+    answers: tuple[tuple[bytes | int, int], ...]
+    syncs: int
+    reads: int  # that this member has been asked for so far
+    error: str = ""
+
+
+class Automaton:
+    def __init__(self, name: str, voters: str, names: str) -> None:
+        self._arguments = name, voters, names
+        self.views: list[View] = []
+        self._paths: list[tuple[Input, ...]] = []
+        self._numbers: dict[bytes, int] = {}
+        self.next = cache(self._compute)
+        self._number(_Driven(*self._arguments), ())
+
+    def _compute(self, state: int, given: Input) -> Transition:
+        member, path = _Driven(*self._arguments), (*self._paths[state], given)
+        try:
+            for each in path:
+                member.take(each)
+        except Exception as error:
+            return Transition(state, (), (), 0, 0, f"{type(error).__name__}: {error}")
+        number = self._number(member, path)
+        return Transition(number, tuple(member.sent), tuple(member.answers), member.syncs, member.reads)
+
+    def _number(self, member: _Driven, path: tuple[Input, ...]) -> int:
+        number = self._numbers.setdefault(member.state(), len(self._paths))
+        if number == len(self._paths):
+            self._paths.append(path)
+            self.views.append(member.view())
+        return number
+
+
+class _Driven:
+    """A member with what it has sent and answered at its last input. It is the cluster of its `SimulatedMember`."""
+
+    now = 1000.0
+
+    def __init__(self, name: str, voters: str, names: str) -> None:
+        self.name, self.names, self.name_of = (
+            name,
+            sorted({*voters, name}),
+            {_id(each): each for each in names},
+        )
+        self.settings = {"limits": _LIMITS, "catch_up_entries": 0, "join": _join(name, voters)}
+        self.rng = SimpleNamespace(getrandbits=lambda _: _data_id(name) + 2 * self._boots)
+        # A loss of power drops all that was not synced.
+        self._disk = SimDisk(SimpleNamespace(random=float, choice=lambda versions: versions[-1]))
+        self._boots = self.reads = self._writes = self.syncs = self._mode = 0
+        self.sent, self.answers, self._pre_votes = [], [], []
+        self._boot()
+
+    def take(self, given: Input) -> None:
+        self.sent, self.answers, self.syncs, self._mode, self._is_for_reads = [], [], 0, given.mode, False
+        is_idle = not self._replica.has_more
+        getattr(self, f"_{given.kind.replace('-', '_')}")(given)
+        if given.mode == QUEUED:
+            return
+        try:
+            if not (is_idle and self._is_for_reads and self._replica.serve_reads()):
+                self._turns()
+        except PowerLoss:
+            self._crash(given)
+
+    def send(self, _: str, target: str, message: dict) -> bool:
+        if message["type"] == "pre_vote":
+            self._pre_votes.append((target, message))
+        else:
+            self.sent.append((target, encode(message)[LENGTH.size :]))
+        return True
+
+    def state(self) -> bytes:
+        wal = self._replica.core.log.wal
+        found = [self._boots, self.reads, self._writes, wal.synced_commit, wal.floor]
+        _flatten(self._replica, found, {id(self)})
+        return hashlib.blake2b(repr(found).encode(), digest_size=16).digest()
+
+    def view(self) -> View:
+        core = self._replica.core
+        log = tuple((index, term, data) for data, index, term in core.log.entries[1:])
+        commands = tuple(self._member.machine.commands)
+        return View(core.term, core.is_leader, core.log.base_index, log, core.commit, commands)
+
+    # Inputs
+
+    def _deliver(self, given: Input) -> None:
+        if given.message == RECONNECT:
+            self._replica.on_disconnected(_id(given.peer))
+            self._replica.on_connected(_id(given.peer))
+        else:
+            self._replica.on_message(_id(given.peer), decode(given.message))
+
+    def _timeout(self, _: Input) -> None:
+        if self._replica.core.is_leader:
+            self._replica.step_down()
+        else:
+            self._replica._elections.ask_at = self.now
+
+    def _heartbeat(self, _: Input) -> None:
+        self._replica.core.broadcast_due |= self._replica.core.is_leader
+        self._replica.requests.reads._asked_at = 0.0  # a read asks again
+
+    def _write(self, _: Input) -> None:
+        self._writes += 1
+        command = f"<{self.name}{self._writes}>".encode()
+
+        def done(place: int, error: Exception | None) -> None:
+            self.answers += [] if error else [(command, place)]
+
+        self._replica.requests.proposals.submit(command, self.now + 1, done)
+
+    def _read(self, _: Input) -> None:
+        number = self.reads = self.reads + 1
+
+        def done(_: int, error: Exception | None) -> None:
+            self.answers += [] if error else [(number, len(self._member.machine.commands))]
+
+        self._replica.requests.reads.submit(self.now + 1, done)
+        self._wake_for_reads()
+
+    def _add(self, given: Input) -> None:
+        self._member.change(Change(Operation.ADD, _unstarted(given.peer)))
+
+    def _publish(self, given: Input) -> None:
+        started = replace(_unstarted(given.peer), name=given.peer, data_id=_data_id(given.peer))
+        self._member.change(Change(Operation.PUBLISH, started))
+
+    def _remove(self, given: Input) -> None:
+        self._member.change(Change(Operation.REMOVE, _unstarted(given.peer)))
+
+    def _snapshot(self, _: Input) -> None:
+        if self._replica.core.applied > self._replica.core.log.base_index:
+            self._member.take_snapshot()
+
+    def _crash(self, _: Input) -> None:
+        self._disk.power_lost()
+        self._restart()
+
+    def _lose_tail(self, _: Input) -> None:
+        directory = Path("/", self.name, "member", "wal")
+        segment = directory / self._disk.list(directory)[-1]
+        self._disk.truncate(segment, self._disk._content(segment).writes[-1])
+        self._restart()
+
+    # Turns
+
+    def _restart(self) -> None:
+        self._boots, self._mode = self._boots + 1, 0
+        self.sent += [(each, RECONNECT) for each in self.name_of.values() if each != self.name]
+        self._boot()
+
+    def _boot(self) -> None:
+        self._member = SimulatedMember(self, self.name, self._disk)
+        self._replica = self._member.replica
+        self._replica._wake_for_reads = self._wake_for_reads
+        self._replica._candidacy._timeout_s = (
+            0.0  # no vote is refused for a live leader; that would be a loss
+        )
+        self._turns()
+
+    def _wake_for_reads(self) -> None:
+        self._is_for_reads = True
+
+    def _turns(self) -> None:
+        replica = self._replica
+        for _ in range(_MAX_TURNS):
+            replica.step()
+            if replica.must_sync:
+                replica.apply_ahead()
+                self.syncs += 1
+                if self.syncs == self._mode:
+                    raise PowerLoss
+                replica.sync()
+            replica.complete()
+            has_installed = self._member.install_received()
+            self._connect_and_grant()
+            if not (replica.has_more or has_installed):
+                replica._elections.leader_heard()  # the next election waits for a timeout
+                return
+        raise AssertionError("it does not come to rest")
+
+    def _connect_and_grant(self) -> None:
+        """Connect new members, and grant each pre-vote, on which no safety may rest."""
+        for peer in sorted(self._replica.core.peers):
+            if not self._replica.is_connected(peer):
+                self._replica.on_connected(peer)
+        while self._pre_votes:
+            peer, asked = self._pre_votes.pop()
+            self._replica.on_message(_id(peer), asked | {"type": "pre_vote_reply", "granted": True})
+
+
+def _flatten(value: object, found: list, seen: set[int]) -> None:
+    """Append all plain values that can be reached from one. Times are floats, and are left out."""
+    if isinstance(value, set | frozenset):
+        found.append(sorted(map(int, value)))
+        return
+    if isinstance(value, dict):
+        parts = [part for key in sorted(value) for part in (key, value[key])]
+    elif isinstance(value, list | tuple | deque):
+        parts = value
+    elif isinstance(value, FunctionType):
+        parts = [
+            each.cell_contents for each in value.__closure__ or () if isinstance(each.cell_contents, _PLAIN)
+        ]
+    elif type(value).__module__.startswith(("store.", "tests.")) and id(value) not in seen:
+        seen.add(id(value))
+        names = getattr(value, "__dict__", None) or getattr(value, "__slots__", ())
+        parts = [getattr(value, each) for each in names if each not in _IGNORED_NAMES]
+    else:
+        return
+    found.append(len(parts))
+    for each in parts:
+        if isinstance(each, _PLAIN):
+            found.append(each)
+        else:
+            _flatten(each, found, seen)
+
+
+_id = cache(ident)
+
+
+def _data_id(name: str) -> int:
+    return 1000 * ord(name) + 1
+
+
+def _unstarted(name: str) -> Member:
+    return Member(_id(name), "", tuple(url(name)), ())
+
+
+@cache
+def _join(name: str, voters: str) -> Join | None:
+    first = Membership.initial({each: url(each) for each in voters}, TOKEN)
+    return None if name in voters else Join(first.cluster_id, [*first.members.values(), _unstarted(name)])

@@ -1,0 +1,88 @@
+"""The states from which the search starts.
+
+An event is KIND, KIND:MEMBERS where it may happen only there, or KIND:MEMBERS:WHOM for a change of members. A
+script also has A>B, which delivers one message; `settle`, which delivers all (among some members); and `drop`.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+
+class Start(NamedTuple):
+    voters: str
+    script: str
+    bounds: str  # each of these events happens at most once
+    finds: str = ""  # the defects of `mutations` that the search must find from here
+    joiners: str = ""  # members that can be added
+
+
+_LED = "timeout:A settle"
+_B_WINS = "timeout:B B>C C>B"
+_JOINED = f"{_LED} add:A:D settle"
+
+# Each of these is a few events away from where one condition matters.
+NARROW = {
+    "first-election": Start("ABC", "", "timeout:A timeout:B crash:C", "vote-forgotten-at-restart"),
+    "follower-writes": Start("ABC", _LED, "write:B read:A lose", "read-ignores-what-is-vouched-for"),
+    "leader-crashes": Start("ABC", f"{_LED} write:B", "crash:A timeout:C", "vouched-before-the-sync"),
+    "five-voters": Start("ABCDE", f"{_LED} write:B B>A", "timeout:C", "vouched-among-five"),
+    "new-leader": Start(
+        "ABC",
+        f"{_LED} write:A A>B B>A drop {_B_WINS}",
+        "read:BC",
+        "read-before-the-term-began own-round-before-noop",
+    ),
+    "deposed-leader": Start(
+        "ABC",
+        f"{_JOINED} timeout:B settle:BC write:B settle:BC drop",
+        "read:AD write:D heartbeat:B",
+        "own-round-of-a-learner vouch-to-a-learner",
+        "D",
+    ),
+    "diverged-log": Start(
+        "ABC",
+        f"{_LED} write:A timeout:B settle:BC drop",
+        "heartbeat:B heartbeat:B write:B duplicate",
+        "heartbeat-unmatched",
+    ),
+    "rejection": Start(
+        "ABC", f"{_LED} write:A {_B_WINS} write:B drop", "heartbeat:B timeout:A", "match-rises-by-rejection"
+    ),
+    "figure-8": Start(
+        "ABC",
+        f"{_LED} write:A drop timeout:C C>B B>C C>A drop timeout:A A>B B>A A>C",
+        "timeout:C lose",
+        "commit-of-an-earlier-term",
+    ),
+    "lost-tail": Start(
+        "ABC", f"{_LED} write:A A>B B>A drop lose-tail:B", "timeout:BC", "vote-below-floor stands-below-floor"
+    ),
+    "snapshot": Start(
+        "ABC", f"{_LED} write:A settle:AB snapshot:A drop heartbeat:A", "write:A crash:C duplicate:C"
+    ),
+    "two-to-one": Start("AB", _LED, "remove:A:A write:A timeout:B crash"),
+    "three-to-two": Start("ABC", _LED, "remove:A:C timeout:B", "removed-votes-for-any"),
+    "uncommitted-change": Start(
+        "ABC", f"{_LED} remove:A:C drop timeout:A", "timeout:A timeout:B", "any-change-is-certain"
+    ),
+    "four-to-two": Start(
+        "ABCD",
+        f"{_LED} remove:A:C remove:A:D drop timeout:A",
+        "timeout:A timeout:B",
+        "overlapping-member-changes",
+    ),
+}
+# In these, any member may do anything.
+WIDE = {
+    "steady": Start("ABC", _LED, "write read timeout crash"),
+    "unreliable-network": Start("ABC", _LED, "write read lose duplicate bunch heartbeat"),
+    "elections": Start("ABC", f"{_LED} write:B", "timeout timeout timeout lose"),
+    "snapshot-and-election": NARROW["snapshot"]._replace(bounds="write timeout crash snapshot duplicate"),
+    "lost-tail-and-more": NARROW["lost-tail"]._replace(bounds="write read timeout timeout", finds=""),
+    "two-to-three": Start("AB", f"{_JOINED} publish:A:D", "write read timeout crash", joiners="D"),
+    "three-to-four": Start("ABC", f"{_JOINED} publish:A:D", "write read timeout", joiners="D"),
+    "four-to-three-to-two": Start("ABCD", f"{_LED} remove:A:D", "remove:AB:C write:B timeout"),
+    "leader-leaves": Start("ABC", f"{_LED} remove:A:A", "write read timeout crash"),
+}
+STARTS = NARROW | WIDE
