@@ -196,17 +196,16 @@ async def test_a_finalizer_that_is_removed_meanwhile_does_not_come_back(
 ) -> None:
     async def read_and_change(*given: object) -> Object:
         found = await read(*given)
-        loop.edit(JOBS, metadata={"finalizers": ["orphan", "a.io/stays"]})
+        loop.edit(JOBS, metadata={"finalizers": ["foregroundDeletion", "a.io/stays"]})
         return found
 
     read = GarbageCollector._live
     async with Stepper(GarbageCollector) as loop:
         await watching(loop)
-        loop.add(JOBS, job(**{**DELETING, "finalizers": ["orphan", "a.io/stays", "a.io/goes"]}))
+        loop.add(JOBS, job(**{**DELETING, "finalizers": ["foregroundDeletion", "a.io/stays", "a.io/goes"]}))
         monkeypatch.setattr(GarbageCollector, "_live", read_and_change)
-        await loop.step("uid-web")
-        assert loop.writes == ["PATCH jobs web"]
-        assert "a.io/goes" not in meta.finalizers(loop.one(JOBS))
+        assert await loop.step("uid-web") == "Conflict"
+        assert meta.finalizers(loop.one(JOBS)) == ["foregroundDeletion", "a.io/stays"]
 
 
 # ---- a deletion that meets a change
