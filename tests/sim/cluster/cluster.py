@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
 from component_base.program.process import FatalError, Lifecycle
-from node.runtime.interface import SandboxConfig
 from store.raft import RaftNode
 from tests.sim.cluster import nodes, programs
 from tests.sim.cluster.disk import Disk
@@ -34,8 +32,7 @@ class Cluster:
         self.snapshot_entries = 150
         self.disks = {name: Disk(loop.rng) for name in programs.MEMBERS}
         self.members: dict[str, RaftNode] = {}
-        self.runtimes = {name: nodes.Runtime(name, self._container_started) for name in programs.NODES}
-        self.on_container_start: Callable[[str, SandboxConfig], None] = lambda *_: None
+        self.runtimes = {name: nodes.Runtime(name, journal.note) for name in programs.NODES}
         self._lifecycles: dict[str, Lifecycle] = {}
         self._away_s: dict[str, float] = {}  # for how long a process that was told to stop stays away
         self._releasers: dict[str, Process] = {}  # the helper that gives back a dead candidate's Lease
@@ -121,10 +118,6 @@ class Cluster:
         )
         self.members[config.name] = RaftNode(config, *args, **{**parts, "disk": self.disks[config.name]})
         return self.members[config.name]
-
-    def _container_started(self, node: str, pod: SandboxConfig) -> None:
-        self.journal.note(f"{pod.namespace}/{pod.name} runs on {node}")
-        self.on_container_start(node, pod)
 
 
 def report_unless_dead(loop: asyncio.AbstractEventLoop, context: dict) -> None:

@@ -11,7 +11,7 @@ from contextlib import closing
 from functools import cache, partial
 from pathlib import Path
 
-from tests.sim.cluster import defects, runner
+from tests.sim.cluster import defects, runner, situations
 from tests.sim.cluster.runner import Result, Run
 from tests.sim.cluster.simulation import Simulation, WholeCluster
 from tests.sim.cluster.store_alone import StoreAlone
@@ -111,7 +111,7 @@ def _run_seeds(simulation: Simulation, args: argparse.Namespace) -> bool:
     results = []
     for result in runner.results(simulation, _runs(simulation, args, args.plant), args.jobs):
         results.append(result)
-        _, violation, revisions, virtual_s = result.outcome
+        _, violation, revisions, virtual_s, _ = result.outcome
         cost = f"{revisions} revisions in {virtual_s:.0f} s, {result.cpu_s:.1f} s of CPU time"
         print(f"{_title(result)}: {cost}: {violation or 'ok'}", flush=True)
         if violation and not (args.no_shrink or args.trace):
@@ -122,7 +122,23 @@ def _run_seeds(simulation: Simulation, args: argparse.Namespace) -> bool:
     )
     print(f"{len(results)} seeds, {len(failed)} failed {failed or ''}".rstrip())
     print(f"CPU time of a seed: {sum(costs) / len(costs):.1f} s on average, {max(costs):.1f} s at most")
-    return (not args.twice or _are_repeated(results, args)) and not failed
+    has_reach = _report_reach(simulation, results)
+    return (not args.twice or _are_repeated(results, args)) and has_reach and not failed
+
+
+def _report_reach(simulation: Simulation, results: list[Result]) -> bool:
+    """Print in how many seeds each rare situation has occurred, and tell whether that is enough."""
+    seeds = {name: sum(name in each.outcome.reached for each in results) for name in simulation.situations}
+    if len(results) > 1:
+        print(
+            "seeds  situation",
+            *(f"{seeds[name]:5}  {name}" for name in sorted(seeds, key=seeds.get)),
+            sep="\n",
+        )
+    if len(results) < situations.SEEDS or all(seeds.values()):
+        return True
+    print("NEVER REACHED:", "; ".join(name for name, count in seeds.items() if not count))
+    return False
 
 
 def _title(result: Result) -> str:

@@ -16,12 +16,19 @@ from control_plane.apiserver.storage.objects import Objects
 from control_plane.apiserver.subresources import eviction
 from control_plane.apiserver.watch_cache.feed import Feed
 from control_plane.apiserver.watch_cache.freshness import Freshness
+from control_plane.apiserver.watch_cache.replay import Replay
 from control_plane.client.fence import FencedTransport
+from control_plane.client.informer import Informer
 from control_plane.client.leader_election import LeaderElector
+from control_plane.controllers.deployment import rolling
+from control_plane.controllers.expectations import Expectations
 from control_plane.controllers.garbage_collector.loop import GarbageCollector
 from control_plane.controllers.job import counting
 from control_plane.controllers.pod_control import PodControl
+from control_plane.controllers.statefulset import plan as stateful_plan
 from control_plane.controllers.volumes.protection import ClaimProtectionController
+from control_plane.scheduler.cache import Cache
+from node.agent import pod_state
 from node.agent.manager import PodManager
 from store.raft.read_index import Reads
 from tests.chaos import defects as of_store
@@ -48,6 +55,18 @@ OF_CLUSTER = {
         'Compare.mod_revision(key, "=", expected)',
         'Compare.mod_revision(key, ">" if expected else "=", 0)',
     ),
+    "replay-ends-early": Defect(Replay._collect, "mod_revision > until", "mod_revision >= until"),
+    # Caches.
+    "relist-keeps-deleted": Defect(Informer._replace, "for key in gone", "for key in ()"),
+    "assumed-pods-take-no-room": Defect(Cache.assume, "self._index_pod(pod)", "return"),
+    "own-writes-are-not-awaited": Defect(Expectations.satisfied, "expected is None", "True"),
+    # Guarantees of single components.
+    "rollout-surges-too-far": Defect(rolling.new_replicas, "limit.maximum -", "limit.maximum + 1 -"),
+    "stateful-set-has-no-order": Defect(stateful_plan._bring_up, "is_ordered(stateful_set)", "False"),
+    "owner-does-not-wait": Defect(
+        GarbageCollector._finish_foreground, "not self.graph.is_blocked(node)", "True"
+    ),
+    "failed-init-is-passed": Defect(pod_state._init, " and status.exit_code == 0", ""),
     # Leader election.
     "old-leader-writes": Defect(FencedTransport.request, "not self._may_write()", "False"),
     "lease-is-taken-early": Defect(

@@ -39,7 +39,7 @@ def replace_clocks_and_entropy() -> None:
     )
     gc.disable()  # a collection would run the `finally` blocks of killed processes
     gc.collect = lambda *_: 0
-    reseed(0)
+    reseed(-1)  # a seed that repeated the entropy of the boot would repeat its UIDs
 
 
 def reseed(seed: int) -> None:

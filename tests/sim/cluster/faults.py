@@ -9,16 +9,20 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
+import orjson
+
 from control_plane.api import meta
 from control_plane.client import gvr
+from control_plane.client.errors import ConnectionFailed
 from control_plane.client.transport import HttpTransport
 from store.client.errors import StoreError
 from store.raft.interface import Role
-from tests.sim.cluster import disk, programs
+from tests.sim.cluster import disk, insight, programs
 from tests.sim.cluster.cluster import Cluster
+from tests.sim.cluster.facts import Write
 from tests.sim.cluster.history import History
 from tests.sim.cluster.plan import SLOW_STORE, Step
-from tests.sim.cluster.process import USER, Process, now
+from tests.sim.cluster.process import USER, now
 from tests.sim.cluster.programs import APISERVERS, MEMBERS
 
 _DELAYS_S = (0.05, 0.3, 1.0, 2.5)
@@ -40,15 +44,17 @@ class _Fuse:
 class Faults:
     def __init__(self, cluster: Cluster, history: History) -> None:
         self.compacted = 0  # the highest revision to which the store may have been compacted
-        self.on_write_of_candidate: Callable[[Process, str], None] = lambda *_: None
+        self.on_write_of_candidate: Callable[[Write], None] = lambda _: None
+        self.on_unknown_outcome: Callable[[Write], None] = lambda _: None
         self._cluster, self._history, self._links = cluster, history, cluster.loop.network.links
         self._fuses: dict[str, _Fuse] = {}
+        self._losses: dict[str, float] = {}  # the share of the writes of a process that fail
         self._intercept_writes()
 
     async def inject(self, step: Step, rng: random.Random) -> None:
         """Begin a fault, and return when it is over."""
         if step.kind == "compact":
-            await self._compact(rng)
+            await self._compact(rng.choice((0, 5, 50)))
         elif step.kind == SLOW_STORE:
             await self._slow_store(step.length_s, rng)
         else:
@@ -119,14 +125,34 @@ class Faults:
         await asyncio.sleep(length_s)
 
     def _intercept_writes(self) -> None:
-        request = HttpTransport.request
+        reliable = HttpTransport.request
+
+        async def request(transport, method, target, headers, body, timeout_s):
+            if now.process.name not in programs.CANDIDATES:
+                return await unreliable(transport, method, target, headers, body, timeout_s)
+            author = headers["User-Agent"].rpartition("/")[2]
+            content = orjson.loads(body) if body and method in ("POST", "DELETE") else {}
+            write, answer = Write(author, method, target.partition("?")[0], content), None
+            insight.tell(self.on_write_of_candidate, write)
+            try:
+                answer = await unreliable(transport, method, target, headers, body, timeout_s)
+                return answer
+            finally:
+                if answer is None or answer.status >= 429:
+                    self.on_unknown_outcome(write)
+
+        async def unreliable(transport, *args):
+            share, rng = self._losses.get(now.process.name, 0), self._cluster.loop.rng
+            if not share or rng.random() >= share:
+                return await reliable(transport, *args)
+            if rng.random() < 0.5:
+                await reliable(transport, *args)
+            raise ConnectionFailed("the connection was lost")
 
         async def intercepted(transport, method, target, *args):
             sender = now.process
             if method == "GET" or target.startswith(_LEASES):
-                return await request(transport, method, target, *args)
-            if sender.name in programs.CANDIDATES:
-                self.on_write_of_candidate(sender, f"{method} {target}")
+                return await reliable(transport, method, target, *args)
             if (fuse := self._fuses.get(sender.name)) is None or fuse.writes:
                 if fuse is not None:
                     fuse.writes -= 1
@@ -154,6 +180,22 @@ class Faults:
         self._cluster.loop.network.stall(self._cluster.processes[name], length_s, rng)
         await asyncio.sleep(length_s)
 
+    async def _lose_writes(self, name: str, length_s: float, rng: random.Random) -> None:
+        """Make some writes of a process fail, half of them after they were applied."""
+        self._losses[name] = rng.choice((0.2, 0.5))
+        await asyncio.sleep(length_s)
+        self._losses.pop(name, None)
+
+    async def _fall_behind(self, name: str, length_s: float, _rng: random.Random) -> None:
+        """Let a process miss changes for good, so that its watches have to resume or to list again."""
+        sources = MEMBERS if name in APISERVERS else APISERVERS
+        holding = asyncio.ensure_future(self._hold_back([(each, name) for each in sources], length_s))
+        await asyncio.sleep(0.9 * length_s)
+        if name in APISERVERS:
+            await self._compact(0)
+        self._cluster.loop.network.reset(self._cluster.processes[name])
+        await holding
+
     async def _hold_back(self, pairs: list[tuple[str, str]], length_s: float) -> None:
         for link in (self._links[pair] for pair in pairs):
             link.cut_until_s = max(link.cut_until_s, now.time_s + length_s)
@@ -179,8 +221,8 @@ class Faults:
             return rng.choice((everybody, everybody, [rng.choice(APISERVERS[:2])]))
         return rng.choice((everybody, MEMBERS, MEMBERS, [rng.choice(MEMBERS)]))
 
-    async def _compact(self, rng: random.Random) -> None:
-        revision = max(1, self._history.revision - rng.choice((0, 5, 50)))
+    async def _compact(self, kept: int) -> None:
+        revision = max(1, self._history.revision - kept)
         self.compacted = max(self.compacted, revision)
         async with programs.store_client(self._cluster.member_names) as client:
             with suppress(StoreError):

@@ -7,11 +7,12 @@ member or after a restart, has to agree with the first.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
 import orjson
 
+from control_plane.api import meta
 from control_plane.api.meta import Object
 from control_plane.apiserver.storage import keys
 from control_plane.client.gvr import GVR
@@ -24,6 +25,38 @@ class Change(NamedTuple):
     revision: int
     old: Object | None
     new: Object | None
+
+
+class Selection(NamedTuple):
+    """The scope of a list or a watch. Its selectors may have `=`, `!=`, and the presence or absence of a label."""
+
+    namespace: str = ""
+    labels: str = ""
+    fields: str = ""
+
+    def has(self, obj: Object | None) -> bool:
+        if obj is None or self.namespace not in ("", obj["metadata"].get("namespace")):
+            return False
+        return _matches(self.labels, meta.labels(obj).get) and _matches(
+            self.fields, lambda path: meta.nested(obj, *path.split("."), default="")
+        )
+
+
+def _matches(selector: str, value_of: Callable[[str], str | None]) -> bool:
+    for term in selector.split(",") if selector else ():
+        key, equals, value = term.partition("=")
+        found = value_of(key.strip("!"))
+        if (found == value if equals else found is not None) == ("!" in key):
+            return False
+    return True
+
+
+def version(obj: Object) -> int:
+    return int(meta.resource_version_of(obj) or 0)
+
+
+def versions(objects: Iterable[Object]) -> dict[str, int]:
+    return {meta.key_of(each): version(each) for each in objects}
 
 
 class History:
@@ -54,6 +87,19 @@ class History:
 
     def get(self, kind: GVR, name: str, namespace: str = "") -> Object | None:
         return self._objects[_collection(kind)].get(f"{namespace}/{name}" if namespace else name)
+
+    def at(self, kind: GVR, revision: int, selection: Selection) -> list[Object]:
+        """List the selected objects as they were at a revision."""
+        found = self.in_collection(_collection(kind), revision)
+        return list(filter(selection.has, found)) if any(selection) else found
+
+    def in_collection(self, collection: bytes, revision: int) -> list[Object]:
+        objects = dict(self._objects[collection])
+        for change in reversed(self._changes[collection]):
+            if change.revision <= revision:
+                break
+            objects[meta.key_of(change.new or change.old)] = change.old
+        return list(filter(None, objects.values()))
 
     def everything(self) -> list[Object]:
         return [each for collection in self._objects.values() for each in collection.values()]

@@ -1,4 +1,4 @@
-"""What must hold at every revision, at every start of a container, and at every write of a leader."""
+"""What is given out only once: leadership, a pod's node, volumes, devices, and the addresses of Services."""
 
 from __future__ import annotations
 
@@ -10,21 +10,10 @@ from control_plane.api import meta
 from control_plane.api.meta import Object
 from control_plane.client import gvr
 from node.runtime.interface import SandboxConfig
-from tests.sim.cluster import workloads
 from tests.sim.cluster.cluster import CLOCK_DRIFT
 from tests.sim.cluster.history import Change, History
-from tests.sim.cluster.nodes import CPUS, Runtime
+from tests.sim.cluster.nodes import Runtime
 from tests.sim.cluster.process import Process, elapsed_s
-
-_PODS_OF_A_NODE = CPUS * 1000 // workloads.POD_MILLICORES
-
-
-def phase(pod: Object | None) -> str:
-    return meta.nested(pod or {}, "status", "phase", default="")
-
-
-def is_terminal(pod: Object | None) -> bool:
-    return phase(pod) in ("Succeeded", "Failed")
 
 
 class Invariants:
@@ -33,17 +22,11 @@ class Invariants:
     ) -> None:
         self._history, self._runtimes, self._violate = history, runtimes, violate
         self._rules = KubernetesRules()
-        self._nodes: dict[str, str] = {}  # by the UID of a pod
-        self._ran_once: set[str] = set()  # the pods of Jobs, which must not be restarted
-        self._succeeded: Counter[str] = Counter()  # pods, by the UID of their owner
         self._checks = {
-            "Pod": self._check_pod,
-            "Job": self._check_job,
             "PersistentVolumeClaim": self._check_claim,
             "PersistentVolume": self._check_volume,
             "ResourceClaim": self._check_devices,
-            "ConfigMap": self._check_dependent,
-            "Secret": self._check_dependent,
+            "Service": self._check_services,
         }
 
     def changed(self, kind: str, change: Change) -> None:
@@ -51,18 +34,6 @@ class Invariants:
             check(change.old, change.new)
         if kind in ("Pod", "Lease"):
             self._apply_shared_rules(kind, change)
-
-    def container_started(self, node: str, pod: SandboxConfig) -> None:
-        if self._nodes.get(pod.uid) != node:
-            self._violate("a pod runs where it is bound", f"{pod.name} was started on {node}")
-        if sum((each.namespace, each.name) == (pod.namespace, pod.name) for each in self._running()) > 1:
-            self._violate("one pod of a name runs at a time", f"{pod.name} was started again on {node}")
-        if len(self._runtimes[node].running_pods()) > _PODS_OF_A_NODE:
-            self._violate("a node runs no more than it has room for", f"{pod.name} was started on {node}")
-        if pod.uid in self._ran_once:
-            self._violate("a Job's pod runs once", f"{pod.name} was started again")
-        if pod.name.startswith("job-"):
-            self._ran_once.add(pod.uid)
 
     def write_is_sent(self, sender: Process, request: str) -> None:
         """Check the sender of a write that needs leadership. The write may arrive later, as in Kubernetes."""
@@ -88,40 +59,6 @@ class Invariants:
     def _running(self) -> list[SandboxConfig]:
         return [pod for runtime in self._runtimes.values() for pod in runtime.running_pods()]
 
-    def _check_pod(self, old: Object | None, new: Object | None) -> None:
-        uid, name = meta.uid_of(new or old), meta.name_of(new or old)
-        if (new is None or is_terminal(new)) and any(each.uid == uid for each in self._running()):
-            self._violate("a pod ends after its containers", f"{name} still runs")
-        if new is None:
-            return
-        node = new["spec"].get("nodeName", "")
-        if node and uid not in self._nodes:
-            self._nodes[uid] = node
-            self._check_room(name, node)
-        if is_terminal(old) and phase(new) != phase(old):
-            self._violate("a pod that has ended stays so", f"{name} went from {phase(old)} to {phase(new)}")
-        if phase(new) == "Succeeded" != phase(old):
-            self._succeeded[(meta.controller_of(new) or {}).get("uid", "")] += 1
-        if old is None and name.startswith("stateful-set-"):
-            claims = [
-                meta.nested(each, "persistentVolumeClaim", "claimName") for each in new["spec"]["volumes"]
-            ]
-            if f"data-{name}" not in claims or new["spec"].get("hostname") != name:
-                self._violate("a StatefulSet's pod has its identity", f"{name} has the claims {claims}")
-
-    def _check_room(self, name: str, node: str) -> None:
-        there = (each for each in self._history.list(gvr.PODS) if each["spec"].get("nodeName") == node)
-        if (count := sum(not is_terminal(each) for each in there)) > _PODS_OF_A_NODE:
-            self._violate("a node is given no more than it has room for", f"{name} is pod {count} of {node}")
-
-    def _check_job(self, old: Object | None, new: Object | None) -> None:
-        if old is None or new is None:
-            return
-        before, counted = (meta.nested(each, "status", "succeeded", default=0) for each in (old, new))
-        if not before <= counted <= (truly := self._succeeded[meta.uid_of(new)]):
-            what = f"{meta.name_of(new)} went from {before} to {counted} successes, and there were {truly}"
-            self._violate("a Job counts each pod once", what)
-
     def _check_claim(self, old: Object | None, new: Object | None) -> None:
         name = meta.name_of(new or old)
         if new is None:
@@ -132,12 +69,17 @@ class Invariants:
         claims = self._history.list(gvr.PERSISTENT_VOLUME_CLAIMS)
         if before not in (None, volume):
             self._violate("a volume is bound once", f"{name} went from {before} to {volume}")
+        if (found := self._history.get(gvr.PERSISTENT_VOLUMES, volume or "")) and not holds(found, new):
+            self._violate("a volume satisfies its claim", f"{name} has {volume}")
         if volume and sum(each["spec"].get("volumeName") == volume for each in claims) > 1:
             self._violate("a volume is bound once", f"{name} shares {volume}")
 
     def _check_volume(self, old: Object | None, new: Object | None) -> None:
         before, after = (meta.nested(each or {}, "spec", "claimRef", "uid") for each in (old, new))
         name, claims = meta.name_of(new or old), self._history.list(gvr.PERSISTENT_VOLUME_CLAIMS)
+        if new is None and old["spec"]["persistentVolumeReclaimPolicy"] == "Retain":
+            self._violate("a retained volume stays", name)
+        claims = [each for each in claims if each["spec"].get("volumeName") in (None, name)]
         if before and before != after and any(meta.uid_of(each) == before for each in claims):
             self._violate("a volume is bound once", f"{name} has left a claim that still exists")
 
@@ -150,9 +92,18 @@ class Invariants:
         if twice := [device for device, count in given.items() if count > 1]:
             self._violate("a device is given out once", f"{twice} has several claims")
 
-    def _check_dependent(self, old: Object | None, new: Object | None) -> None:
-        for reference in meta.owner_references(old) if new is None else ():
-            kind = gvr.SECRETS if reference["kind"] == "Secret" else gvr.CONFIGMAPS
-            owner = self._history.get(kind, reference["name"], meta.namespace_of(old))
-            if owner is not None and not meta.is_deleting(owner):
-                self._violate("only garbage is collected", f"the owner of {meta.name_of(old)} exists")
+    def _check_services(self, _old: Object | None, _new: Object | None) -> None:
+        specs = [each["spec"] for each in self._history.list(gvr.SERVICES)]
+        given = [each["clusterIP"] for each in specs]
+        given += [port["nodePort"] for each in specs for port in each["ports"] if "nodePort" in port]
+        if len(set(given)) < len(given):
+            self._violate("an address or a node port is given out once", str(given))
+
+
+def holds(volume: Object, claim: Object) -> bool:
+    """Tell whether a volume has the class and the size that a claim asks for."""
+    has, wants = volume["spec"], claim["spec"]
+    size, needed = (
+        int(each["storage"].removesuffix("Mi")) for each in (has["capacity"], wants["resources"]["requests"])
+    )
+    return has.get("storageClassName") == wants.get("storageClassName") and size >= needed

@@ -5,9 +5,12 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import logging
+from collections import Counter
 from typing import NamedTuple
 
 from tests.sim.cluster.process import elapsed_s, now
+
+_CAUGHT = ("handler failed", "pod worker failed")  # exceptions that are logged without their traceback
 
 
 class Violation(NamedTuple):
@@ -26,6 +29,7 @@ class Journal(logging.Handler):
         self.is_traced = False
         self.violation: Violation | None = None
         self.violated = asyncio.Event()
+        self.reached: Counter[str] = Counter()
         self._digest = hashlib.sha256()
 
     @property
@@ -37,6 +41,9 @@ class Journal(logging.Handler):
         self._digest.update(f"{now.time_s!r} {text}".encode() + content)
         self.trace(text)
 
+    def reach(self, situation: str) -> None:
+        self.reached[situation] += 1
+
     def violate(self, rule: str, detail: str) -> None:
         self.trace(f"VIOLATION {rule}: {detail}")
         self.violation = self.violation or Violation(rule, f"at {elapsed_s():.3f} s, {detail}")
@@ -45,6 +52,8 @@ class Journal(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
         if record.exc_info:
             self.violate("no traceback", f"{now.process.name}: {self.format(record)}")
+        elif str(record.msg).startswith(_CAUGHT):
+            self.violate("no traceback", f"{now.process.name}: {record.msg}: {record.pairs}")
         elif self.is_traced:
             pairs = "".join(f" {key}={value}" for key, value in getattr(record, "pairs", {}).items())
             self.trace(f"{record.levelname} {record.getMessage()}{pairs}")

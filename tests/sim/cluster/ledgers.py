@@ -11,8 +11,8 @@ from collections.abc import Callable
 from control_plane.api import meta
 from control_plane.api.meta import Object
 from control_plane.client import gvr
+from tests.sim.cluster.facts import is_terminal
 from tests.sim.cluster.history import Change, History
-from tests.sim.cluster.invariants import is_terminal
 from tests.sim.cluster.process import now
 from tests.sim.cluster.workloads import GUARDED, LIMITED, MIN_AVAILABLE, QUOTA_PODS
 

@@ -94,6 +94,11 @@ class Network:
             else:
                 end.close()
 
+    def reset(self, victim: Process) -> None:
+        """Break the connections of a living process. What is on its way to it is lost."""
+        for end in self.ends.pop(victim, ()):
+            end.close()
+
     def stall(self, victim: Process, length_s: float, rng: random.Random) -> None:
         """Hold back what comes to a process on about half of its connections, so that its caches disagree."""
         for end in self.ends[victim]:

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
-from dataclasses import replace
+import math
+from collections import Counter
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
 
 from certs import tls
 from certs.kubeconfig import KubeConfig
 from component_base.program.process import Lifecycle
 from control_plane.client.client import Client
-from node.agent import machine
+from node.agent import machine, restart
 from node.agent.agent import Agent, Options
 from node.agent.eviction.manager import EvictionSettings
 from node.agent.node_object import Disk, Machine, Settings
@@ -18,14 +20,27 @@ from node.agent.plugins.edits import Edits
 from node.agent.plugins.hub import Plugins
 from node.agent.plugins.registration import RegistrationServer
 from node.agent.volumes import local_path
-from node.runtime.interface import ContainerState, ContainerStatus, SandboxConfig
+from node.runtime.interface import (
+    ContainerState,
+    ContainerStatus,
+    ExecResult,
+    NotFound,
+    SandboxConfig,
+    SandboxState,
+)
 from tests.node.agent.doubles import FakeRuntime, HostNetwork
+from tests.sim.cluster import insight
 from tests.sim.cluster.network import Socket
 from tests.sim.cluster.process import USER, now
 from tests.sim.cluster.programs import HOME, PKI
 
 CPUS = 4
-_STOP_S = 1.0  # for which a container goes on after SIGTERM
+MILLICORES = 1000 * CPUS
+CRASH = 1  # an exit code
+BACKOFF_S = 2  # after the second crash of a container
+STOP_S = 1.0  # for which a container goes on after SIGTERM
+_WARM_UP_S = 0.5  # before a container passes its readiness probe
+_ends: Counter[tuple[str, ...]] = Counter()  # of each command, on all nodes
 _GIB = 1 << 30
 _MACHINE = Machine(
     CPUS, 8 * _GIB, 8 * _GIB, Disk(100 * _GIB, 100 * _GIB), 32768, 100, "amd64", "6.1", "Linux", "id", "id", "boot"
@@ -38,22 +53,46 @@ def adapt() -> None:
     async def no_edits(*_) -> Edits:
         return Edits()
 
+    restart.INITIAL_BACKOFF_S, restart.MAX_BACKOFF_S = BACKOFF_S, 4 * BACKOFF_S
     machine.measure = lambda *_: _MACHINE
     RegistrationServer.start = lambda _: asyncio.sleep(0)
     Plugins.edits = no_edits
 
 
-class Runtime(FakeRuntime):
-    """The containers of one node. The command `sleep N` ends by itself, and any other runs until it is stopped."""
+@dataclass
+class Run:
+    """One run of a container, which the rules remember after the agent has removed it."""
 
-    def __init__(self, node: str, on_start: Callable[[str, SandboxConfig], None]) -> None:
+    id: str
+    name: str
+    uid: str  # of its pod
+    sandbox: str
+    began_s: float
+    signalled_s: float = math.inf
+    ended_s: float = math.inf
+    code: int | None = None
+    failing: set[str] = field(default_factory=set)  # the commands of probes and hooks
+    passed: set[str] = field(default_factory=set)
+
+
+class Runtime(FakeRuntime):
+    """The containers of one node. The command `sleep SECONDS FAILURES LABEL` ends by itself, at first with so many
+    failures. A container without a command runs until it is stopped."""
+
+    def __init__(self, node: str, note: Callable[[str], None]) -> None:
         super().__init__()
-        self._node, self._on_start = node, on_start
+        self.runs: dict[str, Run] = {}
+        self.on_start: Callable[[str, Run], None] = lambda *_: None
+        self.on_stop: Callable[[str, Run, float], None] = lambda *_: None
+        self._node, self._note = node, note
         self._addresses = 0
+
+    def running(self, uid: str) -> list[Run]:
+        return [each for each in self.runs.values() if each.uid == uid and each.code is None]
 
     def running_pods(self) -> list[SandboxConfig]:
         running = (each for each in self.containers.values() if each.state is ContainerState.RUNNING)
-        return [self._pod_of(each) for each in running]
+        return list({each.uid: each for each in map(self._pod_of, running)}.values())
 
     async def start(self) -> None:
         self.queue = asyncio.Queue()  # a killed agent still waits at the old one
@@ -67,21 +106,44 @@ class Runtime(FakeRuntime):
 
     async def start_container(self, container_id: str) -> None:
         await asyncio.sleep(asyncio.get_running_loop().rng.uniform(0, 0.2))
+        created = await self.container_status(container_id)
+        if self.sandboxes[created.sandbox_id].state is not SandboxState.READY:
+            raise NotFound(created.sandbox_id)
         await super().start_container(container_id)
         status = self.containers[container_id]
-        self._on_start(self._node, self._pod_of(status))
+        pod, name = self._pod_of(status), status.config.name
+        self.runs[container_id] = Run(container_id, name, pod.uid, status.sandbox_id, now.time_s)
+        self._note(f"{name} of {pod.namespace}/{pod.name} runs on {self._node}")
+        insight.tell(self.on_start, self._node, self.runs[container_id])
         if status.config.command:
             ends_at_s = now.time_s + float(status.config.command[1])
             asyncio.get_running_loop().at(ends_at_s, USER.context, self._finish, container_id)
 
     async def stop_container(self, container_id: str, timeout_s: float) -> None:
-        await asyncio.sleep(min(timeout_s, _STOP_S))
+        if (run := self.runs.get(container_id)) and run.code is None and run.signalled_s == math.inf:
+            run.signalled_s = now.time_s
+            insight.tell(self.on_stop, self._node, run, timeout_s)
+        await asyncio.sleep(min(timeout_s, STOP_S))
         await super().stop_container(container_id, timeout_s)
+
+    async def exec_sync(self, container_id: str, command: Sequence[str], timeout_s: float) -> ExecResult:
+        run, word = self.runs.get(container_id), command[0]
+        if run is None or word in run.failing or (word == "ready" and now.time_s < run.began_s + _WARM_UP_S):
+            return ExecResult(b"", b"", 1)
+        run.passed.add(word)
+        return ExecResult(b"", b"", 0)
+
+    def exit(self, container_id: str, code: int) -> None:
+        super().exit(container_id, code)
+        run = self.runs[container_id]
+        run.code, run.ended_s = code, now.time_s
+        self._note(f"{run.name} of {self._pod_of(self.containers[container_id]).name} exits with {code}")
 
     def _finish(self, container_id: str) -> None:
         status = self.containers.get(container_id)
         if status is not None and status.state is ContainerState.RUNNING:
-            self.exit(container_id, 0)
+            _ends[command := tuple(status.config.command)] += 1
+            self.exit(container_id, CRASH if _ends[command] <= int(command[2]) else 0)
 
     def _pod_of(self, container: ContainerStatus) -> SandboxConfig:
         return self.sandboxes[container.sandbox_id].config

@@ -10,17 +10,20 @@ from tests.sim.cluster.programs import APISERVERS, CANDIDATES, MEMBERS, NODES
 SLOW_STORE = "slow-store"
 SLOW_STORE_S = 6.0
 HANDOVER = "handover-on-full-nodes"
-_CLUSTER_S, _ACTIONS, _PROBES, _FAULTS = 16.0, 11, 6, 6
-_STALLS = 4
+_SPANS_S = (6.0, 10.0, 14.0)
+_PROBES = ("write-and-read", "list-and-watch", "list-and-watch", "list-in-pages", "contend")
 _STALLED = (*["leader-of-controller-manager"] * 5, "leader-of-scheduler", *APISERVERS[:2], NODES[0])
+_WRITERS = (*["leader-of-controller-manager"] * 3, *["leader-of-scheduler"] * 2, *NODES)
 _STORE_S, _STORE_FAULTS = 14.0, 6
 _LENGTHS_S = (0.1, 0.5, 1.0, 1.0, 3.0, 3.0, 6.0)
 _BEYOND_A_LEASE_S = 22.0
 _BEYOND_A_HEARTBEAT_S = 60.0
 
 _ACTION_WEIGHTS = {
-    "create": 2, "scale": 3, "roll-out": 3, "delete": 1.5, "delete-pod": 2, "delete-claim": 2, "drain": 1.5,
-    "evict": 1, "own": 2, "delete-namespace": 0.5,
+    "scale": 3, "roll-out": 2, "suspend": 1, "delete": 1, "replace": 1.5,
+    "run-pod": 2, "crowd": 1, "delete-pod": 2, "force-pod": 1, "relabel-pod": 2, "harm-pod": 3.5,
+    "expose": 2, "configure": 1.5, "claim-volumes": 0.5, "delete-claim": 1.5, "delete-namespace": 1, "own": 2.5,
+    "label-node": 1, "taint": 1, "drain": 0.7, "evict": 0.7,
 }  # fmt: skip
 _MEMBER_FAULTS = (
     "kill",
@@ -51,18 +54,39 @@ class Step(NamedTuple):
 def of_cluster(seed: int) -> list[Step]:
     rng = random.Random(f"plan {seed}")
     drawn, begin_s = _slow_beginning(rng)
-    drawn += [(rng.uniform(0, 3), "create") for _ in range(3)]
-    kinds = rng.choices(list(_ACTION_WEIGHTS), list(_ACTION_WEIGHTS.values()), k=_ACTIONS)
-    kinds += rng.choices(("write-and-read", "list-and-watch"), k=_PROBES)
-    moments = [begin_s + rng.uniform(0, _CLUSTER_S) for _ in kinds]
-    drawn += zip(moments, kinds, strict=True)
-    for _ in range(rng.randint(_FAULTS // 2, _FAULTS)):
-        # A fault does most harm while something is under way.
-        drawn.append((max(begin_s, rng.choice(moments) + rng.uniform(-0.3, 0.3)), *_fault(rng)))
-    for at_s in rng.sample(moments, _STALLS):
-        drawn.append((max(begin_s, at_s - 0.05), "stall", rng.choice(_STALLED), rng.choice(_LENGTHS_S)))
+    drawn += [(rng.uniform(0, 2), "create") for _ in range(rng.randint(2, 4))]
+    # Each seed leaves out some kinds of steps and favours others, which finds more than one even mix.
+    weights = [each * rng.choice((0, 1, 1, 3)) for each in _ACTION_WEIGHTS.values()]
+    kinds = [
+        rng.choice(("own", "replace", "expose")),
+        *rng.choices(list(_ACTION_WEIGHTS), weights, k=rng.randint(6, 16)),
+    ]
+    kinds += rng.choices(_PROBES, k=rng.randint(4, 8))
+    span_s = rng.choice(_SPANS_S)
+    drawn += [(begin_s + rng.uniform(1, span_s), each) for each in kinds]
+    moments = [each[0] for each in drawn]
+
+    def moment(earliest_s: float, latest_s: float) -> float:
+        """Draw a time near a step, since a fault does most harm while something is under way."""
+        return max(begin_s, rng.choice(moments) + rng.uniform(earliest_s, latest_s))
+
+    drawn += [(moment(-0.3, 0.3), *_fault(rng)) for _ in range(rng.randint(1, 6))]
+    for _ in range(rng.randint(1, 5)):
+        drawn.append((moment(-0.05, 0), "stall", rng.choice(_STALLED), rng.choice(_LENGTHS_S)))
+    for _ in range(rng.randrange(3)):
+        drawn.append((moment(-0.05, 0), "lose-writes", rng.choice(_WRITERS), rng.choice((1.0, 3.0))))
+    if rng.random() < 0.07:
+        drawn.append((moment(0, 1), "power-loss", rng.choice(NODES), _BEYOND_A_HEARTBEAT_S))
+    if rng.random() < 0.7:
+        at_s, target = moment(0, 2), rng.choice((*_WRITERS, *APISERVERS[:2]))
+        kind = "kill" if target in NODES and rng.random() < 0.6 else "fall-behind"
+        drawn += [(at_s, kind, target, 3.0), (at_s + 0.1, "churn")]
     if rng.random() < 0.3:
-        drawn.append((rng.choice(moments), HANDOVER, "leader-of-scheduler", rng.choice(_LENGTHS_S)))
+        at_s = moment(0.5, 2)
+        drawn += [(at_s, "kill", rng.choice(APISERVERS[:2]), 0.1), (at_s + 0.2, "watch-the-past")]
+    if rng.random() < 0.25:
+        at_s = moment(0, 0)
+        drawn += [(at_s, HANDOVER, "leader-of-scheduler", rng.choice(_LENGTHS_S)), (at_s, "crowd")]
     return _numbered(drawn)
 
 

@@ -11,8 +11,8 @@ import contextvars
 
 START_S = 1e6
 """The simulator's time when the cluster is booted."""
-EPOCH_S = 1_767_225_600 - START_S
-"""The distance from the simulator's time to a wall clock that is right."""
+EPOCH_S = 1_767_225_640 - START_S
+"""The distance from the simulator's time to a wall clock that is right. A minute begins during each seed."""
 
 
 class Process:

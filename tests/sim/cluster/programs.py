@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 import os
+import random
 import ssl
 from collections.abc import Callable, Coroutine
 from pathlib import Path
@@ -20,9 +21,11 @@ from component_base.program.process import Lifecycle
 from component_base.transport import tls_layer
 from control_plane.apiserver import config as apiserver_config
 from control_plane.apiserver import main as apiserver
-from control_plane.apiserver.watch_cache import feed
+from control_plane.apiserver.watch_cache import cache, feed
+from control_plane.client import informer
 from control_plane.client.events import EventRecorder
 from control_plane.controllers import main as controller_manager
+from control_plane.controllers.job import backoff
 from control_plane.scheduler import main as scheduler
 from store.api import flags as store_flags
 from store.api import housekeeping
@@ -43,6 +46,7 @@ SHARED_PORT = 6443
 SHARED_URL = f"https://127.0.0.1:{SHARED_PORT}"
 
 _BACKLOG_REVISIONS = (15,)  # a new API server's history, scaled down so that a seed reaches beyond it
+_JOB_BACKOFF_S = 1.0, 4.0
 _EVENTS_PER_RECORDED = 10
 _FREE_BYTES = 1 << 40
 
@@ -97,6 +101,7 @@ def adapt(make_member: Callable[..., engine.RaftNode]) -> None:
     overload.slowdown.__code__ = (lambda: 1.0).__code__  # some modules have imported the function itself
     apiserver._sockets = lambda settings: [Socket(SHARED_PORT), Socket(settings.secure_port)]
     feed.BACKLOG_REVISIONS = _BACKLOG_REVISIONS
+    backoff.FIRST_S, backoff.LIMIT_S = _JOB_BACKOFF_S
     store._bind = lambda address: Socket(address.port)
     store.RaftNode = make_member
     engine.lock_directory = lambda _: os.open(os.devnull, os.O_RDONLY)
@@ -105,6 +110,13 @@ def adapt(make_member: Callable[..., engine.RaftNode]) -> None:
     tls_layer.os = SimpleNamespace(write=lambda *_: 0)  # so all goes through the transport
     _thin_out_events()
     apiserver.preload()
+
+
+def draw_bounds(rng: random.Random) -> None:
+    """Draw how many changes a watch cache keeps, and how many objects an informer lists at a time."""
+    if changes := rng.choice((0, 4, 4, 16)):
+        cache.HISTORY_MAX_CHANGES, cache.HISTORY_MIN_CHANGES = changes, changes // 2
+    informer.LIST_PAGE = rng.choice((informer.LIST_PAGE, informer.LIST_PAGE, 10))
 
 
 def _thin_out_events() -> None:

@@ -10,7 +10,7 @@ import signal
 import sys
 import tempfile
 import traceback
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
@@ -102,5 +102,7 @@ def _collect(run: Run, pid: int, reading: int) -> Result:
     with os.fdopen(reading, "rb") as pipe:
         answer = pipe.read()
     _, status, usage = os.wait4(pid, 0)
-    lost = Outcome("-", Violation(NO_RESULT, f"its process left no result; wait status {status}"), 0, 0.0)
+    lost = Outcome(
+        "-", Violation(NO_RESULT, f"its process left no result; wait status {status}"), 0, 0.0, Counter()
+    )
     return Result(run, pickle.loads(answer) if answer else lost, usage.ru_utime + usage.ru_stime)

@@ -6,23 +6,34 @@ import asyncio
 import logging
 import random
 import time
+from collections import Counter
 from typing import NamedTuple
 
-from tests.sim.cluster import convergence, determinism, pki, plan, programs
+from tests.sim.cluster import convergence, determinism, insight, pki, plan, programs, situations, tidying
+from tests.sim.cluster.caches import Caches
 from tests.sim.cluster.cluster import Cluster, report_unless_dead
+from tests.sim.cluster.facts import Facts, Write
 from tests.sim.cluster.faults import Faults
 from tests.sim.cluster.history import Change, History
 from tests.sim.cluster.invariants import Invariants
+from tests.sim.cluster.job_rules import JobRules
 from tests.sim.cluster.journal import Journal, Violation
 from tests.sim.cluster.ledgers import Budget, Quota
 from tests.sim.cluster.loop import Loop
+from tests.sim.cluster.object_rules import ObjectRules
+from tests.sim.cluster.placement_rules import PlacementRules
 from tests.sim.cluster.plan import Step
+from tests.sim.cluster.pod_rules import PodRules
 from tests.sim.cluster.probes import Probes, check_progress
-from tests.sim.cluster.process import elapsed_s
+from tests.sim.cluster.process import elapsed_s, now
 from tests.sim.cluster.programs import APISERVERS, CANDIDATES, MEMBERS, NODES
 from tests.sim.cluster.user import User
+from tests.sim.cluster.workload_rules import WorkloadRules
 
-_SETTLE_S = 900.0  # beyond the longest backoff, and the period at which quotas are counted again
+# This is beyond the time for which a budget counts an eviction that has failed. It is below the 5 minutes after
+# which the scheduler tries every pod again, which would hide a lost event.
+_SETTLE_S = 240.0
+_SETTLE_AFTER_SKEW_S = 900.0  # timestamps may lie in the future
 _STABLE_S = 2  # for which a cluster that has converged must stay so
 
 
@@ -31,6 +42,7 @@ class Outcome(NamedTuple):
     violation: Violation | None
     revisions: int
     virtual_s: float
+    reached: Counter[str]
 
 
 class Simulation:
@@ -62,10 +74,13 @@ class Simulation:
         self.loop.network.grid_s = self.loop.rng.choice(self.grids_s)
         self.journal.is_traced = is_traced
         logging.getLogger().setLevel(logging.INFO if is_traced else logging.WARNING)
+        self.journal.reached.clear()
         began = self.history.revision, elapsed_s()
         self._run(self._play(seed, steps))
         revisions, virtual_s = self.history.revision - began[0], elapsed_s() - began[1]
-        return Outcome(self.journal.digest, self.journal.violation, revisions, virtual_s)
+        return Outcome(
+            self.journal.digest, self.journal.violation, revisions, virtual_s, self.journal.reached
+        )
 
     def _run(self, work) -> None:
         tasks = self.loop.create_task(work), self.loop.create_task(self.journal.violated.wait())
@@ -95,21 +110,43 @@ class Simulation:
 
 class WholeCluster(Simulation):
     draw = staticmethod(plan.of_cluster)
+    situations = situations.ALL
 
     def __init__(self) -> None:
         super().__init__()
         history, violate = self.history, self.journal.violate
-        invariants = Invariants(history, self.cluster.runtimes, violate)
-        self._checkers = invariants, Quota(history, violate), Budget(history, violate)
+        facts = self._facts = Facts(history, self.journal)
+        caches = self._caches = Caches(facts)
+        self._invariants = Invariants(history, self.cluster.runtimes, violate)
+        self._judges_of_writes = (
+            ObjectRules(facts, caches),
+            PlacementRules(facts, caches),
+            WorkloadRules(facts),
+            JobRules(facts, caches),
+        )
+        self._checkers = (
+            facts,
+            self._invariants,
+            *self._judges_of_writes,
+            PodRules(facts, self.cluster.runtimes),
+            Quota(history, violate),
+            Budget(history, violate),
+            situations.Situations(self.journal.reach),
+        )
         history.observer = self._check
-        self.cluster.on_container_start = invariants.container_started
-        self.faults.on_write_of_candidate = invariants.write_is_sent
-        self._user = User(history, self.journal)
+        self.faults.on_write_of_candidate = self._check_write
+        self.faults.on_unknown_outcome = facts.write_has_failed
+        self._user = User(facts, self.journal, self.cluster.runtimes)
         self._probes = Probes(self.cluster, history, lambda: self.faults.compacted)
 
     def _check(self, kind: str, change: Change) -> None:
         for checker in self._checkers:
-            checker.changed(kind, change)
+            insight.tell(checker.changed, kind, change)
+
+    def _check_write(self, write: Write) -> None:
+        self._invariants.write_is_sent(now.process, f"{write.method} {write.path}")
+        for each in self._judges_of_writes:
+            each.write_is_sent(write)
 
     async def _boot(self) -> None:
         await super()._boot()
@@ -121,14 +158,13 @@ class WholeCluster(Simulation):
         await self._settle()
 
     async def _play(self, seed: int, steps: list[Step]) -> None:
+        programs.draw_bounds(random.Random(f"bounds {seed}"))
         await super()._play(seed, steps)
         await self._settle()
 
     async def _take(self, step: Step, rng: random.Random) -> None:
-        if step.kind == plan.HANDOVER:
-            await asyncio.gather(super()._take(step, rng), self._user.crowd())
-            await self._user.remove_crowd()
-        elif step.target:
+        self._facts.has_skew |= step.kind == "skew"
+        if step.target:
             await super()._take(step, rng)
         elif probe := getattr(self._probes, step.kind.replace("-", "_"), None):
             await probe(step.number, rng)
@@ -136,15 +172,24 @@ class WholeCluster(Simulation):
             await self._user.act(step, rng)
 
     async def _settle(self) -> None:
-        deadline_s, stable_s = time.monotonic() + _SETTLE_S, 0
-        while stable_s <= _STABLE_S:
-            await self._user.uncordon()
-            await self._user.release_claims()
-            await self._user.remove_crowd()
-            left = list(convergence.unfinished(self.history, self.cluster.runtimes))
-            if left and stable_s == 0:
-                self.journal.trace(f"waits, since {left[0]}")
+        """Wait until the cluster is as specified and stays so, and every cache has caught up."""
+        deadline_s = time.monotonic() + (_SETTLE_AFTER_SKEW_S if self._facts.has_skew else _SETTLE_S)
+        stable_s, revision = 0, 0
+        while True:
+            await tidying.tidy(self._user, self._facts)
+            rule = "the cluster converges"
+            left = next(convergence.unfinished(self.history, self.cluster.runtimes), None)
             stable_s = 0 if left else stable_s + 1
+            if stable_s > _STABLE_S:
+                rule, left = (
+                    "a cache at rest equals the store",
+                    next(self._caches.differences(revision), None),
+                )
+                if left is None:
+                    return
+            if left:
+                self.journal.trace(f"waits, since {left}")
             if left and time.monotonic() > deadline_s:
-                self.journal.violate("the cluster converges", "; ".join(left[:3]))
+                self.journal.violate(rule, left)
+            revision = self.history.revision
             await asyncio.sleep(1)

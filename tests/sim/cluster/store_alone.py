@@ -8,7 +8,7 @@ from contextlib import suppress
 
 import orjson
 
-from cluster.chaos.consistency import words
+from cluster.chaos.consistency import situations, words
 from cluster.chaos.consistency.compacting import Compaction
 from cluster.chaos.consistency.recording import Options, Recording
 from cluster.chaos.consistency.verify import verify
@@ -27,6 +27,7 @@ class StoreAlone(Simulation):
 
     grids_s = (0.001, 0.002, 0.01)
     draw = staticmethod(plan.of_store)
+    situations = situations.ALL
 
     async def _boot(self) -> None: ...
 
@@ -45,7 +46,9 @@ class StoreAlone(Simulation):
         self.journal.note(
             f"{len(history.operations)} operations and {len(history.watches)} watches were recorded"
         )
-        for each in verify(history).violations:
+        findings = verify(history)
+        self.journal.reached.update(findings.reached)
+        for each in findings.violations:
             self.journal.violate(each.rule, "\n    ".join([each.text, *words.lines(each)]))
         if silent:
             self.journal.violate("the store recovers", f"{', '.join(silent)} did not answer after the faults")

@@ -19,7 +19,7 @@ def _simulate(*flags):
     return done.returncode, done.stdout + done.stderr
 
 
-@pytest.mark.parametrize("flags", [["--seeds=0:2"], ["--store", "--seeds=3:5"]], ids=["cluster", "store"])
+@pytest.mark.parametrize("flags", [["--seeds=14:16"], ["--store", "--seeds=3:5"]], ids=["cluster", "store"])
 def test_seeds_pass_and_repeat_themselves(flags):
     status, output = _simulate(*flags, "--twice", "--no-shrink")
     assert status == 0, output
@@ -29,7 +29,7 @@ def test_seeds_pass_and_repeat_themselves(flags):
 @pytest.mark.long
 @pytest.mark.timeout(600)
 def test_a_failing_seed_is_shrunk_and_its_command_replays_it():
-    status, output = _simulate("--plant=quota-is-not-charged", "--seed=1")
+    status, output = _simulate("--plant=quota-is-not-charged", "--seed=22")
     assert status == 1, output
     *steps, violation = re.findall(r"^  (?!replay)(.+)$", output, re.MULTILINE)
     assert {each.split()[-1] for each in steps} == {"create"}, output

@@ -9,27 +9,71 @@ from control_plane.api.meta import Object
 from control_plane.client import gvr
 from control_plane.client.gvr import GVR
 
-MAX_REPLICAS = 3
-POD_MILLICORES = 500
 GUARDED, GUARDED_REPLICAS, MIN_AVAILABLE = "guarded", 3, 2
 """A deployment with a disruption budget, which the user only evicts from."""
 LIMITED, QUOTA_PODS = "limited", 3
 """A namespace with a quota."""
 DOOMED = "doomed"
 """A namespace that the user may delete."""
+BARE, CROWD, STRAY = "bare", "crowd", "stray"
+"""The apps of pods without an owner: single ones, many of a low priority, and those taken from their owner."""
+MAIN, SIDECAR = "c", "sidecar"
+HOLD, TAINT = "example.com/hold", "example.com/taint"  # the user's finalizer and taint
+SETTINGS, MANUAL = "settings", "manual"  # a ConfigMap that pods mount, and a class of volumes
+POOL, TIERS = {"pool": "a"}, ("web", "back")  # labels of nodes and of pods
+NOWHERE = {"pool": "none"}
+REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
+_HOST = "kubernetes.io/hostname"
 _DEVICES = 2  # of each node
 
 
-def template(app: str, sleep_s: int | None = None) -> Object:
-    container = {"name": "c", "image": "i:0", "resources": {"requests": {"cpu": f"{POD_MILLICORES}m"}}}
+def most_replicas(name: str) -> int:
+    """Return the size up to which all pods of a workload find a node, once they have preempted the crowd."""
+    return 5 if name.startswith(("deployment", LIMITED)) else 3
+
+
+def template(app: str, millicores: int = 50) -> Object:
     spec = {
-        "containers": [container],
+        "containers": [_container(MAIN, millicores)],
         "terminationGracePeriodSeconds": 2,
         "automountServiceAccountToken": False,
     }
-    if sleep_s is not None:
-        container["command"], spec["restartPolicy"] = ["sleep", str(sleep_s)], "Never"
     return {"metadata": {"labels": {"app": app}}, "spec": spec}
+
+
+def _container(name: str, millicores: int, **fields) -> Object:
+    return {"name": name, "image": "i:0", "resources": {"requests": {"cpu": f"{millicores}m"}}, **fields}
+
+
+def _command(label: str, length_s: float, failures: int) -> list[str]:
+    return ["sleep", str(length_s), str(failures), label]
+
+
+def _varied(app: str, rng: random.Random, share: float = 0.25) -> Object:
+    """Make a template for the namespace `default`, which has each feature of a pod with the chance `share`."""
+    made = template(app)
+    made["metadata"]["labels"]["tier"] = rng.choice(TIERS)
+    spec, main = made["spec"], made["spec"]["containers"][0]
+    if rng.random() < share:
+        names = ("first", "second")[: rng.randint(1, 2)]
+        spec["initContainers"] = [
+            _container(each, 80, command=_command(app + each, 0.2, rng.choice((0, 0, 1)))) for each in names
+        ]
+    if rng.random() < share:
+        spec.setdefault("initContainers", []).append(_container(SIDECAR, 10, restartPolicy="Always"))
+    if rng.random() < 1.5 * share:
+        for field, word in (("readinessProbe", "ready"), ("livenessProbe", "alive")):
+            main[field] = {"exec": {"command": [word]}, "periodSeconds": 1, "failureThreshold": 1}
+    if rng.random() < share:
+        spec["terminationGracePeriodSeconds"] = 5
+        main["lifecycle"] = {"preStop": {"exec": {"command": ["pre-stop"]}}}
+    if rng.random() < share:
+        spec["volumes"] = [{"name": SETTINGS, "configMap": {"name": SETTINGS}}]
+        main["volumeMounts"] = [{"name": SETTINGS, "mountPath": f"/{SETTINGS}"}]
+    if rng.random() < share:
+        spec["tolerations"] = [{"key": TAINT, "operator": "Exists"}]
+    spec["automountServiceAccountToken"] = rng.random() < share / 3
+    return made
 
 
 def named(name: str, namespace: str = "", **fields) -> Object:
@@ -41,16 +85,44 @@ def _workload(name: str, namespace: str, **spec) -> Object:
     return named(name, namespace, spec={"selector": selector, "template": template(name), **spec})
 
 
-def deployment(name: str, rng: random.Random, namespace: str = "default") -> tuple[GVR, Object]:
-    strategy = rng.choice(
-        (
-            {"type": "Recreate"},
-            {"rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}},
-            {"type": "RollingUpdate"},
-        )
+def _drawn(name: str, rng: random.Random, **spec) -> Object:
+    wait_s, revisions = rng.choice((0, 0, 0, 2)), rng.choice((0, 1, 10))
+    return _workload(
+        name,
+        "default",
+        template=_varied(name, rng),
+        minReadySeconds=wait_s,
+        revisionHistoryLimit=revisions,
+        **spec,
     )
-    made = _workload(name, namespace, replicas=rng.randint(1, MAX_REPLICAS), strategy=strategy)
-    made["spec"]["template"]["spec"]["automountServiceAccountToken"] = rng.random() < 0.3
+
+
+def _rolling(surge: int | str, unavailable: int | str) -> Object:
+    return {"rollingUpdate": {"maxSurge": surge, "maxUnavailable": unavailable}}
+
+
+def deployment(name: str, rng: random.Random) -> tuple[GVR, Object]:
+    strategy = rng.choice(({"type": "Recreate"}, _rolling(1, 0), _rolling(0, "40%"), _rolling("25%", "25%")))
+    return gvr.DEPLOYMENTS, _drawn(name, rng, replicas=rng.randint(1, most_replicas(name)), strategy=strategy)
+
+
+def constrained(name: str, rng: random.Random) -> tuple[GVR, Object]:
+    """Make a deployment whose pods do not fit on every node."""
+
+    def term(app: str) -> Object:
+        return {"labelSelector": {"matchLabels": {"app": app}}, "topologyKey": _HOST}
+
+    strategy = rng.choice(({"type": "Recreate"}, _rolling(1, 1), _rolling(2, 1)))
+    made = _drawn(name, rng, replicas=rng.randint(2, 3), strategy=strategy)
+    spec = made["spec"]["template"]["spec"]
+    constraints = (
+        {"affinity": {"podAntiAffinity": {REQUIRED: [term(name)]}}},
+        {"affinity": {"podAffinity": {REQUIRED: [term(GUARDED)]}}},
+        {"topologySpreadConstraints": [term(name) | {"maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule"}]},
+        {"containers": [spec["containers"][0] | {"ports": [{"containerPort": 80, "hostPort": 8080}]}]},
+        {"nodeSelector": POOL},
+    )
+    spec.update(rng.choice(constraints))
     return gvr.DEPLOYMENTS, made
 
 
@@ -71,36 +143,72 @@ def with_devices(name: str, rng: random.Random) -> tuple[GVR, Object]:
 
 def stateful_set(name: str, rng: random.Random) -> tuple[GVR, Object]:
     storage = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
-    made = _workload(
+    made = _drawn(
         name,
-        "default",
-        replicas=rng.randint(1, MAX_REPLICAS),
+        rng,
+        replicas=rng.randint(2, 3),
+        updateStrategy=rng.choice(
+            ({"type": "OnDelete"}, *({"rollingUpdate": {"partition": each}} for each in (0, 0, 0, 1, 1)))
+        ),
         serviceName=name,
-        podManagementPolicy=rng.choice(("OrderedReady", "Parallel")),
+        podManagementPolicy=rng.choice(("OrderedReady", "OrderedReady", "Parallel")),
         volumeClaimTemplates=[named("data", spec=storage)],
         persistentVolumeClaimRetentionPolicy={
             each: rng.choice(("Retain", "Delete")) for each in ("whenDeleted", "whenScaled")
         },
     )
-    made["spec"]["template"]["spec"]["containers"][0]["volumeMounts"] = [
-        {"name": "data", "mountPath": "/data"}
-    ]
+    main = made["spec"]["template"]["spec"]["containers"][0]
+    main.setdefault("volumeMounts", []).append({"name": "data", "mountPath": "/data"})
     return gvr.STATEFUL_SETS, made
 
 
 def daemon_set(name: str, rng: random.Random) -> tuple[GVR, Object]:
-    return gvr.DAEMON_SETS, _workload(name, "default")
+    strategy = rng.choice(({"type": "OnDelete"}, _rolling(0, 2), *[_rolling(0, 1), _rolling(1, 0)] * 2))
+    made = _drawn(name, rng, updateStrategy=strategy)
+    made["spec"]["template"]["spec"]["nodeSelector"] = rng.choice(({}, POOL))
+    return gvr.DAEMON_SETS, made
+
+
+def _ending(pod: Object, policy: str, command: list[str]) -> Object:
+    pod["spec"]["restartPolicy"], pod["spec"]["containers"][0]["command"] = policy, command
+    return pod
 
 
 def job(name: str, rng: random.Random) -> tuple[GVR, Object]:
+    policy = rng.choice(("Never", "Never", "Never", "OnFailure"))
     spec = {
-        "parallelism": rng.randint(1, 2),
-        "completions": rng.randint(1, 3),
+        "parallelism": rng.randint(1, 3),
+        "completions": rng.randint(1, 4),
         "completionMode": rng.choice(("NonIndexed", "Indexed")),
-        "backoffLimit": 100,
-        "template": template(name, rng.randrange(4)),
+        "backoffLimit": rng.choice((0, 1, 2, 100, 100)),
+        "template": _ending(_varied(name, rng), policy, _command(name, rng.randrange(5), rng.randrange(3))),
     }
+    options = [
+        {"suspend": True},
+        {"activeDeadlineSeconds": 5},
+        {"ttlSecondsAfterFinished": 3},
+        {"podReplacementPolicy": "Failed"},
+    ]
+    if policy == "Never":
+        rule = {"action": rng.choice(("Ignore", "FailJob")), "onExitCodes": {"operator": "In", "values": [1]}}
+        options += [
+            {"podFailurePolicy": {"rules": [rule]}},
+            {"completionMode": "Indexed", "backoffLimitPerIndex": 1},
+        ]
+    for each in rng.sample(options, rng.randrange(3)):
+        spec |= each
     return gvr.JOBS, named(name, "default", spec=spec)
+
+
+def cron_job(name: str, rng: random.Random) -> tuple[GVR, Object]:
+    pod = _ending(template(name), "Never", _command(name, rng.choice((1, 12, 12)), 0))
+    spec = {
+        "schedule": "* * * * *",
+        "concurrencyPolicy": rng.choice(("Allow", "Forbid", "Forbid", "Replace")),
+        "successfulJobsHistoryLimit": rng.randrange(2),
+        "jobTemplate": {"spec": {"completions": 1, "template": pod}},
+    }
+    return gvr.CRON_JOBS, named(name, "default", spec=spec)
 
 
 def limited(name: str, rng: random.Random) -> tuple[GVR, Object]:
@@ -109,17 +217,91 @@ def limited(name: str, rng: random.Random) -> tuple[GVR, Object]:
 
 
 def doomed(name: str, rng: random.Random) -> tuple[GVR, Object]:
-    return deployment(name, rng, DOOMED)
+    return gvr.DEPLOYMENTS, _workload(name, DOOMED, replicas=rng.randint(1, 2))
 
 
-MAKERS = (deployment, with_devices, stateful_set, daemon_set, job, limited, doomed)
+MAKERS = (
+    *(deployment, constrained, stateful_set, daemon_set, job) * 2,
+    job,
+    with_devices,
+    cron_job,
+    limited,
+    doomed,
+)
+
+
+def _pod(name: str, made: Object, **spec) -> Object:
+    return {
+        "metadata": made["metadata"] | {"name": name, "namespace": "default"},
+        "spec": made["spec"] | spec,
+    }
+
+
+def bare_pod(name: str, rng: random.Random) -> Object:
+    if rng.random() < 0.25:  # its node has to reject it
+        return _pod(name, template(BARE, 0), nodeName="node-1", nodeSelector=NOWHERE)
+    made = _varied(BARE, rng, share=0.5)
+    made["metadata"]["finalizers"] = [HOLD] * (rng.random() < 0.2)
+    if rng.random() < 0.4:
+        _ending(made, rng.choice(("Never", "OnFailure")), _command(name, 1, rng.randrange(3)))
+    brief = {
+        "tolerations": [{"key": TAINT, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 3}]
+    }
+    return _pod(
+        name,
+        made,
+        **rng.choice((brief, brief, {"activeDeadlineSeconds": 4}, {"schedulingGates": [{"name": HOLD}]})),
+    )
+
+
+def crowd(rng: random.Random) -> list[Object]:
+    """Make more pods than fit, in another order than a list has, so that two schedulers choose differently."""
+    millicores, count = rng.choice(((1850, 9), (3600, 6), (3600, 6)))
+    return [
+        _pod(
+            f"{CROWD}-{number}", template(CROWD, millicores), priorityClassName=rng.choice(("low", "lowest"))
+        )
+        for number in reversed(range(count))
+    ]
+
+
+def large_pod() -> Object:
+    return _pod("large", template(BARE, 1000))
+
+
+def service(name: str) -> Object:
+    spec = {"type": "NodePort", "selector": {"tier": TIERS[0]}, "ports": [{"port": 80, "nodePort": 30080}]}
+    return named(name, "default", spec=spec)
+
+
+def volumes_and_claims(number: int, rng: random.Random) -> Iterator[tuple[GVR, Object]]:
+    """Yield three claims that compete for two volumes."""
+    common = {"accessModes": ["ReadWriteOnce"], "storageClassName": MANUAL}
+    for index in rng.sample(range(5), 5):
+        name, size = f"{MANUAL}-{number}-{index}", {"storage": f"{rng.randint(1, 2)}Mi"}
+        if index < 2:
+            yield (
+                gvr.PERSISTENT_VOLUMES,
+                named(name, spec=common | {"capacity": size, "hostPath": {"path": f"/{name}"}}),
+            )
+        else:
+            yield (
+                gvr.PERSISTENT_VOLUME_CLAIMS,
+                named(name, "default", spec=common | {"resources": {"requests": size}}),
+            )
 
 
 def furniture(nodes: list[str]) -> Iterator[tuple[GVR, Object]]:
     """Yield what every seed finds in the cluster."""
     yield gvr.NAMESPACES, named(LIMITED)
     yield gvr.NAMESPACES, named(DOOMED)
-    yield gvr.RESOURCE_QUOTAS, named(LIMITED, LIMITED, spec={"hard": {"pods": str(QUOTA_PODS)}})
+    yield (
+        gvr.RESOURCE_QUOTAS,
+        named(LIMITED, LIMITED, spec={"hard": {"pods": str(QUOTA_PODS), "requests.cpu": "1"}}),
+    )
+    yield gvr.CONFIGMAPS, named(SETTINGS, "default", data={"always": "0"})
+    yield gvr.PRIORITY_CLASSES, named("low", value=-1, preemptionPolicy="Never")
+    yield gvr.PRIORITY_CLASSES, named("lowest", value=-2)
     yield gvr.DEPLOYMENTS, _workload(GUARDED, "default", replicas=GUARDED_REPLICAS)
     yield (
         gvr.SERVICES,
@@ -127,6 +309,7 @@ def furniture(nodes: list[str]) -> Iterator[tuple[GVR, Object]]:
     )
     budget = {"minAvailable": MIN_AVAILABLE, "selector": {"matchLabels": {"app": GUARDED}}}
     yield gvr.POD_DISRUPTION_BUDGETS, named(GUARDED, "default", spec=budget)
+    yield gvr.PODS, _pod(BARE, template(BARE))
     yield gvr.DEVICE_CLASSES, named("gpu", spec={})
     requests = [{"name": "gpu", "exactly": {"deviceClassName": "gpu"}}]
     yield (

@@ -1,0 +1,159 @@
+"""What the rules remember beyond the store's present state.
+
+A controller acts on a cache, so it cannot be judged by the present. The rules judge it by what no lag explains: a
+specification older than one that it has reported, or a pod that has never been available.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import NamedTuple
+
+from control_plane.api import meta
+from control_plane.api.meta import Object
+from tests.sim.cluster.history import Change, History
+from tests.sim.cluster.journal import Journal
+from tests.sim.cluster.process import EPOCH_S, now
+
+
+class Write(NamedTuple):
+    """A request of a scheduler or a controller."""
+
+    author: str  # the last part of the user agent, which names a controller
+    method: str
+    path: str
+    body: Object
+
+    @property
+    def deleted_uid(self) -> str:
+        return meta.nested(self.body, "preconditions", "uid", default="")
+
+
+class Facts:
+    def __init__(self, history: History, journal: Journal) -> None:
+        self.history, self.violate, self.reach = history, journal.violate, journal.reach
+        self.versions: dict[str, list[Object]] = {}  # by UID, as all that follow
+        self.gone: set[str] = set()
+        self.forced: set[str] = set()  # pods that the user has deleted without a grace period
+        self.released: set[str] = set()  # objects from which the user has taken the finalizer
+        self.in_doubt: set[str] = set()  # owners, for whose pods a write had an unknown outcome
+        self.has_binding_in_doubt = False
+        self.has_skew = False  # whether a wall clock has been wrong
+        self._made: dict[str, list[str]] = defaultdict(list)
+
+    def changed(self, _kind: str, change: Change) -> None:
+        if not (uid := meta.uid_of(change.new or change.old)):
+            return
+        if change.new is None:
+            self.gone.add(uid)
+            return
+        self.versions.setdefault(uid, []).append(change.new)
+        if change.old is None:
+            self._made[owner_uid(change.new)].append(uid)
+
+    def write_has_failed(self, write: Write) -> None:
+        """Take note of a write that may have been applied, or may yet be, without its author knowing."""
+        if write.path.endswith("/binding"):
+            self.has_binding_in_doubt = True
+        elif write.method == "POST" and write.path.endswith("/pods"):
+            self.in_doubt.add(owner_uid(write.body))
+            self.reach("the creation of a pod has no answer")
+        elif write.deleted_uid in self.versions:
+            self.in_doubt.add(owner_uid(self.latest(write.deleted_uid)))
+
+    def latest(self, uid: str) -> Object:
+        """Return the last state of an object, even if it is gone, or {} if there has been none."""
+        return self.versions.get(uid, [{}])[-1]
+
+    def past(self, obj: Object) -> list[Object]:
+        return self.versions[meta.uid_of(obj)]
+
+    def exists(self, obj: Object) -> bool:
+        return bool(obj) and meta.uid_of(obj) not in self.gone
+
+    def stays(self, obj: Object) -> bool:
+        """Tell whether an object exists, is not being deleted, and has not ended."""
+        return self.exists(obj) and not meta.is_deleting(obj) and not is_terminal(obj)
+
+    def made_by(self, owner: Object, kind: str = "Pod") -> list[Object]:
+        """List all that was ever created for an owner, oldest first."""
+        return [each for each in map(self.latest, self._made[meta.uid_of(owner)]) if each["kind"] == kind]
+
+    def specs(self, owner: Object) -> list[Object]:
+        """List the specifications on which the owner's controller may still act."""
+        observed = status(owner, "observedGeneration")
+        return [each["spec"] for each in self.past(owner) if each["metadata"]["generation"] >= observed]
+
+    def was_available(self, pod: Object, owner: Object) -> bool:
+        ready = (meta.condition(each, "Ready") for each in self.past(pod) if is_ready(each))
+        wait_s = owner["spec"].get("minReadySeconds", 0)
+        return any(self.has_passed(each["lastTransitionTime"], wait_s) for each in ready)
+
+    def has_passed(self, since: str, length_s: float) -> bool:
+        """Tell whether a process may believe that so much time has passed since a timestamp."""
+        return self.has_skew or meta.parse_time(since) + length_s <= now.time_s + EPOCH_S
+
+
+def phase(pod: Object | None) -> str:
+    return meta.nested(pod or {}, "status", "phase", default="")
+
+
+def is_terminal(pod: Object | None) -> bool:
+    return phase(pod) in ("Succeeded", "Failed")
+
+
+def is_ready(pod: Object) -> bool:
+    return meta.condition_is_true(pod, "Ready")
+
+
+def outcome(job: Object) -> list[str]:
+    return [each for each in ("Complete", "Failed") if meta.condition_is_true(job, each)]
+
+
+def status(obj: Object, counter: str) -> int:
+    return meta.nested(obj, "status", counter, default=0)
+
+
+def owner_uid(obj: Object) -> str:
+    return (meta.controller_of(obj) or {}).get("uid", "")
+
+
+def node_of(pod: Object) -> str:
+    return pod["spec"].get("nodeName", "")
+
+
+def app(obj: Object) -> str:
+    return meta.labels(obj).get("app", "")
+
+
+def image(pod: Object) -> str:
+    return pod["spec"]["containers"][0]["image"]
+
+
+def ordinal(pod: Object) -> int:
+    return int(meta.name_of(pod).rpartition("-")[2])
+
+
+def millicores(pod: Object) -> int:
+    """Return a pod's request. Its sidecar, if it has one, follows its other init containers."""
+
+    def request(container: Object) -> int:
+        text = meta.nested(container, "resources", "requests", "cpu", default="0")
+        return int(text[:-1]) if text.endswith("m") else 1000 * int(text)
+
+    inits = pod["spec"].get("initContainers", ())
+    lasting = [*pod["spec"]["containers"], *(each for each in inits if "restartPolicy" in each)]
+    return max([sum(map(request, lasting)), *map(request, inits)])
+
+
+def has_labels(obj: Object, wanted: dict[str, str] | None) -> bool:
+    return (wanted or {}).items() <= meta.labels(obj).items()
+
+
+def toleration(pod: Object, taint: Object) -> Object | None:
+    matching = (each for each in pod["spec"].get("tolerations", ()) if each["key"] == taint["key"])
+    return next((each for each in matching if each.get("effect") in (None, taint["effect"])), None)
+
+
+def title(obj: Object) -> str:
+    return f"{obj['kind']} {meta.name_of(obj)}"

@@ -1,0 +1,43 @@
+"""Lets the rules look into the running programs, without changing what those do."""
+
+from __future__ import annotations
+
+import functools
+import logging
+from collections.abc import Callable
+from typing import Generic, TypeVar
+
+from tests.sim.cluster.process import Process, now
+
+_T = TypeVar("_T")
+
+
+def before(owner: object, name: str, observe: Callable[..., object]) -> None:
+    """Call `observe` with the positional arguments of each call of a function, before that runs."""
+    function = getattr(owner, name)
+
+    @functools.wraps(function)
+    def observed(*args, **options):
+        tell(observe, *args)
+        return function(*args, **options)
+
+    setattr(owner, name, observed)
+
+
+def tell(observe: Callable[..., object], *args) -> None:
+    """Call a rule from inside a program. A mistake in the rule fails the seed, since the program might hide it."""
+    try:
+        observe(*args)
+    except Exception:
+        logging.exception("a rule has failed")
+
+
+class Instances(Generic[_T]):
+    """The latest instance of a class in each process."""
+
+    def __init__(self, kind: type[_T]) -> None:
+        self._latest: dict[Process, _T] = {}
+        before(kind, "__init__", lambda made, *_: self._latest.update({now.process: made}))
+
+    def living(self) -> dict[str, _T]:
+        return {process.name: each for process, each in self._latest.items() if not process.is_dead}

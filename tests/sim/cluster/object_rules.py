@@ -1,0 +1,107 @@
+"""What holds for objects of every kind: metadata, finalizers, owners and namespaces."""
+
+from __future__ import annotations
+
+from control_plane.api import meta
+from control_plane.api.meta import Object
+from tests.sim.cluster.caches import Caches
+from tests.sim.cluster.facts import Facts, Write, status, title
+from tests.sim.cluster.history import Change, version
+from tests.sim.cluster.workloads import HOLD
+
+_OF_COLLECTOR = {"foregroundDeletion", "orphan"}
+_WORKLOADS = ("Deployment", "ReplicaSet", "StatefulSet", "DaemonSet", "Job", "CronJob")
+
+
+class ObjectRules:
+    def __init__(self, facts: Facts, caches: Caches) -> None:
+        self._facts, self._caches, self._violate = facts, caches, facts.violate
+        self._awaited: dict[str, list[str]] = {}  # by owner: the dependents known when its deletion began
+
+    def changed(self, kind: str, change: Change) -> None:
+        _, old, new = change
+        if old is None:
+            return
+        if new is not None:
+            self._check_update(kind, old, new)
+        dropped = set(meta.finalizers(old)) - set(meta.finalizers(new or {}))
+        if HOLD in dropped and meta.uid_of(old) not in self._facts.released:
+            self._violate("a finalizer holds its object", f"{title(old)} has lost {HOLD}")
+        if meta.name_of(old).startswith("owner-"):
+            self._check_owner(old, new, dropped)
+        if meta.name_of(old).startswith("dependent-") and kind != "Event" and _is_deletion(old, new):
+            self._check_dependent(old)
+        if kind == "Namespace" and new is None:
+            self._check_namespace(old)
+
+    def write_is_sent(self, write: Write) -> None:
+        if write.author == "garbage-collector" and (obj := self._facts.latest(write.deleted_uid)):
+            owners = {each["uid"] for state in self._facts.past(obj) for each in meta.owner_references(state)}
+            if all(self._facts.stays(self._facts.latest(each)) for each in owners):
+                self._violate("only garbage is collected", f"{title(obj)} has never lost an owner")
+
+    def _check_update(self, kind: str, old: Object, new: Object) -> None:
+        before, after = old["metadata"], new["metadata"]
+        if any(before.get(each) != after.get(each) for each in ("uid", "creationTimestamp")):
+            self._violate("an object keeps its identity", title(new))
+        added = set(meta.finalizers(new)) - set(meta.finalizers(old)) - _OF_COLLECTOR
+        if meta.is_deleting(old) and (added or not meta.is_deleting(new)):
+            self._violate("a deletion is not undone", title(new))
+        if sum(bool(each.get("controller")) for each in meta.owner_references(new)) > 1:
+            self._violate("an object has one controller", title(new))
+        if kind in _WORKLOADS:
+            if after["generation"] < before["generation"] + (old["spec"] != new["spec"]):
+                self._violate("a new specification has a new generation", title(new))
+            if (
+                not status(old, "observedGeneration")
+                <= status(new, "observedGeneration")
+                <= after["generation"]
+            ):
+                self._violate("the observed generation follows the generation", title(new))
+
+    def _check_owner(self, old: Object, new: Object | None, dropped: set[str]) -> None:
+        """Check the end of a deletion. As in Kubernetes, only dependents that the collector has seen count."""
+        uid = meta.uid_of(old)
+        if _is_deletion(old, new):
+            graphs = [each.graph for each in self._caches.collectors.living().values()]
+            known = graphs[0].dependents(uid) if len(graphs) == 1 else ()
+            self._awaited[uid] = sorted(each.identity.uid for each in known)
+        if not dropped & _OF_COLLECTOR:
+            return
+        for dependent in map(self._facts.latest, self._awaited[uid]):
+            self._facts.reach(
+                "dependents are orphaned" if "orphan" in dropped else "an owner waits for its dependents"
+            )
+            if self._facts.exists(dependent) and any(
+                each["uid"] == uid for each in meta.owner_references(dependent)
+            ):
+                self._violate(
+                    "an owner waits for its dependents", f"{title(old)} has left {title(dependent)}"
+                )
+
+    def _check_dependent(self, deleted: Object) -> None:
+        owners = [self._facts.latest(each["uid"]) for each in meta.owner_references(deleted)]
+        keeping = [
+            each
+            for each in owners
+            if self._facts.exists(each)
+            and not any("foregroundDeletion" in meta.finalizers(state) for state in self._facts.past(each))
+        ]
+        if keeping or not owners:
+            self._violate(
+                "only garbage is collected", f"{title(deleted)} has the owners {list(map(title, keeping))}"
+            )
+
+    def _check_namespace(self, removed: Object) -> None:
+        self._facts.reach("a namespace is removed")
+        began = version(next(filter(meta.is_deleting, self._facts.past(removed)), removed))
+        for each in self._facts.history.everything():
+            if (
+                meta.namespace_of(each) == meta.name_of(removed)
+                and version(self._facts.past(each)[0]) < began
+            ):
+                self._violate("a namespace goes after its content", f"{title(each)} is left")
+
+
+def _is_deletion(old: Object, new: Object | None) -> bool:
+    return not meta.is_deleting(old) and (new is None or meta.is_deleting(new))

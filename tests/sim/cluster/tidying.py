@@ -1,0 +1,84 @@
+"""What the user takes back after the last step, so that the cluster can converge.
+
+It goes by the store's state, since a fault may have cut a step short, and a request may arrive late.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Iterator
+from contextlib import suppress
+
+from control_plane.api import meta
+from control_plane.api.meta import Object
+from control_plane.client import gvr
+from tests.sim.cluster.facts import Facts, app, node_of, owner_uid, toleration
+from tests.sim.cluster.user import FAILURES, WORKLOADS, User
+from tests.sim.cluster.workloads import BARE, CROWD, HOLD, TAINT
+
+_BRAKES = (
+    (gvr.NODES, "unschedulable"),
+    (gvr.DEPLOYMENTS, "paused"),
+    (gvr.JOBS, "suspend"),
+    (gvr.CRON_JOBS, "suspend"),
+    (gvr.PODS, "schedulingGates"),
+)
+
+
+async def tidy(user: User, facts: Facts) -> None:
+    for requests in (_brakes, _taints, _orphans, _users_of_deleted_claims):
+        for request in requests(user, facts):
+            with suppress(*FAILURES):
+                await request
+
+
+def _brakes(user: User, facts: Facts) -> Iterator[Awaitable]:
+    for kind, field in _BRAKES:
+        for each in facts.history.list(kind):
+            if each["spec"].get(field):
+                yield user.patch(kind, each, {"spec": {field: None}})
+    for kind in (gvr.CONFIGMAPS, gvr.SECRETS, gvr.PODS):
+        yield from (
+            user.release(kind, each) for each in facts.history.list(kind) if HOLD in meta.finalizers(each)
+        )
+
+
+def _taints(user: User, facts: Facts) -> Iterator[Awaitable]:
+    """Remove each taint once it has evicted all that it must."""
+    for node in facts.history.list(gvr.NODES):
+        pods = [
+            each
+            for each in facts.history.list(gvr.PODS)
+            if node_of(each) == meta.name_of(node) and facts.stays(each)
+        ]
+        for taint in (each for each in node["spec"].get("taints", ()) if each["key"] == TAINT):
+            found = [toleration(each, taint) for each in pods]
+            if taint["effect"] != "NoExecute" or all(
+                each and "tolerationSeconds" not in each for each in found
+            ):
+                yield user.set_taint(meta.name_of(node))
+
+
+def _orphans(user: User, facts: Facts) -> Iterator[Awaitable]:
+    """Delete what nobody will adopt, since it may hold ports and devices."""
+    apps = {BARE, CROWD, *(meta.name_of(each) for kind in WORKLOADS for each in facts.history.list(kind))}
+    for kind in (gvr.REPLICA_SETS, gvr.PODS):
+        for each in facts.history.list(kind):
+            if app(each) and app(each) not in apps and not owner_uid(each) and not meta.is_deleting(each):
+                yield user.delete(kind, each)
+
+
+def _users_of_deleted_claims(user: User, facts: Facts) -> Iterator[Awaitable]:
+    """Delete the pods that keep deleted claims.
+
+    A pod that a StatefulSet has scaled away owns its claim. Deleted in the foreground, each waits for the
+    other, as in Kubernetes' `podUsesPVCForDeletion`, until the pod is deleted again in the background.
+    """
+    for claim in filter(meta.is_deleting, facts.history.list(gvr.PERSISTENT_VOLUME_CLAIMS)):
+        pod = facts.history.get(gvr.PODS, meta.name_of(claim).removeprefix("data-"), "default")
+        if pod is not None and (not meta.is_deleting(pod) or _is_blocked_by(claim, pod)):
+            yield user.delete(gvr.PODS, pod)
+
+
+def _is_blocked_by(claim: Object, pod: Object) -> bool:
+    owners = [each["uid"] for each in meta.owner_references(claim)]
+    return meta.uid_of(pod) in owners and "foregroundDeletion" in meta.finalizers(pod)
