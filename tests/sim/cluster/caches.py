@@ -27,7 +27,9 @@ class Caches:
         self._feeds, self._agents = insight.Instances(Feed), insight.Instances(PodManager)
         self._facts, self._history = facts, facts.history
         self._running: dict[Informer, Process] = {}
-        self._told: dict[Informer, dict[str, str]] = {}  # the versions that a handler has heard of, by UID
+        self._reported: dict[
+            Informer, dict[str, str]
+        ] = {}  # the versions that a handler has heard of, by UID
         self._follow_informers()
         insight.before(Informer, "_moved", self._check_informer)
 
@@ -59,7 +61,7 @@ class Caches:
         run = Informer.run
 
         async def followed(informer: Informer) -> None:
-            if informer not in self._told:
+            if informer not in self._reported:
                 self._listen_to(informer)
             self._running[informer] = now.process
             try:
@@ -70,12 +72,12 @@ class Caches:
         Informer.run = followed
 
     def _listen_to(self, informer: Informer) -> None:
-        told = self._told[informer] = {}
+        reported = self._reported[informer] = {}
 
         def put(*states: Object) -> None:
-            told[meta.uid_of(states[-1])] = meta.resource_version_of(states[-1])
+            reported[meta.uid_of(states[-1])] = meta.resource_version_of(states[-1])
 
-        informer.add_handler(put, put, lambda obj: told.pop(meta.uid_of(obj)))
+        informer.add_handler(put, put, lambda obj: reported.pop(meta.uid_of(obj)))
 
     def _check_informer(self, informer: Informer) -> None:
         revision, held = int(informer.resource_version), informer.list()
@@ -88,7 +90,7 @@ class Caches:
         if (by_uid := _by_uid(held)) != _by_uid(truth):
             wrong = _differing(versions(held), versions(truth))
             self._facts.violate("an informer equals the store", f"that {who} is wrong about {wrong}")
-        if by_uid != self._told[informer]:
+        if by_uid != self._reported[informer]:
             self._facts.violate("an informer tells of each change", f"that {who} has not")
 
     def _of_informer(self, informer: Informer, revision: int) -> Iterator[str]:

@@ -1,6 +1,6 @@
 """What the rules remember beyond the store's present state.
 
-A controller acts on a cache, so it cannot be judged by the present. The rules judge it by what no lag explains: a
+A controller acts on a cache, so it cannot be checked against the present. Rules look for what no lag explains: a
 specification older than one that it has reported, or a pod that has never been available.
 """
 

@@ -49,6 +49,7 @@ class Faults:
         self._cluster, self._history, self._links = cluster, history, cluster.loop.network.links
         self._fuses: dict[str, _Fuse] = {}
         self._losses: dict[str, float] = {}  # the share of the writes of a process that fail
+        self._is_creating = asyncio.Event()
         self._intercept_writes()
 
     async def inject(self, step: Step, rng: random.Random) -> None:
@@ -98,6 +99,14 @@ class Faults:
         await asyncio.sleep(length_s)
         self._cluster.loop.resume(victim)
 
+    async def _pause_at_write(self, name: str, length_s: float, rng: random.Random) -> None:
+        """Pause a leader while it creates a pod, so that it wakes up in the middle of its work."""
+        self._is_creating.clear()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_AIM_S):
+                await self._is_creating.wait()
+        await self._pause(name, length_s, rng)
+
     async def _skew(self, name: str, length_s: float, rng: random.Random) -> None:
         self._cluster.processes[name].skew_s = rng.choice(_SKEWS_S)
         await asyncio.sleep(length_s)
@@ -133,6 +142,8 @@ class Faults:
             author = headers["User-Agent"].rpartition("/")[2]
             content = orjson.loads(body) if body and method in ("POST", "DELETE") else {}
             write, answer = Write(author, method, target.partition("?")[0], content), None
+            if method == "POST" and write.path.endswith("/pods"):
+                self._is_creating.set()
             insight.tell(self.on_write_of_candidate, write)
             try:
                 answer = await unreliable(transport, method, target, headers, body, timeout_s)

@@ -25,7 +25,7 @@ class JobRules:
             if outcome(old) != outcome(new):
                 self._check_end(old, new)
         job = self._facts.latest(owner_uid(new or old))
-        if kind != "Pod" or job.get("kind") != "Job" or not self._is_judged(job):
+        if kind != "Pod" or job.get("kind") != "Job" or not self._is_checked(job):
             return
         if old is None:
             self._check_creation(job, new)
@@ -41,7 +41,7 @@ class JobRules:
             if not ends or not self._facts.has_passed(ends[0], job["spec"]["ttlSecondsAfterFinished"]):
                 self._violate("a Job is kept for its TTL", title(job))
 
-    def _is_judged(self, job: Object) -> bool:
+    def _is_checked(self, job: Object) -> bool:
         return self._facts.stays(job) and meta.uid_of(job) not in self._facts.in_doubt
 
     def _failures(self, job: Object) -> int:
@@ -92,7 +92,7 @@ class JobRules:
             self._violate("a Job ends once", f"{title(new)} went from {outcome(old)} to {outcome(new)}")
         if outcome(new) == ["Complete"] and status(new, "succeeded") < new["spec"].get("completions", 1):
             self._violate("a complete Job has its successes", title(new))
-        if not self._is_judged(new):
+        if not self._is_checked(new):
             return
         if any(self._facts.exists(each) and not is_terminal(each) for each in self._facts.made_by(new)):
             self._violate("a Job ends after its pods", title(new))

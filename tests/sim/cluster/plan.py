@@ -87,6 +87,8 @@ def of_cluster(seed: int) -> list[Step]:
     if rng.random() < 0.25:
         at_s = moment(0, 0)
         drawn += [(at_s, HANDOVER, "leader-of-scheduler", rng.choice(_LENGTHS_S)), (at_s, "crowd")]
+    if rng.random() < 0.1:
+        drawn.append((moment(-0.1, 0), "pause-at-write", "leader-of-controller-manager", _BEYOND_A_LEASE_S))
     return _numbered(drawn)
 
 

@@ -118,7 +118,7 @@ class WholeCluster(Simulation):
         facts = self._facts = Facts(history, self.journal)
         caches = self._caches = Caches(facts)
         self._invariants = Invariants(history, self.cluster.runtimes, violate)
-        self._judges_of_writes = (
+        self._checkers_of_writes = (
             ObjectRules(facts, caches),
             PlacementRules(facts, caches),
             WorkloadRules(facts),
@@ -127,7 +127,7 @@ class WholeCluster(Simulation):
         self._checkers = (
             facts,
             self._invariants,
-            *self._judges_of_writes,
+            *self._checkers_of_writes,
             PodRules(facts, self.cluster.runtimes),
             Quota(history, violate),
             Budget(history, violate),
@@ -145,7 +145,7 @@ class WholeCluster(Simulation):
 
     def _check_write(self, write: Write) -> None:
         self._invariants.write_is_sent(now.process, f"{write.method} {write.path}")
-        for each in self._judges_of_writes:
+        for each in self._checkers_of_writes:
             each.write_is_sent(write)
 
     async def _boot(self) -> None:

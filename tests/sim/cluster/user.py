@@ -258,7 +258,7 @@ class User:
         async def create(kind: GVR, name: str, *owners: Object) -> Object:
             obj = named(name, "default")
             obj["metadata"].update(
-                ownerReferences=_references(*owners), finalizers=[HOLD] * (rng.random() < 0.3)
+                ownerReferences=_references(*owners), finalizers=[HOLD] if rng.random() < 0.3 else []
             )
             return await self.client.create(kind, obj)
 

@@ -43,7 +43,7 @@ class WorkloadRules:
             self._check_available(new)
             if owner:
                 self._check_rollout(owner, old, new)
-        elif kind == "Pod" and old is None and self._is_judged(owner):
+        elif kind == "Pod" and old is None and self._is_checked(owner):
             self._check_creation(owner, new)
 
     def write_is_sent(self, write: Write) -> None:
@@ -56,10 +56,10 @@ class WorkloadRules:
         if write.author in checks and pod.get("kind") == "Pod":
             self._deleted.add(write.deleted_uid)
             owner = self._facts.latest(owner_uid(self._facts.past(pod)[0]))
-            if self._is_judged(owner) and self._facts.stays(pod):
+            if self._is_checked(owner) and self._facts.stays(pod):
                 checks[write.author](owner, pod)
 
-    def _is_judged(self, owner: Object) -> bool:
+    def _is_checked(self, owner: Object) -> bool:
         return self._facts.stays(owner) and meta.uid_of(owner) not in self._facts.in_doubt
 
     def _ever_owned(self, owner: Object) -> list[Object]:

@@ -241,7 +241,7 @@ def bare_pod(name: str, rng: random.Random) -> Object:
     if rng.random() < 0.25:  # its node has to reject it
         return _pod(name, template(BARE, 0), nodeName="node-1", nodeSelector=NOWHERE)
     made = _varied(BARE, rng, share=0.5)
-    made["metadata"]["finalizers"] = [HOLD] * (rng.random() < 0.2)
+    made["metadata"]["finalizers"] = [HOLD] if rng.random() < 0.2 else []
     if rng.random() < 0.4:
         _ending(made, rng.choice(("Never", "OnFailure")), _command(name, 1, rng.randrange(3)))
     brief = {
