@@ -274,7 +274,7 @@ def _measure_memory_meanwhile(home: Home) -> Callable[[], dict[int, int]]:
 
 
 def _memory_bytes(status: control.Status, known: dict[int, int]) -> dict[str, int]:
-    """Return the memory (PSS) of each process, by name. The supervisor's figure includes its standby and helpers."""
+    """Return the memory (PSS) of each process, by name. The supervisor's includes its standby and helpers."""
 
     def pss(pid: int) -> int:
         return known.get(pid) or process_table.pss_bytes(pid)

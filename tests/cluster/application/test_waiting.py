@@ -354,7 +354,8 @@ def test_a_release_in_the_way_stays_for_what_will_not_be_made_again(project):
     project.up(
         project.chart(settings(project), moved := settings(project, "b")), web := workload(project, uses="a")
     )
-    assert "which is still in use" in project.up(web, moved)[-1]
+    assert project.up(web, moved)[-1].endswith("but stays: deployment/web needs it")
+    assert project.objects.find(settings(project))
 
 
 def test_not_even_a_yes_deletes_the_owner_of_a_listed_secret(project):

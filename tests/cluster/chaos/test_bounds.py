@@ -165,7 +165,7 @@ def long(): raise ValueError("x" * 2000)
         ("false", "it returned []"),
         ("later", "it returned False"),
         ("ends", "SystemExit"),
-        ("long", "ValueError: ".ljust(1000, "x")),
+        ("long", "ValueError: " + "x" * 2000),  # whole, since the parent masks it before it cuts it
     ],
     ids=lambda each: each[:10],
 )

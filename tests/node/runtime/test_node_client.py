@@ -8,7 +8,7 @@ from node.runtime.interface import CreateError
 from node.runtime.process import node_client
 
 NETWORK = SimpleNamespace(host_netns_path="", lifeline_pid=1)
-HOST = SimpleNamespace(hidden=(), isolation=SimpleNamespace(overlay_options=""))
+HOST = SimpleNamespace(hidden=(), isolation=SimpleNamespace(user_namespace=False, overlay_options=""))
 
 
 class Init:
