@@ -140,7 +140,7 @@ async def hold_leases(recorder: Recorder, name: str) -> None:
 def _lease_writes(recorder: Recorder, keys: Sequence[str], lease: int, rng: Random) -> list[list[Step]]:
     """Draw the transactions that give keys to a lease, and then may take the first from it, or write that again."""
     key, moved = keys[0], recorder.put(keys[0])
-    afterwards = (
+    afterwards: Sequence[list[Step]] = (
         [],
         [moved],
         [replace(moved, lease=0)],
