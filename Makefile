@@ -6,9 +6,13 @@ SUPPORTED := import sys; (3, 11) <= sys.version_info < (3, 16) or sys.exit(1)
 SLOW := import sys, sysconfig; sys.exit(sys.base_prefix == "/usr" or "-optimizations" in sysconfig.get_config_var("CONFIG_ARGS"))
 COMPLETE := import ensurepip, sysconfig; open(sysconfig.get_path("include") + "/Python.h")
 SYSTEM_PYTHON := /usr/bin/python3
-PYTHON ?= $(shell exec 2>/dev/null; for each in python3.15 python3.14 python3.13 python3.12 python3.11 python3; do \
-	"$$each" -c '$(SUPPORTED)' || continue; \
-	"$$each" -c '$(SLOW)' && $(SYSTEM_PYTHON) -c '$(SUPPORTED); $(COMPLETE)' && each=$(SYSTEM_PYTHON); echo "$$each"; break; done)
+# The locked orjson's wheel for 3.15 needs glibc 2.39. Without a wheel pip needs Rust, so such a Python comes last.
+WHEELS := import platform, sys; name, version = platform.libc_ver(); \
+	sys.exit(sys.version_info >= (3, 15) and name == "glibc" and int(version.split(".")[1]) < 39)
+PYTHON ?= $(shell exec 2>/dev/null; for wish in '$(WHEELS)' pass; do \
+	for each in python3.15 python3.14 python3.13 python3.12 python3.11 python3; do \
+	"$$each" -c '$(SUPPORTED); '"$$wish" || continue; \
+	"$$each" -c '$(SLOW)' && $(SYSTEM_PYTHON) -c '$(SUPPORTED); $(COMPLETE)' && each=$(SYSTEM_PYTHON); echo "$$each"; exit; done; done)
 BIN := .venv/bin
 WORKERS ?= $(shell cores=$$(nproc 2>/dev/null || echo 1); [ $$cores -lt 4 ] && echo $$cores || echo 4)
 ARGS ?=
@@ -27,8 +31,9 @@ unexport PYTHONDONTWRITEBYTECODE
 .PHONY: help up down status check test coverage guards test-integration test-e2e test-changed test-upgrade test-all test-peers test-machines
 .PHONY: sim sim-cluster sim-membership sim-edits chaos interruptions shortages soak gallery gallery-chaos gallery-servers fuzz mutants docs pictures kubernetes-api lock format bench clean
 
-help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-17s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+help:
+	@awk -F ':.*## ' '/^##@ / {print gap substr($$0, 5); gap = "\n"} \
+		/^[a-z0-9-]+:.*## / {printf "  make %-17s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 # One line that changes says that pip goes on; all of its words come only when it fails. The status is the last line.
 SHOW := awk -v moves="$$(test -t 2 && echo 1)" ' \
@@ -83,17 +88,36 @@ EXTRA = import sys, tomllib; print(*tomllib.load(sys.stdin.buffer)["project"]["o
 	@$(BEGIN); echo "installing the $(if $(filter dev,$*),test,manual's) tools into .venv"; \
 	$(BIN)/python -c '$(EXTRA)' $* <pyproject.toml >$@.txt && $(call INSTALL,--no-compile --requirement $@.txt) && $(COMMIT)
 
-up: .venv/.run ## install Balsa and start a three-node cluster
+.PHONY: on-linux
+on-linux:
+	@test "$$(uname -s)" = Linux || { printf '%s\n' "A cluster needs Linux. Run Balsa in a container: see docs/guides/container.md" \
+		"Only balsa envtest runs on this system; for that, type: pipx install ." >&2; exit 1; }
+
+# File by file, so that the fixtures of a file are set up once. Only bench/ has a use for the plugin.
+PARALLEL = -n $(WORKERS) --dist loadfile --no-loadscope-reorder -p no:benchmark
+CHOSEN = $(filter -k% -m% tests%,$(ARGS))
+
+##@ First steps
+
+up: on-linux .venv/.run ## install Balsa and start a three-node cluster
 	@$(BIN)/balsa up $(ARGS)
+
+status: ## show the cluster's processes
+	@$(BIN)/balsa --version >/dev/null 2>&1 || { echo "Balsa is not installed here; make up installs and starts it" >&2; exit 1; }
+	@$(BIN)/balsa status
 
 # Without a virtual environment that works, any Python ends what runs.
 down: ## stop the cluster and keep its data
 	@if $(BIN)/balsa --version >/dev/null 2>&1; then $(BIN)/balsa down $(ARGS); \
 	else $(PYTHON) -m cluster.stop $(ARGS); fi
 
-status: ## show the cluster's processes
-	@$(BIN)/balsa --version >/dev/null 2>&1 || { echo "Balsa is not installed here; make up installs and starts it" >&2; exit 1; }
-	@$(BIN)/balsa status
+test: .venv/.dev ## run the quick tests, which need only Python (chosen ones of any tier: ARGS="-k name")
+	@$(BIN)/pytest $(if $(CHOSEN),,--tier=quick) $(PARALLEL) $(ARGS)
+
+bench: .venv/.dev ## print one table in about three minutes, then run the longer benchmarks (only the table: ARGS=quick)
+	@$(BIN)/python -m bench $(ARGS)
+
+##@ Before a commit
 
 check: .venv/.dev ## check style, wording, types, layout and the direction of imports
 	@$(BIN)/ruff check .
@@ -102,27 +126,20 @@ check: .venv/.dev ## check style, wording, types, layout and the direction of im
 	@$(BIN)/lint-imports
 	@$(BIN)/pytest --quiet tests/test_structure.py tests/test_words.py
 
-# File by file, so that the fixtures of a file are set up once. Only bench/ has a use for the plugin.
-PARALLEL = -n $(WORKERS) --dist loadfile --no-loadscope-reorder -p no:benchmark
-CHOSEN = $(filter -k% -m% tests%,$(ARGS))
+format: .venv/.dev ## format the code
+	@$(BIN)/ruff format .
+	@$(BIN)/ruff check --fix .
 
-test: .venv/.dev ## run the quick tests, which need only Python (chosen ones of any tier: ARGS="-k name")
-	@$(BIN)/pytest $(if $(CHOSEN),,--tier=quick) $(PARALLEL) $(ARGS)
+test-changed: .venv/.dev ## run the tests of the folders that differ from upstream (ARGS=node/dns, ARGS=--since=HEAD~3)
+	@$(BIN)/python -m tests.gate changed $(ARGS)
 
-coverage: .venv/.dev ## run the quick tests, and fail on code that they leave out (some files: ARGS=certs/ca.py)
-	@$(BIN)/python -m tests.reach $(if $(filter-out -%,$(ARGS)),,$(PARALLEL)) $(ARGS)
-
-guards: .venv/.dev ## fail if a mutant of a file that guards trust or data survives (some files: ARGS=store/raft)
-	@$(BIN)/python -m tests.guards $(ARGS)
+##@ Longer tests
 
 test-integration: .venv/.dev ## run the tests with real stores, API servers, containers and registries
 	@$(BIN)/pytest --tier=integration $(PARALLEL) $(ARGS)
 
 test-e2e: .venv/.dev ## run the end-to-end and conformance tests, on one cluster at a time, rootless first
 	@$(BIN)/python -m tests.rootless_first $(ARGS)
-
-test-changed: .venv/.dev ## run the tests of the folders that differ from upstream (ARGS=node/dns, ARGS=--since=HEAD~3)
-	@$(BIN)/python -m tests.gate changed $(ARGS)
 
 test-upgrade: .venv/.dev ## open what earlier releases have stored; needs the git history
 	@$(BIN)/pytest --tier=upgrade $(ARGS)
@@ -141,6 +158,17 @@ test-peers: .venv/.dev ## compare Balsa with the real programs, such as kube-api
 test-machines: .venv/.dev ## try the table of hosts and a user's first hour, in Debian machines (ARGS=ubuntu)
 	@$(BIN)/python -m tests.machines $(ARGS)
 
+gallery: .venv/.dev ## sweep the example operators, each with its bug (the repaired ones: ARGS="--twins 1")
+	@$(BIN)/python -m tests.examples.operators.gallery $(ARGS)
+
+gallery-chaos: .venv/.dev ## run balsa chaos on example applications, each with its weakness (with their twins: ARGS="--both --jobs 4")
+	@$(BIN)/python -m tests.examples.applications.gallery $(ARGS)
+
+gallery-servers: .venv/.dev ## the same with real servers and frameworks; needs Go, Maven, npm, Redis and PostgreSQL
+	@$(BIN)/python -m tests.examples.servers.gallery $(ARGS)
+
+##@ Simulations
+
 sim: .venv/.dev ## simulate stores with faults, from seeds (ARGS="--minutes 30", "--seed N --trace", --exhaustive)
 	@$(BIN)/python -m tests.sim.store $(ARGS)
 
@@ -152,6 +180,8 @@ sim-membership: .venv/.dev ## simulate machines that join, leave and fail, for 1
 
 sim-edits: .venv/.dev ## edit a project as people do and check each balsa up, for 1,000 seeds (ARGS="--seed N")
 	@$(BIN)/python -m tests.sim.edits $(ARGS)
+
+##@ Faults on real processes
 
 chaos: .venv/.dev ## kill and disturb a real store under load, and check its answers (ARGS=--minutes=30)
 	@$(BIN)/python -m tests.chaos $(ARGS)
@@ -166,23 +196,24 @@ shortages: .venv/.dev ## take disk space, PIDs, memory and more from real cluste
 soak: .venv/.dev ## work on one cluster for an hour, and fail if anything grows; needs root (ARGS=--minutes=10)
 	@$(BIN)/python -m tests.soak $(ARGS)
 
-gallery: .venv/.dev ## sweep the example operators, each with its bug (the repaired ones: ARGS="--twins 1")
-	@$(BIN)/python -m tests.examples.operators.gallery $(ARGS)
-
-gallery-chaos: .venv/.dev ## run balsa chaos on example applications, each with its weakness (with their twins: ARGS="--both --jobs 4")
-	@$(BIN)/python -m tests.examples.applications.gallery $(ARGS)
-
-gallery-servers: .venv/.dev ## the same with real servers and frameworks; needs Go, Maven, npm, Redis and PostgreSQL
-	@$(BIN)/python -m tests.examples.servers.gallery $(ARGS)
-
 fuzz: .venv/.dev ## test the C extension under AddressSanitizer, then fuzz the parsers (ARGS="--target http2")
 	@$(BIN)/python -m tests.fuzz.native
 	@$(BIN)/pip install --quiet --disable-pip-version-check atheris
 	@$(BIN)/python -m tests.fuzz $(ARGS)
 
+##@ The quality of the tests
+
+coverage: .venv/.dev ## run the quick tests, and fail on code that they leave out (some files: ARGS=certs/ca.py)
+	@$(BIN)/python -m tests.reach $(if $(filter-out -%,$(ARGS)),,$(PARALLEL)) $(ARGS)
+
+guards: .venv/.dev ## fail if a mutant of a file that guards trust or data survives (some files: ARGS=store/raft)
+	@$(BIN)/python -m tests.guards $(ARGS)
+
 mutants: .venv/.dev ## measure how many random mutants the quick tests kill (ARGS="--seed N --count 200 store")
 	@$(BIN)/pip install --quiet --disable-pip-version-check 'cosmic-ray~=8.9'
 	@$(BIN)/python -m tests.mutation $(ARGS)
+
+##@ Maintenance
 
 # An incremental build would miss a link that a change of another page has broken.
 docs: .venv/.docs ## build the manual as a site with search, in build/docs; a broken link fails it
@@ -200,13 +231,6 @@ kubernetes-api: .venv/.dev ## derive the protobuf table with Go, or list what a 
 lock: ## write requirements.lock for every supported Python (with newer versions: ARGS=--upgrade)
 	@test -e $(BIN)/python || $(PYTHON) -m venv .venv
 	@echo editables | { $(RESOLVE) - --all-extras --universal --python-version 3.11 --output-file $(LOCK) $(ARGS); }
-
-format: .venv/.dev ## format the code
-	@$(BIN)/ruff format .
-	@$(BIN)/ruff check --fix .
-
-bench: .venv/.dev ## print one table in about three minutes, then run the longer benchmarks (only the table: ARGS=quick)
-	@$(BIN)/python -m bench $(ARGS)
 
 clean: down ## delete everything that was installed and built
 	rm -rf .venv build *.egg-info control_plane/api/_build control_plane/api/native/*.so

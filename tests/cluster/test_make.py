@@ -242,3 +242,27 @@ def test_a_slow_python_gives_way_to_a_complete_one_of_the_system(tmp_path, is_sl
     ]
     chosen = subprocess.check_output(command, cwd=tmp_path, env={"PATH": f"{tmp_path}:{os.environ['PATH']}"})
     assert chosen == (b"system\n" if is_slow and is_complete else b"python3.15\n")
+
+
+@pytest.mark.parametrize(
+    ("glibc", "others", "expected"), [("2.36", [14], 14), ("2.39", [14], 15), ("2.36", [], 15)]
+)
+def test_a_python_without_wheels_comes_last(tmp_path, glibc, others, expected):
+    for minor in (15, *others):
+        pretence = f"sys.version_info = 3, {minor}; platform.libc_ver = lambda: ('glibc', '{glibc}')"
+        (python := tmp_path / f"python3.{minor}").write_text(
+            f'#!/bin/sh\nexec "{sys.executable}" -S -c "import platform, sys; {pretence}; $2"\n'
+        )
+        python.chmod(0o755)
+    words = [f"--file={ROOT}/Makefile", "--eval=say:; $(info $(PYTHON))", "-s", "say", "SYSTEM_PYTHON=false"]
+    chosen = subprocess.check_output([shutil.which("make"), *words], cwd=tmp_path, env={"PATH": tmp_path})
+    assert chosen.decode() == f"python3.{expected}\n"
+
+
+def test_without_linux_nothing_is_installed(checkout, tmp_path, monkeypatch):
+    (tmp_path / "uname").write_text("#!/bin/sh\necho Darwin\n")
+    (tmp_path / "uname").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    done = checkout.make("up")
+    assert (done.returncode, checkout.asked()) == (2, [])
+    assert "docs/guides/container.md" in done.stderr
