@@ -119,7 +119,9 @@ class PodRules:
         )
         if not is_retry and not may_repeat:
             self._violate("a restart policy holds", f"{what} after the exit code {last.code}, under {policy}")
-        if [(each.code, each.sandbox) for each in earlier[-2:]] == [(CRASH, run.sandbox)] * 2:
+        # A kubelet restarts in the step in which it kills, also if the container crashes in its grace period.
+        unkilled = [each for each in earlier[-2:] if "alive" not in each.failing]
+        if [(each.code, each.sandbox) for each in unkilled] == [(CRASH, run.sandbox)] * 2:
             self._facts.reach("a container backs off")
             if now.time_s < last.ended_s + BACKOFF_S - _SLACK_S and not self._facts.has_skew:
                 self._violate("a crashing container backs off", what)
