@@ -41,8 +41,7 @@ def build(wanted: Build, scratch: Path) -> str:
     flags += [f"--build-arg={each}" for each in wanted.args]
     flags += [f"--secret=id={each.id},{_source_option(each)}" for each in wanted.secrets]
     flags += ["--no-cache"] if wanted.no_cache else []
-    flags += ["--layers", "--format=docker"] if builder() == "buildah" else []
-    flags += ["--load"] if _needs_load(builder()) else []
+    flags += _engine_flags(builder(), wanted)
     flags.append(str(wanted.context.absolute()))
     tools.run(
         str(wanted), builder(), "build", *flags, timeout_s=TIMEOUT_S, hidden=secret_texts(wanted), merged=True
@@ -113,10 +112,15 @@ def mentioned_images(wanted: Build) -> set[str]:
     return found - {normalise(wanted.name)}
 
 
-def _needs_load(program: str) -> bool:
-    """Tell whether `docker build` needs the flag `--load`. It does with buildx, whose container driver
-    otherwise keeps the image to itself; Docker's older builder refuses the flag."""
-    return program == "docker" and b"--load" in tools.run("building an image", program, "build", "--help")
+def _engine_flags(program: str, wanted: Build) -> list[str]:
+    """Return the flags with which an engine builds as Docker does. The OCI format of the others has no SHELL."""
+    if program != "docker":
+        return ["--layers", "--format=docker"] if program == "buildah" else ["--format=docker"]
+    usage = tools.run("building an image", program, "build", "--help")
+    if b"BUILDAH_FORMAT" in usage:  # It is Podman, which puts `localhost/` before a short name.
+        return ["--format=docker", f"--tag={normalise(wanted.name)}"]
+    # The container driver of buildx keeps the image to itself without this flag, and the older builder refuses it.
+    return ["--load"] if b"--load" in usage else []
 
 
 def save(wanted: Build, image_id: str, scratch: Path) -> Path:

@@ -389,7 +389,8 @@ def test_an_image_is_built_and_only_a_changed_one_restarts_its_workloads(sim, sh
     write(sim, "images: [{name: 'shop:dev', build: app, target: dev, args: {A: 1}}]\nmanifests: [app]")
     assert "✓ built shop:dev" in shop(f"up {TINY} --wait 0s")
     assert re.fullmatch(
-        r"podman build --tag=shop:dev --iidfile=\S+ --target=dev --build-arg=A=1 \S+/app", commands[0]
+        r"podman build --tag=shop:dev --iidfile=\S+ --target=dev --build-arg=A=1 --format=docker \S+/app",
+        commands[0],
     )
     assert "restarted" not in shop("up --wait 0s")
     assert [each.split()[1] for each in commands] == ["build", "save", "build"]
@@ -407,6 +408,18 @@ def test_buildx_is_told_to_load_the_image(tmp_path, monkeypatch, help_text, load
     (tmp_path / "id").touch()
     builds.build(builds.Build("a", tmp_path), tmp_path)
     assert ("--load" in commands[-1]) == loads
+
+
+@pytest.mark.parametrize("program", ["podman", "docker"])
+def test_podman_saves_what_it_has_built_in_dockers_format(tmp_path, monkeypatch, program):
+    commands = []
+    monkeypatch.setattr(tools, "run", lambda *words, **_: commands.append(words) or b"Use BUILDAH_FORMAT")
+    monkeypatch.setattr(builds, "builder", lambda: program)
+    (tmp_path / "id").write_text("id")
+    builds.save(build := builds.Build("a", tmp_path), builds.build(build, tmp_path), tmp_path)
+    *_, built, (*_, saved) = commands
+    assert "--format=docker" in built
+    assert saved == "id" or f"--tag={saved}" in built
 
 
 def test_a_build_outside_of_the_project_needs_a_yes(sim, shop):
