@@ -33,6 +33,9 @@ _READ_BYTES = 65536
 _CHANGES: list[type[events.FileSystemEvent]] = [
     *(events.FileCreatedEvent, events.FileModifiedEvent, events.FileDeletedEvent, events.FileMovedEvent),
     *(events.DirCreatedEvent, events.DirDeletedEvent, events.DirMovedEvent),
+    getattr(
+        events, "FileAttribEvent", events.FileModifiedEvent
+    ),  # chmod, which watchdog 6 calls a modification
 ]
 
 

@@ -9,6 +9,7 @@ import pytest
 
 from cluster.application import edits, watched
 from cluster.cluster_file import reader
+from tests.waiting import until
 
 
 @pytest.fixture
@@ -70,3 +71,9 @@ def test_a_half_saved_file_is_waited_for(following, tmp_path, monkeypatch):
     monkeypatch.setattr(edits, "_is_being_written", finish_later)
     with (tmp_path / "web/a.py").open("w") as file:
         assert [each.read_text() for each in following.take()[0]] == ["rest"]
+
+
+def test_a_change_of_mode_is_an_edit(following, tmp_path):
+    (tmp_path / "web" / "Dockerfile").chmod(0o755)
+    until(following.are_waiting)
+    assert following.take()[0] == [tmp_path / "web" / "Dockerfile"]
