@@ -220,12 +220,15 @@ def deploy(
     """Apply the cluster file's charts and manifests, restart the workloads whose image was rebuilt, wait for
     them, and prune what the file no longer lists. `rebuilt` is None if all containers have just been created.
     """
-    from cluster.application import applying, converge, doubts, inventory
+    from cluster.application import applying, converge, doubts, inventory, unused_images
     from cluster.commands import application
     from cluster.commands.image import wanted
     from cluster.lifecycle.objects import Objects
 
     def works(objects: list[dict[str, Any]]) -> bool:
+        with_hooks = [each for rendered in contents.charts.values() for each in rendered or ()]
+        for each in unused_images.warnings(described.builds, [*objects, *with_hooks]):
+            progress.warn(each)
         application.restart(client, objects, () if rebuilt is None else outdated, progress)
         known.images.update(ids)
         if not wait_s:
