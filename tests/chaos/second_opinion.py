@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
+from collections.abc import Iterator
+
 from cluster.chaos import linearizability
 from cluster.chaos.consistency import records as r
 from cluster.chaos.consistency.traffic import KEYS
@@ -11,18 +14,42 @@ _STEPS_PER_OPERATION = 50
 
 def check(history: r.History) -> linearizability.Verdict:
     """Search for an order of the operations on `KEYS`, without conditions, old revisions and serializable reads."""
-    events = (event for watch in history.watches for each in watch.responses for event in each.events)
-    changes = sorted({each.kv for each in events if each.kv.key in KEYS}, key=lambda each: each.mod_revision)
-    sent = (
-        each for each in history.operations if each.outcome in (r.OK, r.UNKNOWN) and not each.serializable
-    )
-    operations = [
-        each for each in map(_converted, sent) if each.success and (each.succeeded or each.is_write)
-    ]
-    linearizability.give_hints(operations, changes)
+    answered = (each for each in history.operations if each.outcome == r.OK and not each.serializable)
+    operations = [each for each in (*map(_converted, answered), *_unanswered(history)) if each.success]
     return linearizability.check(
         operations, linearizability.MAX_STEPS + _STEPS_PER_OPERATION * len(operations)
     )
+
+
+def _unanswered(history: r.History) -> Iterator[linearizability.Operation]:
+    """Yield the unanswered writes that may have had an effect, with the revision at which a watch has shown it.
+
+    After one wrong guess the search would try every order of the others. Leaving them out hides no violation.
+    """
+    unknown = (each for each in history.operations if each.outcome == r.UNKNOWN)
+    writes = sorted((each for each in map(_converted, unknown) if each.is_write), key=lambda it: it.called)
+    for revision, changes in _unclaimed_changes(history).items():
+        if (cause := next((each for each in writes if _explains(each, changes)), None)) is None:
+            continue
+        if any(each.kind == r.PUT for each in changes):  # Deletions look alike, so one stands for all.
+            writes.remove(cause)
+        yield linearizability.Operation(cause.client, cause.called, success=sorted(changes), hint=revision)
+    if any(each.revision > history.watched_revision for each in history.operations if each.has_written):
+        yield from writes
+
+
+def _unclaimed_changes(history: r.History) -> dict[int, set[linearizability.Do]]:
+    claimed, changes = {each.revision for each in history.operations if each.has_written}, defaultdict(set)
+    for kv in (event.kv for watch in history.watches for each in watch.responses for event in each.events):
+        if kv.key in KEYS and kv.mod_revision not in claimed:
+            changes[kv.mod_revision].add(
+                linearizability.Do(r.PUT if kv.version else r.DELETE, kv.key, kv.value)
+            )
+    return changes
+
+
+def _explains(write: linearizability.Operation, changes: set[linearizability.Do]) -> bool:
+    return {each for each in write.success if each.kind == r.PUT} <= changes <= set(write.success)
 
 
 def _converted(recorded: r.Operation) -> linearizability.Operation:
