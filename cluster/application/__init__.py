@@ -12,6 +12,7 @@ routes       where Services and Ingresses lead, and which edit would turn one in
 doubts       why a file may not mean a deletion; `sources` finds the files, and `outlines` the half-saved ones
 losses       what a deletion would take with it; nothing that holds data goes without the user's consent
 hindered     which workloads this machine keeps from running
+unused_images   which built images no object names
 answers      which URLs answer, and why the others do not
 watched      which files a cluster file depends on; `edits` notices their changes
 other_clusters   the storage classes and kinds that manifests for k3d expect
