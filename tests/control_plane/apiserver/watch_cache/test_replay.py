@@ -2,16 +2,78 @@
 
 from types import SimpleNamespace
 
-from control_plane.apiserver.watch_cache.replay import Replay
-from store.client import Event, KeyValue, WatchResponse
+import pytest
+
+from control_plane.apiserver.storage import keys
+from control_plane.apiserver.watch_cache import replay
+from control_plane.apiserver.watch_cache.cache import TooOld
+from control_plane.apiserver.watch_cache.entry import Entry
+from store.client import KeyValue
+
+POD = b"/registry/pods/default/a"
+UNTIL = 5
+UNREADABLE = b"?"
 
 
-async def test_the_change_at_the_last_revision_is_included(monkeypatch):
-    async def stream():
-        yield WatchResponse(9, [Event(KeyValue(mod_revision=each)) for each in (4, 5, 6)])
+class Store:
+    def __init__(self, *responses):
+        self.responses, self.key = responses, None
 
-    monkeypatch.setattr(
-        Replay, "_change", lambda _, __, event, ___: SimpleNamespace(kv=event.kv, size_bytes=int)
-    )
-    found = await Replay(None, None)._collect(stream(), b"", 5, has_progress=False)
-    assert [each.kv.mod_revision for each in found] == [4, 5]
+    def watch(self, key, *_):
+        self.key = key
+        return self
+
+    async def __aiter__(self):
+        for each in self.responses:
+            yield each
+
+    async def close(self):
+        self.responses = ()
+
+    async def replayed(self, has_progress=True):
+        reader = replay.Replay(self, lambda _, __, raw, at: None if raw == UNREADABLE else Entry(raw, at))
+        return await reader.changes(keys.split(POD)[0], 1, UNTIL, has_progress)
+
+
+def write(revision, version=1, before=None, key=POD, value=b"{}"):
+    kv = KeyValue(key=key, value=value, mod_revision=revision, version=version)
+    previous = before and KeyValue(key=key, value=before)
+    event = SimpleNamespace(type="PUT" if version else "DELETE", kv=kv, prev_kv=previous)
+    return SimpleNamespace(events=[event], progress=False, revision=9)
+
+
+def progress(revision=UNTIL):
+    return SimpleNamespace(events=[], progress=True, revision=revision)
+
+
+async def test_every_change_up_to_the_last_revision_is_included():
+    store = Store(write(3), write(4, 2, b"{}"), progress(4), write(5, 0, b"{}"), progress())
+    found = [(each.revision, each.type) for each in await store.replayed()]
+    assert found == [(3, "ADDED"), (4, "MODIFIED"), (5, "DELETED")]
+    assert store.key != keys.ROOT
+
+
+async def test_without_reliable_progress_only_a_later_event_ends_it():
+    others = write(2, key=b"foreign"), write(3, key=b"/registry/secrets/default/a")
+    store = Store(*others, progress(), write(5), write(6))
+    assert [each.revision for each in await store.replayed(has_progress=False)] == [5]
+    assert store.key == keys.ROOT
+
+
+async def test_what_cannot_be_read_is_left_out():
+    assert not await Store(write(2, value=UNREADABLE), write(3, 0, UNREADABLE), progress()).replayed()
+
+
+@pytest.mark.parametrize("version", [0, 2])
+async def test_a_compacted_previous_state_is_too_old(version):
+    with pytest.raises(TooOld):
+        await Store(write(2, version), progress()).replayed()
+
+
+@pytest.mark.parametrize("bound", ["HISTORY_MAX_CHANGES", "HISTORY_MAX_BYTES"])
+async def test_no_more_is_read_than_a_history_holds(monkeypatch, bound):
+    (change,) = await Store(write(2), progress()).replayed()
+    monkeypatch.setattr(replay, bound, change.size_bytes() if "BYTES" in bound else 1)
+    assert await Store(write(2), progress()).replayed()
+    with pytest.raises(TooOld):
+        await Store(write(2), write(3), progress()).replayed()
