@@ -21,6 +21,7 @@ from control_plane.controllers.context import NORMAL, WARNING, Context
 from control_plane.controllers.controller import Controller, named
 from control_plane.controllers.cronjob import plan as planning
 from control_plane.controllers.cronjob.plan import Active
+from control_plane.controllers.expectations import RECHECK_S, Expectations
 from control_plane.controllers.pod_control import namespace_is_going
 
 LOCAL_ZONE_FILE = Path("/etc/localtime")
@@ -56,11 +57,14 @@ class CronJobController(Controller):
         super().__init__(context)
         self.cron_jobs = self.informer(CRON_JOBS)
         self.jobs = self.informer(JOBS)
+        self._statuses = Expectations(self.cron_jobs)
         ownership.index_by_owner(self.jobs)
         self.cron_jobs.add_handler(self.enqueue, self._cron_job_changed, self.enqueue)
         self.reconcile_owner(self.jobs, "CronJob")
 
     async def reconcile(self, key: str) -> RequeueAfter:
+        if not self._statuses.satisfied(key):  # An older status lacks the Job that was just started.
+            return RECHECK_S
         cron_job = named(self.cron_jobs, key)
         if cron_job is None:
             return None
@@ -229,7 +233,8 @@ class CronJobController(Controller):
         old = cron_job.get("status") or {}
         wanted = planning.status(found, last_schedule)
         if wanted != old:
-            await self.client.update(CRON_JOBS, {**cron_job, "status": wanted}, "status")
+            written = await self.client.update(CRON_JOBS, {**cron_job, "status": wanted}, "status")
+            self._statuses.wrote(meta.key_of(cron_job), written)
         for name, condition in found.completed:
             text = f"Saw completed job: {name}, condition: {condition}"
             self.record(cron_job, NORMAL, "SawCompletedJob", text)

@@ -77,3 +77,19 @@ async def test_a_namespace_that_goes_is_worth_no_event() -> None:
 def test_a_job_that_never_started_is_the_last_to_go() -> None:
     jobs = [changed(run("a", "Failed"), status={"startTime": None}), run("b", "Failed")]
     assert plan.history_to_delete(cron_job(failedJobsHistoryLimit=1), jobs) == jobs[1:]
+
+
+async def test_forbid_holds_while_the_cache_lacks_the_last_status(monkeypatch):
+    async with Stepper(CronJobController) as loop:
+        loop.add(CRON_JOBS, cron_job(concurrencyPolicy="Forbid"))
+        await loop.woken()
+        informer = loop.controller.cron_jobs
+        before, version = informer.get("default", "web"), informer.applied_version
+        await loop.step()
+        loop.elapsed_s = 60
+        monkeypatch.setattr(informer, "get", lambda *_: before)
+        monkeypatch.setattr(
+            type(informer), "applied_version", property(lambda _: version, lambda *_: None), False
+        )
+        await loop.step()
+        assert loop.names(JOBS) == [DUE]
