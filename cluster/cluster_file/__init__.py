@@ -6,5 +6,6 @@ nodes        the list of nodes, with labels, taints and zones
 description  the result
 entries      YAML that knows its lines, so that an error names line and key
 bounded      reads the files that it names, and refuses devices, named pipes and huge files
+dockerignore which files of a build context are left out
 schema       the JSON schema, for editors
 """
