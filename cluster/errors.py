@@ -12,6 +12,7 @@ ClusterError               one line for the user, who can do something about it
 ├── PortTaken
 ├── StartFailed
 ├── NoSuchProcess
+├── NoBuilder              the image of a built-in builder cannot be pulled, or this machine cannot run it
 ├── Superseded             a newer edit has made a wait pointless
 └── Interrupted            by the user: exit status 130
 """
@@ -74,3 +75,6 @@ class NoSuchProcess(ClusterError): ...
 
 
 class Interrupted(ClusterError): ...
+
+
+class NoBuilder(ClusterError): ...

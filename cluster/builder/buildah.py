@@ -13,6 +13,7 @@ CONTEXT, CACHE, INPUTS = "/balsa/context", "/balsa/cache", "/balsa/inputs"
 SCRATCH = "scratch"  # in the cache
 ID_FILE, LAYOUT, BASE_ARCHIVE = "id", "layout", "base.tar"  # in the scratch directory
 DOCKERFILE = "Dockerfile"  # among the inputs
+HOSTNAME = "builder"
 
 # The image's own settings are for other hosts: they need /dev/fuse, and ask which registry a short name means.
 ENVIRONMENT = {
@@ -56,6 +57,8 @@ def build(wanted: Build, pinned: Iterable[str], limits: Mapping[str, int]) -> li
         "--format=docker",  # OCI's format has no SHELL, ONBUILD and HEALTHCHECK
         *(f"--iidfile={CACHE}/{SCRATCH}/{ID_FILE}", f"--file={INPUTS}/{DOCKERFILE}"),
         f"--tag=localhost/built:{_short_hash(wanted.name)}",  # so that it outlasts `prune`, and is nobody's base
+        f"--ignorefile={INPUTS}/{DOCKERFILE}.dockerignore",
+        *("--uts=host", f"--add-host={HOSTNAME}:127.0.0.1"),  # a random hostname would not resolve
         *([f"--target={wanted.target}"] if wanted.target else []),
         *(["--no-cache"] if wanted.no_cache else []),
         *(f"--ulimit={name}={most}:{most}" for name, most in limits.items()),

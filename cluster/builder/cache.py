@@ -5,6 +5,7 @@ builder/<kind>/                  for these privileges, as the store's layers are
     record.json                  format 1: see `Record`. Without it the whole cache is dropped
     runtime/                     the container of the build that is under way
     buildah/                     Buildah's storage, the cache mounts, and the scratch files of that build
+    buildkit/                    the same for BuildKit, and the layouts of its base images
 """
 
 from __future__ import annotations
@@ -32,14 +33,18 @@ _LOCK_TIMEOUT_S, _LOCK_POLL_S = 3600.0, 0.1
 class Record(msgspec.Struct):
     format: int = _FORMAT
     bases: dict[str, str] = {}  # the store's ID of each base image that Buildah has, by name
-    built: dict[str, str] = {}  # the store's ID of each image that was built, by Buildah's
-    unpruned: int = 0  # the builds that have added to Buildah's storage since it was last pruned
+    built: dict[str, str] = {}  # the store's ID of each image that was built, by the builder's
+    unpruned: int = 0  # the builds that have added to the storage since it was last pruned
 
 
 class Cache:
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, *, for_buildkit: bool = False) -> None:
+        self.is_for_buildkit = for_buildkit
         self._file = directory / "record.json"
-        self.runtime, self.mounted = directory / "runtime", directory / "buildah"
+        self.runtime, self.mounted = (
+            directory / "runtime",
+            directory / ("buildkit" if for_buildkit else "buildah"),
+        )
         self.scratch = self.mounted / buildah.SCRATCH
         self.was_interrupted = self.scratch.exists()
         if (record := self._read()) is None:
@@ -63,10 +68,10 @@ class Cache:
 
 
 @contextmanager
-def opened(store: Store, waiting: Callable[[str], None]) -> Iterator[Cache]:
+def opened(store: Store, waiting: Callable[[str], None], *, for_buildkit: bool = False) -> Iterator[Cache]:
     """Wait for other builds, and yield the cache. Raises ClusterError, OSError."""
     with _locked(store, waiting) as directory:
-        cache = Cache(directory)
+        cache = Cache(directory, for_buildkit=for_buildkit)
         cache.tidy()
         for each in (cache.runtime, cache.scratch, cache.mounted / "tmp"):
             each.mkdir(parents=True, exist_ok=True)

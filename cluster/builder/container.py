@@ -29,10 +29,10 @@ from node.runtime.interface import (
 from node.runtime.process.images import ImageStore
 from node.runtime.process.runtime import ProcessRuntime, kill_all
 
-_NAME = "builder"
+_NAME = buildah.HOSTNAME
 _INPUTS_BYTES = 256 << 20
-_RESOLVER = Path("/etc/resolv.conf")
-# Buildah mounts each step's files. It drops this capability before it runs the step.
+_OF_THE_HOST = ("/etc/resolv.conf", "/sys/fs/cgroup")  # runc has to find cgroups, though it makes none
+# The builder mounts each step's files. It drops this capability before it runs the step.
 _SECURITY = SecurityContext(run_as_user=0, add_capabilities=("SYS_ADMIN",))
 
 
@@ -80,8 +80,7 @@ async def _start(
         SandboxConfig("", _NAME, _NAME, 0, _NAME, str(root), host_network=True, memory_volumes=memory)
     )
     own = [Mount(buildah.INPUTS, str(inputs), of_node=True)]
-    if _RESOLVER.exists():
-        own.append(Mount(str(_RESOLVER), str(_RESOLVER), read_only=True))
+    own += [Mount(each, each, read_only=True) for each in filter(os.path.exists, _OF_THE_HOST)]
     config = ContainerConfig(
         *(_NAME, 0, image, ["sleep"], ["1000000"], list(environment.items()), f"{_NAME}/0.log"),
         mounts=[*own, *mounts],

@@ -1,4 +1,7 @@
-"""Builds the images that a cluster file lists, with the user's own Docker, Podman or Buildah."""
+"""Builds the images that a cluster file lists, with the user's own Docker, Podman or Buildah.
+
+Docker is given no temporary file, since its snap has a /tmp of its own.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +12,7 @@ import subprocess
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
@@ -29,13 +32,19 @@ TIMEOUT_S = 3600.0
 _BUILDERS = ("docker", "podman", "buildah")
 _DOCKERFILES = ("Dockerfile", "dockerfile", "Containerfile")
 _WORD = re.compile(r"[\w.:/-]+")
+_UNRESOLVED = re.compile(
+    r'short-name "([\w.:/@-]+)" did not resolve'
+    r"|FROM ([\w.:/@-]+).*\nError: .*short-name resolution enforced"
+    r"|from=([a-z0-9][\w.:/@-]*): no stage or image found"
+)
 _ASK_TIMEOUT_S = 60.0
 _RESTARTABLE = ("Deployment", "StatefulSet", "DaemonSet")
 
 
 def build(wanted: Build, scratch: Path) -> str:
     """Build an image with Docker, Podman or Buildah, and return its ID. Raises ClusterError."""
-    flags = [f"--tag={wanted.name}", f"--iidfile={scratch / 'id'}"]
+    is_docker = not is_like_buildah(builder())
+    flags = [f"--tag={wanted.name}", *([] if is_docker else [f"--iidfile={scratch / 'id'}"])]
     flags += [f"--file={wanted.dockerfile.absolute()}"] if wanted.dockerfile else []
     flags += [f"--target={wanted.target}"] if wanted.target else []
     flags += [f"--build-arg={each}" for each in wanted.args]
@@ -43,10 +52,31 @@ def build(wanted: Build, scratch: Path) -> str:
     flags += ["--no-cache"] if wanted.no_cache else []
     flags += _engine_flags(builder(), wanted)
     flags.append(str(wanted.context.absolute()))
-    tools.run(
-        str(wanted), builder(), "build", *flags, timeout_s=TIMEOUT_S, hidden=secret_texts(wanted), merged=True
-    )
+    _run_build(wanted, flags)
+    if is_docker:
+        asks = ("inspect", "--type=image", "--format={{.Id}}", normalise(wanted.name))
+        return tools.run(str(wanted), "docker", *asks).decode().strip()
     return (scratch / "id").read_text().strip()
+
+
+def _run_build(wanted: Build, flags: list[str]) -> None:
+    """Run the engine's build. A short name that Podman cannot resolve means Docker Hub, as it does to Docker."""
+    run = partial(
+        tools.run, str(wanted), builder(), timeout_s=TIMEOUT_S, hidden=secret_texts(wanted), merged=True
+    )
+    pulled: set[str] = set()
+    while True:
+        try:
+            run("build", *flags)
+            return
+        except ClusterError as error:
+            if (
+                not (found := _UNRESOLVED.search(str(error)))
+                or (name := found[found.lastindex or 0]) in pulled
+            ):
+                raise
+        pulled.add(name)
+        run("pull", normalise(name))
 
 
 def _source_option(secret: BuildSecret) -> str:
@@ -88,7 +118,7 @@ def lend_bases(wanted: Build, store: Store, scratch: Path) -> None:
 
     program, file = builder(), scratch / "base.tar"
     asks = ("inspect", "--type=image")
-    loads = ("pull", f"docker-archive:{file}") if program == "buildah" else ("load", f"--input={file}")
+    loads = ("pull", f"docker-archive:{file}") if program == "buildah" else ("load",)
     for each in mentioned_images(wanted):
         known = store.name_of(each)
         if (
@@ -98,7 +128,8 @@ def lend_bases(wanted: Build, store: Store, scratch: Path) -> None:
             and not _works(program, *asks, each)
         ):
             export.write(export.as_loaded(store, known.id), each, file)
-            tools.run(f"the base image {each}", program, *loads)
+            with file.open("rb") as archive:
+                tools.run(f"the base image {each}", program, *loads, stdin=archive)
 
 
 def mentioned_images(wanted: Build) -> set[str]:
@@ -112,15 +143,28 @@ def mentioned_images(wanted: Build) -> set[str]:
     return found - {normalise(wanted.name)}
 
 
+def is_like_buildah(program: str) -> bool:
+    """Tell whether an engine builds with Buildah's code, as Podman does, also under the name `docker`."""
+    return program != "docker" or b"BUILDAH_FORMAT" in _dockers_usage()
+
+
+@cache
+def _dockers_usage() -> bytes:
+    return tools.run("building an image", "docker", "build", "--help")
+
+
 def _engine_flags(program: str, wanted: Build) -> list[str]:
     """Return the flags with which an engine builds as Docker does. The OCI format of the others has no SHELL."""
-    if program != "docker":
-        return ["--layers", "--format=docker"] if program == "buildah" else ["--format=docker"]
-    usage = tools.run("building an image", program, "build", "--help")
-    if b"BUILDAH_FORMAT" in usage:  # It is Podman, which puts `localhost/` before a short name.
-        return ["--format=docker", f"--tag={normalise(wanted.name)}"]
-    # The container driver of buildx keeps the image to itself without this flag, and the older builder refuses it.
-    return ["--load"] if b"--load" in usage else []
+    if not is_like_buildah(program):
+        # The container driver of buildx keeps the image to itself without this flag. The older builder refuses it.
+        return ["--load"] if b"--load" in _dockers_usage() else []
+    ignored = Path(f"{wanted.dockerfile}.dockerignore")
+    return [
+        *("--layers", "--format=docker"),
+        *([f"--ignorefile={ignored}"] if wanted.dockerfile and ignored.is_file() else []),
+        # Podman puts `localhost/` before a short name.
+        *([f"--tag={normalise(wanted.name)}"] if program == "docker" else []),
+    ]
 
 
 def save(wanted: Build, image_id: str, scratch: Path) -> Path:
@@ -132,7 +176,8 @@ def save(wanted: Build, image_id: str, scratch: Path) -> Path:
     if builder() == "buildah":
         tools.run(str(wanted), "buildah", "push", image, f"docker-archive:{file}")
     else:
-        tools.run(str(wanted), builder(), "save", f"--output={file}", image)
+        with file.open("wb") as archive:
+            tools.run(str(wanted), builder(), "save", image, stdout=archive)
     return file
 
 

@@ -14,6 +14,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from functools import cache
 from pathlib import Path
+from typing import IO
 
 import yaml
 
@@ -197,6 +198,8 @@ def run(
     inherited: Iterable[int] = (),
     hidden: Iterable[str] = (),
     merged: bool = False,
+    stdin: IO[bytes] | None = None,
+    stdout: IO[bytes] | None = None,
 ) -> bytes:
     """Run one of the user's programs, such as helm or docker, and return its standard output. It inherits the
     descriptors `inherited`, and `what` names the task in error messages, which mask the `hidden` values. With
@@ -206,7 +209,7 @@ def run(
     environment = {name: value for name, value in os.environ.items() if not name.startswith("HELM_KUBE")}
     try:
         done = subprocess.run(
-            [program, *arguments], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+            [program, *arguments], stdin=stdin or subprocess.DEVNULL, stdout=stdout or subprocess.PIPE,
             stderr=subprocess.STDOUT if merged else subprocess.PIPE, timeout=timeout_s,
             env=environment, check=False, pass_fds=tuple(inherited),
         )  # fmt: skip
@@ -216,7 +219,7 @@ def run(
         output = done.stdout if merged else done.stderr
         why = brief(redacted(output.decode(errors="replace").strip(), hidden))[-_MAX_ERROR_CHARS:]
         raise ClusterError(f"{program} fails for {what}: {why}")
-    return done.stdout
+    return done.stdout or b""
 
 
 def _require_program(what: str, program: str) -> None:

@@ -1,4 +1,7 @@
-"""From a Dockerfile to a running application, with the real Buildah in an image of this machine's programs."""
+"""From a Dockerfile to a running application, with the real Buildah in an image of this machine's programs.
+
+tests/peers/builds/test_buildkit.py repeats these tests with BuildKit, which no distribution of the gate packages.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +31,7 @@ SMALL = ("--stores=1", "--apiservers=1", "--schedulers=1", "--controller-manager
 class User:
     """Somebody with an image store of their own, who has no Docker."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, builder: str = images.BUILDER) -> None:
         self.directory, self.store = directory, directory / "images"
         self.environment = {
             name: value for name, value in os.environ.items() if name != "PYTHONUNBUFFERED"
@@ -38,7 +41,7 @@ class User:
             "BALSA_IMAGES": str(self.store),
             "BALSA_OFFLINE": "1",
             "BALSA_BUILDER": "balsa",
-            "BALSA_BUILDER_IMAGE": images.BUILDER,
+            "BALSA_BUILDER_IMAGE": builder,
             "DOCKER_CONFIG": str(directory),
         }
 
@@ -81,8 +84,12 @@ class User:
 
 @pytest.fixture(scope="module")
 def user(tmp_path_factory):
-    made = User(tmp_path_factory.mktemp("builds"))
-    made.load(images.BUILDER, *images.builder_layers())
+    yield from user_of(images.BUILDER, images.builder_layers(), tmp_path_factory.mktemp("builds"))
+
+
+def user_of(builder: str, layers: list[bytes], directory: Path):
+    made = User(directory, builder)
+    made.load(builder, *layers)
     made.load("busybox", images.shell_layer())
     yield made
     assert "removed the build cache" in made.balsa("image", "prune")
@@ -159,7 +166,7 @@ def test_private_images_by_tag_and_digest_wherever_a_dockerfile_names_one(user, 
             f"FROM {registry.push('a:1', base)}@{base.digest}\nCOPY --from={copied} /b /out/\n"
             f"RUN --mount=type=bind,from={mounted},target=/m cp /m/c /out/ && printf $OF_BASE > /out/d\n"
         )
-        assert f"the build of made needs {registry.host}/a" in user.build(tmp_path, dockerfile, status=1)
+        assert f"the build of made needs {registry.host}/" in user.build(tmp_path, dockerfile, status=1)
         login = {registry.host: {"username": "me", "password": registry.password}}
         (user.directory / "config.json").write_text(json.dumps({"auths": login}))
         user.build(tmp_path, dockerfile)
@@ -173,7 +180,8 @@ def test_a_failed_build_shows_its_step_without_secrets_and_changes_nothing(user,
     before = user.ids()
     step = "RUN --mount=type=secret,id=KEY cat /run/secrets/KEY; echo ' is wrong' >&2; exit 3"
     output = user.build(tmp_path, f"FROM busybox\n{step}\n", "--secret=id=KEY", status=1, KEY="planted-key")
-    assert f"the build of made has failed:\n  STEP 2/2: {step}\n" in output
+    assert re.search(rf"the build of made has failed:\n  .*2/2. {re.escape(step)}\n", output), output
+    assert "at Dockerfile:2" in output
     assert "*** is wrong" in output
     assert user.ids() == before
 
@@ -235,7 +243,7 @@ def test_the_tutorials_application_follows_its_edits(user, tmp_path):
             printed("answers again")
             assert answer() == "Welcome"
             edit("web/Dockerfile", "COPY app.py", "COPY missing.py")
-            printed("STEP 2/4: COPY missing.py")
+            printed(" COPY missing.py")
             edit("web/app.py", "import sys", "import sys sys")
             edit("web/Dockerfile", "missing.py", "app.py")
             printed("/web] SyntaxError")

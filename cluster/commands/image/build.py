@@ -11,9 +11,10 @@ from argparse import ArgumentParser, ArgumentTypeError, Namespace
 from functools import partial
 from pathlib import Path
 
+from cluster.builder import staging
 from cluster.cluster_file.description import Build, BuildSecret
 from cluster.commands.image import store as commands
-from cluster.errors import ClusterError
+from cluster.errors import ClusterError, NoBuilder
 from cluster.home import Home
 from cluster.lifecycle import builds
 from cluster.lifecycle.progress import Progress
@@ -84,20 +85,40 @@ def _store(home: Home) -> Store:
 
 
 def _with_own_builder(home: Home, wanted: Build, progress: Progress) -> None:
+    """Build with the first of the built-in builders that can be pulled and that this machine can run."""
     from cluster.builder import own  # this imports the runtime, which other commands do not need
 
     builds.dockerfile_of(wanted)  # before the builder's image is pulled in vain
+    first, *others = own.images()
+    try:
+        _with_image(home, wanted, progress, first)
+    except NoBuilder as error:
+        if not others:
+            raise
+        try:
+            _with_image(home, wanted, progress, others[0])
+        except NoBuilder:
+            raise error from None
+        progress.warn(f"{wanted.name} was built with Buildah, since {error}")
+    commands.announce(home, [normalise(wanted.name)])
+
+
+def _with_image(home: Home, wanted: Build, progress: Progress, image: str) -> None:
+    from cluster.builder import own
+
     pulled: set[str] = set()
-    while missing := pod_rights.call(lambda: own.attempt(wanted, home, _store(home), progress.waiting)):
+    while missing := pod_rights.call(
+        lambda: own.attempt(wanted, home, _store(home), progress.waiting, image)
+    ):
         if missing in pulled:
             raise ClusterError(f"{missing} was removed while {wanted} was being built")
         progress.clear()
         try:
             pod_rights.call(partial(_pull, home, missing))
         except ClusterError as error:
-            raise ClusterError(f"the build of {wanted.name} needs {missing}: {error}") from error
+            kind = NoBuilder if missing == image else ClusterError
+            raise kind(f"the build of {wanted.name} needs {missing}: {error}") from error
         pulled.add(missing)
-    commands.announce(home, [normalise(wanted.name)])
 
 
 def _pull(home: Home, reference: str) -> None:
@@ -115,12 +136,22 @@ def _with_engine(home: Home, wanted: Build, progress: Progress) -> None:
     with tempfile.TemporaryDirectory(prefix="balsa-build-") as scratch:
         with progress.during(str(wanted)):
             builds.lend_bases(wanted, _store(home), Path(scratch))
-            image_id = builds.build(wanted, Path(scratch))
+            image_id = _run_engine(home, wanted, Path(scratch))
         found = pod_rights.call(lambda: _store(home).find(reference))
         if found is None or found.id != image_id:
             with progress.during(str(wanted)):
                 archive = builds.save(wanted, image_id, Path(scratch))
             pod_rights.call(lambda: _load_archive_quietly(_store(home), home, archive, reference))
+
+
+def _run_engine(home: Home, wanted: Build, scratch: Path) -> str:
+    if not builds.is_like_buildah(builds.builder()):
+        return builds.build(wanted, scratch)
+    staged = staging.staged(wanted, scratch, [home.root, directory()])
+    try:
+        return builds.build(staged, scratch)
+    except ClusterError as error:
+        raise ClusterError(f"{error}{staging.advice(staged, str(error))}") from error
 
 
 def _load_archive_quietly(store: Store, home: Home, archive: Path, reference: str) -> None:

@@ -1,4 +1,4 @@
-"""Images of this machine's programs: the real Buildah as the builder, and busybox as a base."""
+"""Images of this machine's programs: the real BuildKit and Buildah as builders, and busybox as a base."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from node.images.archive import Found
 from tests.node.images.build import Image, layer
 
 BUILDER = "builder.test/buildah:1"
+BUILDKIT = "builder.test/buildkit:1"
 _FIRST_WITH_HEREDOCS = (1, 33)
 
 
@@ -56,6 +57,11 @@ def builder_layers() -> list[bytes]:
     if tuple(map(int, version[:2])) < _FIRST_WITH_HEREDOCS:
         pytest.skip("buildah 1.33 or later is not installed")
     return [shell_layer(), layer(*files)]
+
+
+def buildkit_layers() -> list[bytes]:
+    files = dict(each for name in ("buildkitd", "buildctl", "runc") for each in _program(name))
+    return [shell_layer(), layer(*files.items())]
 
 
 def archive(directory: Path, name: str, layers: list[bytes]) -> Path:

@@ -14,7 +14,7 @@ from unittest.mock import MagicMock
 import pytest
 
 from cluster import cli
-from cluster.builder import buildah, cache, container, own
+from cluster.builder import buildah, cache, container, own, session
 from cluster.cluster_file import reader
 from cluster.commands import project_file
 from cluster.errors import ClusterError
@@ -42,6 +42,7 @@ class Buildah:
     @asynccontextmanager
     async def running(self, _root, _home, _store, _image, mounts, environment):
         self.scratch, self.environment = Path(mounts[1].host_path, buildah.SCRATCH), environment
+        self.context = mounts[0]
         yield self
 
     async def run(self, command, output) -> int:
@@ -107,7 +108,7 @@ def test_a_base_is_imported_when_it_is_missed_and_when_it_has_changed(fake):
 
 
 def test_only_new_layers_are_copied_and_old_results_go(fake, monkeypatch):
-    monkeypatch.setattr(own, "_BUILDS_BETWEEN_PRUNES", 1)
+    monkeypatch.setattr(session, "BUILDS_BETWEEN_PRUNES", 1)
     build()
     first, fake.result = fake.result, Image([*fake.result.layers, layer(("c", b"2"))], pack=bytes)
     build()
@@ -187,8 +188,8 @@ def test_a_cache_of_format_1_opens_and_another_is_begun_again(tmp_path, number, 
 
 @pytest.mark.parametrize("has_it", [False, True])
 def test_an_engine_gets_a_loaded_base_unless_it_has_that_name(fake, tmp_path, monkeypatch, has_it):
-    def load(*words):
-        with tarfile.open(words[-1].removeprefix("--input=")) as given:
+    def load(*_, stdin):
+        with tarfile.open(fileobj=stdin) as given:
             loaded.extend(json.load(given.extractfile("manifest.json"))[0]["RepoTags"])
 
     loaded = []
@@ -215,3 +216,41 @@ def test_a_projects_secrets_need_the_users_consent(tmp_path):
 def test_a_secret_cannot_add_an_option(tmp_path, secrets):
     with pytest.raises(ClusterError, match=r"expected|cannot be the ID"):
         described(tmp_path, secrets)
+
+
+def test_buildah_may_write_only_to_a_copy_of_the_context(fake, tmp_path):
+    for step, is_the_users in (("COPY . .", True), ("RUN --mount=target=. make", False)):
+        (tmp_path / "Dockerfile").write_text(f"FROM base\n{step}\n")
+        assert build() == 0
+        assert fake.context.read_only == (fake.context.host_path == str(tmp_path)) == is_the_users
+
+
+def test_docker_is_given_no_temporary_file(tmp_path, monkeypatch):
+    commands = []
+    monkeypatch.setattr(builds, "builder", lambda: "docker")
+    monkeypatch.setattr(builds, "_dockers_usage", bytes)
+    monkeypatch.setattr(tools, "run", lambda *words, **_: commands.append(words) or b"id")
+    builds.save(wanted := builds.Build("made", Path("/project")), builds.build(wanted, tmp_path), tmp_path)
+    assert [each[2] for each in commands] == ["build", "inspect", "save"]
+    assert str(tmp_path) not in str(commands)
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        'Error: creating build container: short-name "a:21" did not resolve to an alias',
+        "STEP 1/2: FROM a:21 AS b\nError: creating build container: short-name resolution enforced but cannot",
+    ],
+)
+def test_podman_pulls_an_unresolved_short_name_once_from_docker_hub(tmp_path, monkeypatch, error):
+    def run(_what, _program, verb, *words, **_):
+        commands.append(words[0] if verb == "pull" else verb)
+        if verb == "build":
+            raise ClusterError(error)
+
+    commands = []
+    monkeypatch.setattr(builds, "builder", lambda: "podman")
+    monkeypatch.setattr(tools, "run", run)
+    with pytest.raises(ClusterError, match="short-name"):
+        builds.build(builds.Build("made", tmp_path), tmp_path)
+    assert commands == ["build", "docker.io/library/a:21", "build"]

@@ -361,7 +361,7 @@ def test_when_a_workload_is_rolled_out(kind, spec, status, expected):
 )
 def test_docker_saves_a_build_by_its_name_since_it_may_not_know_the_id(tmp_path, monkeypatch, program, saved):
     monkeypatch.setattr(builds, "builder", lambda: program)
-    monkeypatch.setattr(tools, "run", lambda *words: commands.append(words))
+    monkeypatch.setattr(tools, "run", lambda *words, **_: commands.append(words))
     commands = []
     builds.save(builds.Build("shop", tmp_path), "id", tmp_path)
     assert commands[0][-1] == saved
@@ -386,10 +386,11 @@ def test_an_image_is_built_and_only_a_changed_one_restarts_its_workloads(sim, sh
     monkeypatch.setattr(wanted.pod_rights, "call", lambda work: work())
     template = {"spec": {"containers": [{"name": "web", "image": "shop:dev"}]}}
     write(sim, json.dumps(DEPLOYMENT | {"spec": {"template": template}}), "app/a.yaml")
+    write(sim, "FROM scratch", "app/Dockerfile")
     write(sim, "images: [{name: 'shop:dev', build: app, target: dev, args: {A: 1}}]\nmanifests: [app]")
     assert "✓ built shop:dev" in shop(f"up {TINY} --wait 0s")
     assert re.fullmatch(
-        r"podman build --tag=shop:dev --iidfile=\S+ --target=dev --build-arg=A=1 --format=docker \S+/app",
+        r"podman build --tag=shop:dev --iidfile=\S+ \S+ --target=dev --build-arg=A=1 .*--format=docker .*/app",
         commands[0],
     )
     assert "restarted" not in shop("up --wait 0s")
@@ -403,17 +404,18 @@ def test_an_image_is_built_and_only_a_changed_one_restarts_its_workloads(sim, sh
 @pytest.mark.parametrize(("help_text", "loads"), [(b"--load  Shorthand", True), (b"--label", False)])
 def test_buildx_is_told_to_load_the_image(tmp_path, monkeypatch, help_text, loads):
     commands = []
-    monkeypatch.setattr(tools, "run", lambda *words, **_: commands.append(words) or help_text)
+    monkeypatch.setattr(tools, "run", lambda *words, **_: commands.append(words) or b"")
+    monkeypatch.setattr(builds, "_dockers_usage", lambda: help_text)
     monkeypatch.setattr(builds, "builder", lambda: "docker")
-    (tmp_path / "id").touch()
     builds.build(builds.Build("a", tmp_path), tmp_path)
-    assert ("--load" in commands[-1]) == loads
+    assert ("--load" in commands[0]) == loads
 
 
 @pytest.mark.parametrize("program", ["podman", "docker"])
 def test_podman_saves_what_it_has_built_in_dockers_format(tmp_path, monkeypatch, program):
     commands = []
-    monkeypatch.setattr(tools, "run", lambda *words, **_: commands.append(words) or b"Use BUILDAH_FORMAT")
+    monkeypatch.setattr(tools, "run", lambda *words, **_: commands.append(words))
+    monkeypatch.setattr(builds, "_dockers_usage", lambda: b"Use BUILDAH_FORMAT")
     monkeypatch.setattr(builds, "builder", lambda: program)
     (tmp_path / "id").write_text("id")
     builds.save(build := builds.Build("a", tmp_path), builds.build(build, tmp_path), tmp_path)

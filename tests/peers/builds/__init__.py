@@ -1,0 +1,1 @@
+"""Dockerfiles are built by plain BuildKit and by each builder that Balsa drives, and the images compared."""
