@@ -16,23 +16,20 @@ import yaml
 from cluster.application import outlines
 from cluster.application.outlines import Outline
 from cluster.cluster_file import bounded
-from cluster.cluster_file.description import Description
+from cluster.cluster_file.description import Chart, Description
 from cluster.lifecycle import manifests, tools
 from component_base.encodings import yaml_text
 
 _KEYS_WITH_PATHS = (
     *("resources", "bases", "components", "crds", "configurations", "generators", "transformers"),
-    *("patchesStrategicMerge", "path", "files", "envs", "env", "valuesFile"),
+    *("patchesStrategicMerge", "path", "files", "envs", "env", "valuesFile", "chartHome"),
 )
 
 
 def read(described: Description) -> dict[Path, Outline]:
     """Return the outlines of the YAML files that the cluster file's objects come from. Raises ClusterError."""
-    found = [each for it in described.manifests for each in _files_read_for_manifests(it)]
-    for chart in described.charts:
-        found += (each for each in chart.values if isinstance(each, Path))
-        if chart.title:
-            found += (Path(chart.source, "values.yaml"), *_walk_manifests(Path(chart.source, "templates")))
+    found = [each for it in described.manifests for each in of_manifests(it)]
+    found += (each for it in described.charts for each in of_chart(it))
     found += [described.file] if described.file else []
     # A pipe can be read only once.
     return {each: outlines.of(bounded.read(each)) for each in found if each.is_file()}
@@ -64,12 +61,31 @@ def _walk_manifests(directory: Path) -> list[Path]:
     return sorted(each for each in found if each.suffix in manifests.SUFFIXES)
 
 
-def _files_read_for_manifests(path: Path) -> list[Path]:
+def of_chart(chart: Chart, cluster_file: Path | None = None) -> list[Path]:
+    """List a chart's YAML files, each before those that it overrides. `cluster_file` stands for inline values."""
+    values = (each if isinstance(each, Path) else cluster_file for each in reversed(chart.values))
+    found = [each for each in values if each]
+    if chart.title:
+        found += (Path(chart.source, "values.yaml"), *_walk_manifests(Path(chart.source, "templates")))
+    return found
+
+
+def of_manifests(path: Path) -> list[Path]:
+    """List the YAML files of a file, a directory or a kustomization. Raises ClusterError."""
     if not manifests.is_kustomization(path):
         return manifests.files_of(path)
-    found, rest, seen = [], [path], set()
+    found: dict[Path, Path] = {}
+    for each in of_kustomization(path):
+        if each.suffix in manifests.SUFFIXES and os.access(each, os.F_OK) and not each.is_dir():
+            found.setdefault(each.resolve(), each)
+    return list(found.values())
+
+
+def of_kustomization(path: Path) -> Iterator[Path]:
+    """Yield each path that a kustomization and its bases name, also a missing one. Raises ClusterError."""
+    rest, seen = [path], set()
     while rest:
-        each = rest.pop()
+        yield (each := rest.pop())
         if (
             not os.access(each, os.F_OK) or (real := each.resolve()) in seen
         ):  # it may be a URL or an inline patch
@@ -79,11 +95,9 @@ def _files_read_for_manifests(path: Path) -> list[Path]:
             rest += (each / name for name in tools.KUSTOMIZATIONS)
             continue
         text = bounded.read(each)
-        found += [each] if each.suffix in manifests.SUFFIXES else []
         if each.name in tools.KUSTOMIZATIONS:
             with suppress(yaml.YAMLError):  # Kustomize reports it
                 rest += (each.parent / name for name in _paths(yaml_text.load(text)))
-    return found
 
 
 def _paths(value: Any, key: str = "") -> Iterator[str]:

@@ -2,120 +2,186 @@
 
 from __future__ import annotations
 
-import posixpath
+import os
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
-from fnmatch import fnmatchcase
+from functools import cached_property
 from pathlib import Path
 
 from cluster.application import sources
-from cluster.cluster_file import bounded
+from cluster.cluster_file import dockerignore
 from cluster.cluster_file.description import Build, Description
 from cluster.errors import ClusterError
-from cluster.lifecycle import builds
+from cluster.lifecycle import builds, manifests
 
 # What tools and editors write by themselves.
 _NOISE = re.compile(r"\.(git|hg|balsa|idea)|__pycache__|\.\w+_cache|4913|\.#.*|#.*#|.*~|\..*\.sw.")
-
-_Pattern = tuple[bool, tuple[str, ...]]  # of a .dockerignore: whether it excludes, and its parts
+_PACKAGES = frozenset({"node_modules", ".venv"})  # these may lie beside a kustomization or a Chart.yaml
+_MAX_LINKS = 40  # in one path, as for the kernel
 
 
 @dataclass(frozen=True, slots=True)
 class _Context:
-    """The files of one build. `recipe` has its Dockerfile and its .dockerignore."""
+    """The files of one build. `recipe` has its Dockerfile, .dockerignore and secrets, and the symbolic links that
+    lead to them and to `top`."""
 
     build: Build
     top: Path
     recipe: tuple[Path, ...]
-    ignored: tuple[_Pattern, ...]
+    ignored: dockerignore.Rules
 
     def has(self, path: Path) -> bool:
-        if path in self.recipe or self.top.is_relative_to(path):
+        if any(_starts_with(each, path) for each in (self.top, *self.recipe)):
             return True
-        return _is_below(path, self.top) and not _is_ignored(path.relative_to(self.top).parts, self.ignored)
+        return (parts := _below(path, self.top)) is not None and not self.ignored.excludes(parts)
+
+    def covers(self, folder: Path) -> bool:
+        return (parts := _below(folder, self.top)) is not None and not self.ignored.excludes_all_of(parts)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Watched:
-    """`declared` has the cluster file and the paths of its manifests. Nothing below `skipped` counts."""
+    """`declared` has the cluster file and the paths of its manifests; of those in `flat`, subdirectories are not
+    read. Nothing below `skipped` counts. No path leads through a symbolic link."""
 
     declared: tuple[Path, ...] = ()
     contexts: tuple[_Context, ...] = ()
     skipped: tuple[Path, ...] = ()
+    flat: frozenset[Path] = frozenset()
 
     @property
     def paths(self) -> set[Path]:
         return {*self.declared, *(path for each in self.contexts for path in (each.top, *each.recipe))}
 
     def places(self) -> list[Path]:
-        """List the folders to watch: the outermost of `paths`, and their parents, in which they may be replaced."""
+        """List the outermost folders of `paths`, and their parents, in which they may be replaced."""
         paths = self.paths
         outermost = [each for each in paths if paths.isdisjoint(each.parents)]
         return sorted(filter(Path.is_dir, {*outermost, *(each.parent for each in outermost)}))
 
     def has(self, path: Path) -> bool:
-        return not any(map(path.is_relative_to, self.skipped)) and bool(
-            self.declares(path) or self.builds([path])
-        )
+        return not self._skips(path) and bool(self.builds([path]) or self.declares(path))
+
+    def enters(self, folder: Path) -> bool:
+        """Tell whether anything in a folder can count."""
+        return folder in self._ways or self._covers(folder)
+
+    def names_in(self, folder: Path) -> set[str] | None:
+        """Return the only entries that count in a folder which merely leads to `paths`, or None for any other."""
+        return self._ways.get(folder)
 
     def declares(self, path: Path) -> bool:
         """Tell whether an edit at this path may change the objects."""
-        return any(_is_below(path, each) or each.is_relative_to(path) for each in self.declared)
+        if any(_starts_with(each, path) for each in self.declared):
+            return True
+        return (
+            not _NOISE.fullmatch(path.name)
+            and path.name not in _PACKAGES
+            and self._has_manifests(path.parent)
+        )
 
     def builds(self, changed: Iterable[Path]) -> list[Build]:
         paths = list(changed)
         return [each.build for each in self.contexts if any(map(each.has, paths))]
 
+    @cached_property
+    def _ways(self) -> dict[Path, set[str]]:
+        found: dict[Path, set[str]] = {}
+        for path in self.paths:
+            for each in (path, *path.parents[:-1]):
+                found.setdefault(each.parent, set()).add(each.name)
+        return {folder: names for folder, names in found.items() if not self._covers(folder)}
+
+    def _covers(self, folder: Path) -> bool:
+        is_read = any(each.covers(folder) for each in self.contexts) or self._has_manifests(folder)
+        return is_read and not self._skips(folder)
+
+    def _has_manifests(self, folder: Path) -> bool:
+        inner = (_below(folder, each) for each in self.declared if each not in self.flat)
+        return folder in self.flat or any(each is not None and _PACKAGES.isdisjoint(each) for each in inner)
+
+    def _skips(self, path: Path) -> bool:
+        return any(_starts_with(path, each) for each in self.skipped)
+
 
 def of(described: Description, skipped: Iterable[Path] = ()) -> Watched:
     """Find the files of a cluster file, as far as they can be read."""
-    declared = [*filter(None, [described.file]), *described.manifests]
+    declared, flat = [*filter(None, [described.file])], []
     for chart in described.charts:
         declared += [each for each in chart.values if isinstance(each, Path)]
-        declared += [source] if (source := Path(chart.source)).is_absolute() else []
-    with suppress(ClusterError):
-        # A kustomization's bases lie elsewhere, with the files of their generators.
-        declared += [it.parent if it.stem == "kustomization" else it for it in sources.read(described)]
+        declared += _with_links_below(source) if (source := Path(chart.source)).is_absolute() else []
+    for each in described.manifests:
+        with suppress(ClusterError, OSError):
+            if manifests.is_kustomization(each):
+                declared += sources.of_kustomization(each)
+            else:
+                flat.append(each)
+                declared += (
+                    it for it in each.iterdir() if it.suffix in manifests.SUFFIXES and it.is_symlink()
+                )
     return Watched(
-        tuple(sorted({each.resolve() for each in declared})),
+        _trails([*declared, *described.manifests]),
         tuple(map(_context, described.builds)),
-        tuple(each.resolve() for each in skipped),
+        tuple(map(_real, skipped)),
+        frozenset(map(_real, flat)) - set(map(_real, declared)),
     )
 
 
 def _context(build: Build) -> _Context:
-    top, recipe, text = build.context.resolve(), [], ""
+    dockerfile, ignored = build.dockerfile or build.context / "Dockerfile", dockerignore.Rules()
+    with suppress(ClusterError):  # the build reports both
+        dockerfile = builds.dockerfile_of(build)
     with suppress(ClusterError):
-        dockerfile = builds.dockerfile_of(build).resolve()
-        recipe = [dockerfile, Path(f"{dockerfile}.dockerignore"), top / ".dockerignore"]
-        text = next(
-            (bounded.read(it).decode("utf-8-sig", "replace") for it in recipe[1:] if it.is_file()), ""
-        )
-    lines = (each.strip() for each in text.splitlines() if each.strip() and not each.startswith("#"))
-    ignored = (
-        (
-            not each.startswith("!"),
-            tuple(posixpath.normpath(each.removeprefix("!").strip()).strip("/").split("/")),
-        )
-        for each in lines
-    )
-    return _Context(build, top, tuple(recipe), tuple(ignored))
+        ignored = dockerignore.read(build.context, dockerfile)
+    recipe = [build.context, dockerfile, *dockerignore.candidates(build.context, dockerfile)]
+    recipe += (each.source for each in build.secrets if isinstance(each.source, Path))
+    return _Context(build, _real(build.context), _trails(recipe), ignored)
 
 
-def _is_below(path: Path, top: Path) -> bool:
-    return path.is_relative_to(top) and not any(map(_NOISE.fullmatch, path.relative_to(top).parts))
+def _with_links_below(chart: Path) -> Iterator[Path]:
+    """Yield a chart and the symbolic links in it. Helm follows them, whereas a build copies them as they are."""
+    yield chart
+    seen = set()
+    for folder, inner, files in os.walk(chart, followlinks=True):
+        seen.add(_real(Path(folder)))
+        inner[:] = (it for it in inner if it not in _PACKAGES and not _NOISE.fullmatch(it))
+        entries = (Path(folder, it) for it in (*inner, *files) if not _NOISE.fullmatch(it))
+        yield from filter(os.path.islink, entries)
+        inner[:] = (it for it in inner if _real(Path(folder, it)) not in seen)
 
 
-def _is_ignored(parts: tuple[str, ...], patterns: tuple[_Pattern, ...]) -> bool:
-    """Tell whether a .dockerignore excludes a path. The last pattern that matches it or a parent decides."""
-    return next((excludes for excludes, pattern in reversed(patterns) if _matches(parts, pattern)), False)
+def _trails(paths: Iterable[Path]) -> tuple[Path, ...]:
+    return tuple(sorted({each for path in paths for each in _trail(path)}))
 
 
-def _matches(parts: tuple[str, ...], pattern: tuple[str, ...]) -> bool:
-    if not pattern or not parts:
-        return not pattern
-    if pattern[0] == "**":
-        return any(_matches(parts[skipped:], pattern[1:]) for skipped in range(len(parts)))
-    return fnmatchcase(parts[0], pattern[0].replace("[^", "[!")) and _matches(parts[1:], pattern[1:])
+def _trail(path: Path) -> list[Path]:
+    """List the symbolic links through which a path leads, and then where it ends."""
+    links: list[Path] = []
+    reached, rest = Path(), list(path.absolute().parts)
+    while rest and len(links) < _MAX_LINKS:
+        step = reached.parent if (name := rest.pop(0)) == ".." else reached / name
+        try:
+            rest[:0] = step.readlink().parts
+            links.append(step)
+        except OSError:
+            reached = step
+    return links if rest else [*links, reached]
+
+
+def _real(path: Path) -> Path:
+    return _trail(path)[-1]
+
+
+def _starts_with(path: Path, top: Path) -> bool:
+    """Do what `is_relative_to` does, which is too slow for each file of a large tree."""
+    return f"{path}/".startswith(f"{str(top).rstrip('/')}/")
+
+
+def _below(path: Path, top: Path) -> tuple[str, ...] | None:
+    """Return the parts of a path below `top`, or None if it lies elsewhere or belongs to a tool."""
+    if not _starts_with(path, top):
+        return None
+    parts = path.parts[len(top.parts) :]
+    return None if any(map(_NOISE.fullmatch, parts)) else parts
