@@ -12,8 +12,10 @@ routes       where Services and Ingresses lead, and which edit would turn one in
 doubts       why a file may not mean a deletion; `sources` finds the files, and `outlines` the half-saved ones
 losses       what a deletion would take with it; nothing that holds data goes without the user's consent
 hindered     which workloads this machine keeps from running
-unused_images   which built images no object names
+image_check  whether pods run what was built; `unused_images` decides, `image_lines` finds the line to change
+base_images  on which images a build is based
 answers      which URLs answer, and why the others do not
-watched      which files a cluster file depends on; `edits` notices their changes
+watched      which files a cluster file depends on; `edits` waits for their changes
+file_tree    finds those changes, with `inotify` or by polling
 other_clusters   the storage classes and kinds that manifests for k3d expect
 """

@@ -30,7 +30,9 @@ from component_base.program.flags import parse_duration
 
 if TYPE_CHECKING:
     from cluster.application.converge import Previews
+    from cluster.application.image_check import ImageCheck
     from cluster.application.outlines import Outline
+    from cluster.application.unused_images import Verdict
     from cluster.lifecycle.manifests import Manifest
 
 WAIT_S = 300.0
@@ -143,13 +145,16 @@ def start(
     delete_data: bool = False,
     vet: Callable[[list[dict[str, Any]]], None] = lambda _: None,
     is_superseded: Callable[[], bool] = lambda: False,
+    began_s: float | None = None,
+    build: Callable[[Progress], set[str]] | None = None,
 ) -> list[str]:
     """Fetch the images, start the cluster, install the cluster file's charts and manifests in it, and return
-    the URLs at which they should answer. `vet` is shown a chart's objects before they are installed. Raises
-    ClusterError."""
+    the URLs at which they should answer. `vet` is shown a chart's objects before they are installed. The printed
+    times count from `began_s`. `build` takes the place of the file's builds, and returns the names of the images
+    that it has replaced. Raises ClusterError."""
     contents = contents or Contents(described)
     progress, has_objects = (
-        Progress(sys.stdout, time.monotonic()),
+        Progress(sys.stdout, time.monotonic() if began_s is None else began_s),
         bool(described.charts or described.manifests),
     )
     stored = _try_load_spec(home)
@@ -168,18 +173,18 @@ def start(
         if (spec := up.specification(home, wish)).is_store_only:
             raise ClusterError("a cluster made with --store-only takes no images and no manifests")
         wanted.fetch(home, spec, described.images)
-        rebuilt = wanted.build(home, described.builds, progress)
+        rebuilt = build(progress) if build else wanted.build(home, described.builds, progress)
     stored, was_running = _try_load_spec(home), home.is_running()  # pulls and builds may have taken minutes
     has_ports = "ports" in wish.chosen or bool(stored and settings.PORTS.of(stored))
     converges = has_objects or _has_applied(home, described)
-    if not (converges or has_ports):
-        up.up(home, wish, exec_=exec_, meanwhile=meanwhile)
+    if not (converges or has_ports or described.builds):
+        up.up(home, wish, exec_=exec_, meanwhile=meanwhile, progress=progress)
         started()
         return []
     from cluster.commands import application
 
     application.check_ports(stored if was_running else None, up.specification(home, wish), progress)
-    up.up(home, wish, exec_=exec_, meanwhile=meanwhile)
+    up.up(home, wish, exec_=exec_, meanwhile=meanwhile, progress=progress)
     started()
     client = ClusterClient(home, spec_file.load(home) or up.specification(home, wish))
     if converges:
@@ -189,7 +194,20 @@ def start(
             delete_data=delete_data,
             is_superseded=is_superseded,
         )
+    elif described.builds and was_running:
+        _image_check(client, described, contents, progress).run([], is_settled=True)
     return application.urls(client, contents.objects)
+
+
+def _image_check(
+    client: ClusterClient, described: Description, contents: Contents, progress: Progress
+) -> ImageCheck:
+    from cluster.application.image_check import ImageCheck
+    from cluster.commands.hints import as_typed
+
+    return ImageCheck(
+        client, described, contents.manifests, contents.charts, lambda text: progress.warn(as_typed(text))
+    )
 
 
 def _has_applied(home: Home, described: Description) -> bool:
@@ -216,31 +234,38 @@ def deploy(
     wait_s: float,
     delete_data: bool,
     is_superseded: Callable[[], bool],
-) -> None:
+) -> dict[str, Verdict]:
     """Apply the cluster file's charts and manifests, restart the workloads whose image was rebuilt, wait for
     them, and prune what the file no longer lists. `rebuilt` is None if all containers have just been created.
+    Return whether pods run each built image, by its full name.
     """
-    from cluster.application import applying, converge, doubts, inventory, unused_images
+    from cluster.application import applying, converge, doubts, inventory
     from cluster.commands import application
     from cluster.commands.image import wanted
+    from cluster.lifecycle import builds
     from cluster.lifecycle.objects import Objects
+    from node.images.reference import normalise
 
     def works(objects: list[dict[str, Any]]) -> bool:
-        with_hooks = [each for rendered in contents.charts.values() for each in rendered or ()]
-        for each in unused_images.warnings(described.builds, [*objects, *with_hooks]):
-            progress.warn(each)
         application.restart(client, objects, () if rebuilt is None else outdated, progress)
         known.images.update(ids)
         if not wait_s:
+            check.run(objects, is_settled=False)
             return application.is_ready(client, objects)
-        wait(objects)
-        return True
+        check.before_waiting(objects)
+        # `--watch` goes on without an image whose first build has failed.
+        missing = {normalise(each.name) for each in described.builds} - ids.keys()
+        awaited = [each for each in objects if not (missing and builds.uses(each, missing))]
+        wait(awaited)
+        check.run(objects, is_settled=True)
+        return len(awaited) == len(objects)
 
     def wait(objects: list[dict[str, Any]]) -> None:
         with known.unlocked(progress):
             application.wait(client, home, objects, wait_s, progress, is_superseded)
 
     home, ids = client.home, wanted.ids(client.home, described.builds)
+    check = _image_check(client, described, contents, progress)
     agrees = cache(partial(application.agrees, progress, delete_data))
     with ExitStack() as stack:
         stack.callback(progress.clear)
@@ -253,3 +278,4 @@ def deploy(
         contents.objects = converge.converge(
             run, contents.charts, contents.manifests, outdated, vet, works, wait if wait_s else None
         )
+    return check.verdicts

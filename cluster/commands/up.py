@@ -175,6 +175,7 @@ def _start(
     described: Description,
     began: float,
     is_superseded: Callable[[], bool] = lambda: False,
+    build: Callable[[Progress], set[str]] | None = None,
     *,
     is_home_chosen: bool,
     must_ask: bool,
@@ -232,6 +233,8 @@ def _start(
             delete_data=args.delete_data,
             vet=confirm_risks,
             is_superseded=is_superseded,
+            began_s=began,
+            build=build,
         )
     except Waiting as error:
         if (request.chosen.keys() - {"listen"}) or request.reset or contents.objects or described.charts:

@@ -1,0 +1,39 @@
+"""Finds the images on which a build is based. A mere word of its Dockerfile, as in `COPY web .`, is none."""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+
+from cluster.cluster_file import bounded
+from cluster.cluster_file.description import Build
+from cluster.errors import ClusterError
+from cluster.lifecycle import builds
+from node.images.errors import InvalidName
+from node.images.reference import normalise
+
+_COMMENT_OR_BREAK = re.compile(r"(?m)^[ \t]*#.*\n|\\[ \t\r]*\n")
+_ARG = re.compile(r"(?im)^[ \t]*ARG[ \t](.*)")
+_SOURCE = re.compile(r"(?im)^[ \t]*FROM\s+(?:--\S+\s+)*(\S+)(?:[ \t]+AS[ \t]+(\S+))?|\bfrom=([^\s,]+)")
+_VARIABLE = re.compile(r"\$(\w+)|\$\{(\w+)(?::?-([^}]*))?\}")
+
+
+def of(build: Build) -> set[str]:
+    """Return the full names of the images in the `FROM` and `from=` of a build."""
+    text, found, stages = "", set(), set()
+    with suppress(ClusterError):  # the build reports it
+        text = bounded.read(builds.dockerfile_of(build)).decode("utf-8-sig", "replace")
+    text = re.sub("[\"']", "", _COMMENT_OR_BREAK.sub("", text))
+    given = dict(each.partition("=")[::2] for each in build.args)
+    for name, default in re.findall(r"(\w+)=(\S*)", " ".join(_ARG.findall(text))):
+        given.setdefault(name, _expanded(default, given))
+    for base, stage, copied in _SOURCE.findall(text):
+        if (name := _expanded(base or copied, given)).lower() not in stages:
+            with suppress(InvalidName):
+                found.add(normalise(name))
+        stages.add(stage.lower())
+    return found - {normalise(build.name)}
+
+
+def _expanded(word: str, values: dict[str, str]) -> str:
+    return _VARIABLE.sub(lambda found: values.get(found[1] or found[2]) or found[3] or "", word)
