@@ -13,6 +13,7 @@ from typing import Any
 
 from balsa_compat.adapters import Function, has, took, when
 from component_base.program.process import FatalError
+from store.api.grpc import responses
 from store.api.metrics import Metrics
 from store.client.types import MemberInfo
 from store.raft import disk
@@ -99,3 +100,8 @@ can_apply = property(lambda self: self.core.applied < self.core.commit)
 
 def sent(self: PeerTransport) -> None:
     self._last_frame = None
+
+
+def event(event: Any, prev_kv: bool) -> bytes:
+    """Encode one event as field 11 of a watch's response."""
+    return responses.events([event], prev_kv)[0]

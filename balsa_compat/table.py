@@ -848,6 +848,7 @@ NAMES = {
         "PlainDoor": "store.api.grpc.listener:PlainProtocolSelector",
         "Door": "store.api.grpc.listener:ProtocolSelector",
     },
+    "store.api.grpc.responses": {"event": "balsa_compat.store"},
     "store.api.grpc.protobuf": {
         "varint": "component_base.encodings.protobuf",
         "number_field": "component_base.encodings.protobuf",

@@ -163,11 +163,6 @@ def inner_header(response: KvResponse) -> bytes:
 # -- watches --
 
 
-def event(event: Event, prev_kv: bool) -> bytes:
-    """Encode one event as field 11 of a watch's response."""
-    return events([event], prev_kv)[0]
-
-
 def events(events: list[Event], prev_kv: bool) -> list[bytes]:
     """Encode each event as field 11 of a watch's response."""
     encoded, varints = [], _VARINTS

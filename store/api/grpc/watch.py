@@ -62,7 +62,7 @@ def watch_messages(header: bytes, response: WatchResponse) -> list[bytes]:
     events = _events(batch)
     if not response.may_fragment or len(events) <= FRAGMENT_BYTES:
         return [start + events]
-    parts = fragments(encode.event(each, batch.prev_kv) for each in batch.events)
+    parts = fragments(encode.events(batch.events, batch.prev_kv))
     joined = [b"".join(part) for part in parts]
     return [*(start + encode.FRAGMENT + part for part in joined[:-1]), start + joined[-1]]
 
