@@ -1,0 +1,81 @@
+"""Each builder gives BuildKit's image, also after an edit, or refuses with the line. The context never changes."""
+
+from __future__ import annotations
+
+import re
+from functools import cache
+from pathlib import Path
+from subprocess import CalledProcessError
+
+import pytest
+
+from tests.peers.builds import builders, contents, sandbox, table
+
+_SECRET = "open-sesame"
+
+
+def _offer_secrets(place: sandbox.Sandbox) -> None:
+    place.environment["TOKEN"] = _SECRET
+    place.write("token", _SECRET, 0o600)
+
+
+@pytest.fixture(scope="module")
+def judged(tmp_path_factory):
+    """Yield a function that returns BuildKit's images of a row, before and after its edit."""
+
+    @cache
+    def build_twice(row: table.Row) -> tuple[contents.Contents, contents.Contents]:
+        row.write(context := tmp_path_factory.mktemp("judged") / "context")
+        before = judge.build(context, row.flags)
+        table.run(row.edit, context)
+        return before, judge.build(context, row.flags)
+
+    with sandbox.opened(tmp_path_factory.mktemp("judge")) as place:
+        _offer_secrets(place)
+        judge = builders.Judge(place, table.bases())
+        yield build_twice
+
+
+@pytest.fixture(scope="module", params=builders.BUILDERS)
+def balsa(request, tmp_path_factory):
+    with sandbox.opened(tmp_path_factory.mktemp("builder")) as place:
+        _offer_secrets(place)
+        made = builders.Balsa(place, request.param)
+        for name, image in table.bases().items():
+            made.load(name, image)
+        yield made
+
+
+@pytest.mark.parametrize("row", table.ROWS.values(), ids=table.ROWS)
+def test_same_image(judged, balsa, row, tmp_path):
+    before, after = judged(row)
+    assert before != after, "the row's edit does not reach the image"
+    row.write(context := tmp_path / "context")
+    _check(balsa, row, context, before, "at first")
+    table.run(row.edit, context)
+    _check(balsa, row, context, after, "after the edit")
+
+
+def _check(
+    balsa: builders.Balsa, row: table.Row, context: Path, wanted: contents.Contents, when: str
+) -> None:
+    untouched = contents.of_context(context)
+    try:
+        fault = contents.differences(wanted, balsa.build(context, row.flags))
+    except CalledProcessError as error:
+        _skip_if_docker_lacks(balsa, row, context)
+        fault = "" if _is_allowed_refusal(balsa, row, error.output) else f"no image: {error.output}"
+    assert contents.of_context(context) == untouched
+    if fault:
+        pytest.fail(f"{when}:\n{fault}", pytrace=False)
+
+
+def _is_allowed_refusal(balsa: builders.Balsa, row: table.Row, output: str) -> bool:
+    named = {int(each) for each in re.findall(r"Dockerfile:(\d+)", output)}
+    return balsa.builder in builders.BUILDAH_FAMILY and not named.isdisjoint(row.buildah_may_refuse)
+
+
+def _skip_if_docker_lacks(balsa: builders.Balsa, row: table.Row, context: Path) -> None:
+    may_lack = balsa.builder == "host_docker" and row.docker_may_lack
+    if may_lack and not balsa.sandbox.succeeds("docker", "build", *row.flags, context):
+        pytest.skip(f"this Docker itself lacks {row.docker_may_lack}")
