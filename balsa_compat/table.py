@@ -176,6 +176,7 @@ MODULES = {
 }
 
 NAMES = {
+    "cluster.commands.watch": {"run": "balsa_compat.unused_cluster:run_watch"},
     "cluster.log_view.process_logs": {"arguments": "balsa_compat.unused_cluster"},
     "cluster.saved.save": {"OF_THIS_MACHINE": "balsa_compat.unused_cluster"},
     "cluster.settings": {

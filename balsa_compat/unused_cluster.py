@@ -5,7 +5,7 @@ from __future__ import annotations
 from argparse import ArgumentParser, ArgumentTypeError
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from cluster import settings
 from cluster.state import urls
@@ -63,3 +63,10 @@ def of_published_ports(self: urls.Urls) -> list[str]:
 
 def of_ingress(self: urls.Urls, ingress: Object) -> Iterator[str]:
     return urls._browser_urls(self.ingress_endpoints(ingress))
+
+
+def run_watch(args: Any, file: Any, up: Any, *, must_ask: bool) -> int:
+    """Follow the edits with an `up` of three arguments, which builds by itself."""
+    from cluster.commands import watch
+
+    return watch.follow(args, file, lambda *given: up(*given[:3]), must_ask=must_ask)

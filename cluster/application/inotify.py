@@ -1,4 +1,7 @@
-"""The kernel's notifications of changes in folders, as inotify(7) describes them."""
+"""The kernel's notifications of changes in folders, as inotify(7) describes them.
+
+watchdog is not used, since it hides an overflow of the queue and cannot leave out a folder of a tree.
+"""
 
 from __future__ import annotations
 

@@ -167,7 +167,7 @@ def run(args: Namespace) -> int:
         raise ClusterError(f"--watch needs a cluster file: write a {USUAL_FILE}, or name one with -f")
     from cluster.commands import watch
 
-    return watch.run(args, described.file, start_cluster, must_ask=found is not None)
+    return watch.follow(args, described.file, start_cluster, must_ask=found is not None)
 
 
 def _start(

@@ -47,7 +47,7 @@ _REREAD_S = 1.0
 _Up = Callable[[Description, float, Callable[[], bool], Callable[[Progress], set[str]]], object]
 
 
-def run(args: Namespace, file: Path, up: _Up, *, must_ask: bool) -> int:
+def follow(args: Namespace, file: Path, up: _Up, *, must_ask: bool) -> int:
     """Call `up`, and follow the edits until Ctrl-C. Raises ClusterError."""
     with closing(Edits()) as edits, closing(_Watch(args, file, up, edits, must_ask)) as watch:
         try:

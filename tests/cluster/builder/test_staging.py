@@ -1,4 +1,4 @@
-"""What Buildah and Podman are given. In tests/peers/builds, BuildKit judges what they make of it."""
+"""What Buildah and Podman are given. tests/peers/builds compares their images with BuildKit's."""
 
 from __future__ import annotations
 
