@@ -1,4 +1,4 @@
-"""The judge, and `balsa image build` with each builder. Each lives in a sandbox of its own."""
+"""Plain BuildKit, and `balsa image build` with each builder. Each lives in a sandbox of its own."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ events_logger = "none"
 """
 
 
-class Judge:
+class BuildKit:
     """Plain buildkitd and buildctl, which get the base images from an OCI layout."""
 
     def __init__(self, sandbox: Sandbox, bases: Mapping[str, Image]) -> None:

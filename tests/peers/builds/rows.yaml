@@ -202,7 +202,7 @@ copy_chown:
   dockerfile: |
     FROM base:1
     COPY --chown=app:staff src /new/named
-    COPY --chown=7 --chmod=750 src/ma* /numbered/
+    COPY --chown=7 --chmod=750 src/ma* /var/
 copy_mode_of_folder:
   buildah_may_refuse: [2]
   dockerfile: |

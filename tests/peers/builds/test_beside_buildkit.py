@@ -20,19 +20,19 @@ def _offer_secrets(place: sandbox.Sandbox) -> None:
 
 
 @pytest.fixture(scope="module")
-def judged(tmp_path_factory):
+def expected(tmp_path_factory):
     """Yield a function that returns BuildKit's images of a row, before and after its edit."""
 
     @cache
     def build_twice(row: table.Row) -> tuple[contents.Contents, contents.Contents]:
-        row.write(context := tmp_path_factory.mktemp("judged") / "context")
-        before = judge.build(context, row.flags)
+        row.write(context := tmp_path_factory.mktemp("expected") / "context")
+        before = buildkit.build(context, row.flags)
         table.run(row.edit, context)
-        return before, judge.build(context, row.flags)
+        return before, buildkit.build(context, row.flags)
 
-    with sandbox.opened(tmp_path_factory.mktemp("judge")) as place:
+    with sandbox.opened(tmp_path_factory.mktemp("buildkit")) as place:
         _offer_secrets(place)
-        judge = builders.Judge(place, table.bases())
+        buildkit = builders.BuildKit(place, table.bases())
         yield build_twice
 
 
@@ -47,8 +47,8 @@ def balsa(request, tmp_path_factory):
 
 
 @pytest.mark.parametrize("row", table.ROWS.values(), ids=table.ROWS)
-def test_same_image(judged, balsa, row, tmp_path):
-    before, after = judged(row)
+def test_same_image(expected, balsa, row, tmp_path):
+    before, after = expected(row)
     assert before != after, "the row's edit does not reach the image"
     row.write(context := tmp_path / "context")
     _check(balsa, row, context, before, "at first")
