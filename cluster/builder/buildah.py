@@ -12,6 +12,7 @@ from cluster.cluster_file.description import Build
 CONTEXT, CACHE, INPUTS = "/balsa/context", "/balsa/cache", "/balsa/inputs"
 SCRATCH = "scratch"  # in the cache
 ID_FILE, LAYOUT, BASE_ARCHIVE = "id", "layout", "base.tar"  # in the scratch directory
+CONFIG_FILE = "config.json"  # likewise
 DOCKERFILE = "Dockerfile"  # among the inputs
 HOSTNAME = "builder"
 
@@ -84,6 +85,12 @@ def export(image_id: str) -> list[str]:
     """Return the command that adds an image to the OCI layout. It copies no layer that the layout has."""
     target = f"oci:{CACHE}/{SCRATCH}/{LAYOUT}"
     return ["buildah", "push", "--quiet", _POLICY, "--disable-compression", image_id, target]
+
+
+def export_config(image_id: str) -> list[str]:
+    """Return the command that writes an image's configuration with what the OCI layout drops, such as SHELL."""
+    inspect = ("buildah", "inspect", "--type=image", "--format={{.Config}}", image_id)
+    return ["sh", "-c", f'exec "$@" >{CACHE}/{SCRATCH}/{CONFIG_FILE}', "sh", *inspect]
 
 
 def is_pinned(base: str) -> bool:

@@ -66,7 +66,10 @@ class BuildahSession(Session):
         if not (built in self._record.built and self._store.is_whole(self._record.built[built])):
             known = self._stand_in_for_layers({})
             await self._run(buildah.export(built))
-            self._record.built[built] = await archive.keep(self._store, self._exported(known))
+            await self._run(buildah.export_config(built))
+            config = (self._cache.scratch / buildah.CONFIG_FILE).read_bytes()
+            image = replace(self._exported(known), config=config)
+            self._record.built[built] = await archive.keep(self._store, image)
             self._record.unpruned += 1
         self._store.name(normalise(self._wanted.name), self._record.built[built], source=LOADED)
 

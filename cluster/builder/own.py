@@ -24,7 +24,6 @@ from cluster.lifecycle import builds
 from node import linux
 from node.images.concurrency import locked
 from node.images.errors import ImagesError, InUse
-from node.images.interface import UnpackedImage
 from node.images.reference import normalise
 from node.images.store import Store
 from node.network.rtnetlink import Rtnetlink
@@ -51,9 +50,9 @@ def attempt(wanted: Build, home: Home, store: Store, waiting: Callable[[str], No
     try:
         store.create()
         image = image or next(filter(store.find, images()), images()[0])
-        if (found := store.find(image)) is None:
+        if store.find(image) is None:
             return image
-        with cache.opened(store, waiting, for_buildkit=_has_buildkit(found)) as opened:
+        with cache.opened(store, waiting, for_buildkit=not is_buildah(store, image)) as opened:
             return asyncio.run(_in_container(wanted, home, store, image, opened, waiting))
     except TimeoutError:
         raise ClusterError(f"{wanted} was not built within {builds.TIMEOUT_S:.0f} s") from None
@@ -61,9 +60,11 @@ def attempt(wanted: Build, home: Home, store: Store, waiting: Callable[[str], No
         raise ClusterError(f"cannot build {wanted}: {error}") from error
 
 
-def _has_buildkit(image: UnpackedImage) -> bool:
-    folders = (Path(layer, each) for layer in image.layers for each in _PROGRAM_FOLDERS)
-    return any(not each.is_symlink() and os.path.lexists(each / "buildkitd") for each in folders)
+def is_buildah(store: Store, image: str) -> bool:
+    """Tell whether a builder's image lacks BuildKit. The process must have the rights of pods."""
+    layers = found.layers if (found := store.find(image)) else ()
+    folders = (Path(layer, each) for layer in layers for each in _PROGRAM_FOLDERS)
+    return not any(not each.is_symlink() and os.path.lexists(each / "buildkitd") for each in folders)
 
 
 async def _in_container(

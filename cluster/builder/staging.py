@@ -15,7 +15,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from cluster.builder import forms
+from cluster.builder import forms, instructions
 from cluster.cluster_file import bounded, dockerignore
 from cluster.cluster_file.description import Build
 from cluster.errors import ClusterError
@@ -40,6 +40,12 @@ def staged(wanted: Build, scratch: Path, skipped: Collection[Path]) -> Build:
     return replace(wanted, context=context, dockerfile=recipe / file.name, target=wanted.target.lower())
 
 
+def doubts(wanted: Build) -> list[str]:
+    """List the warnings for an image that Buildah has built."""
+    file = builds.dockerfile_of(wanted)
+    return list(forms.doubts(_text_of(file), file.name, partial(_mode_of, wanted.context)))
+
+
 def advice(staged_build: Build, error: str) -> str:
     """Return what to add to Buildah's error."""
     file = builds.dockerfile_of(staged_build)
@@ -49,7 +55,7 @@ def advice(staged_build: Build, error: str) -> str:
 def place(wanted: Build, error: str) -> str:
     """Return a line that says where the step is that an error quotes, or ""."""
     file = builds.dockerfile_of(wanted)
-    return f"\n  at {file.name}:{line}" if (line := forms.line_of(_text_of(file), error)) else ""
+    return f"\n  at {file.name}:{line}" if (line := instructions.line_of(_text_of(file), error)) else ""
 
 
 def _text_of(file: Path) -> str:

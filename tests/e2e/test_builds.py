@@ -112,7 +112,7 @@ END
 FROM busybox AS wanted
 COPY --from=first --chown=1000:1000 /out /out
 USER 1000
-RUN id -u > /out/uid
+RUN id -u > /out/uid && grep -w $(hostname) /etc/hosts
 
 FROM busybox
 RUN false

@@ -18,6 +18,7 @@ from cluster.errors import ClusterError, NoBuilder
 from cluster.home import Home
 from cluster.lifecycle import builds
 from cluster.lifecycle.progress import Progress
+from cluster.past.history_text import printable
 from cluster.state import pod_rights
 from node.images.reference import normalise
 from node.images.store import LOADED, Store, directory
@@ -119,6 +120,14 @@ def _with_image(home: Home, wanted: Build, progress: Progress, image: str) -> No
             kind = NoBuilder if missing == image else ClusterError
             raise kind(f"the build of {wanted.name} needs {missing}: {error}") from error
         pulled.add(missing)
+    # A child process has to look at the builder's files, so that is done only when there is something to say.
+    if any(staging.doubts(wanted)) and pod_rights.call(lambda: own.is_buildah(_store(home), image)):
+        _warn_of_buildah(wanted, progress)
+
+
+def _warn_of_buildah(wanted: Build, progress: Progress) -> None:
+    for each in staging.doubts(wanted):
+        progress.warn(printable(f"{wanted.name}: {each}"))
 
 
 def _pull(home: Home, reference: str) -> None:
@@ -137,6 +146,8 @@ def _with_engine(home: Home, wanted: Build, progress: Progress) -> None:
         with progress.during(str(wanted)):
             builds.lend_bases(wanted, _store(home), Path(scratch))
             image_id = _run_engine(home, wanted, Path(scratch))
+        if builds.is_like_buildah(builds.builder()):
+            _warn_of_buildah(wanted, progress)
         found = pod_rights.call(lambda: _store(home).find(reference))
         if found is None or found.id != image_id:
             with progress.during(str(wanted)):

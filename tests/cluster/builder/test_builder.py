@@ -46,6 +46,9 @@ class Buildah:
         yield self
 
     async def run(self, command, output) -> int:
+        if "inspect" in command:
+            (self.scratch / buildah.CONFIG_FILE).write_bytes(self.result.blobs[self.result.id])
+            return 0
         self.verbs.append(verb := "prune" if "--prune" in command else command[1])
         self.has_base = {"pull": True, "rmi": False}.get(verb, self.has_base)
         if verb == "push":
@@ -254,3 +257,16 @@ def test_podman_pulls_an_unresolved_short_name_once_from_docker_hub(tmp_path, mo
     with pytest.raises(ClusterError, match="short-name"):
         builds.build(builds.Build("made", tmp_path), tmp_path)
     assert commands == ["build", "docker.io/library/a:21", "build"]
+
+
+@pytest.mark.parametrize(
+    ("steps", "warns"),
+    [
+        ("USER a\nWORKDIR /b", True),
+        ("\nCOPY --chmod=700 . /b", True),
+        ("USER a\nFROM base\nWORKDIR /b", False),
+    ],
+)
+def test_a_folder_that_buildah_may_make_otherwise_gets_a_warning(fake, tmp_path, capsys, steps, warns):
+    (tmp_path / "Dockerfile").write_text(f"FROM base\n{steps}\n")
+    assert (build(), "if this folder is new" in "".join(capsys.readouterr())) == (0, warns)

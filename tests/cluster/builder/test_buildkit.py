@@ -32,7 +32,7 @@ def kit(fake, monkeypatch):  # noqa: F811
             return fake.greeting != buildkit.IS_LISTENING or await fake.stopped.wait()
         if command == buildkit.STOP:
             return fake.stopped.set()
-        if command[0] == "buildah":
+        if "buildah" in command:
             return await as_buildah(command, output)
         fake.verbs.append(f"kit {command[2]}")
         return command != buildkit.PRUNE and await solve(output)

@@ -26,6 +26,10 @@ def respelled(text: str) -> str:
         ("FROM a AS One\nFROM ONE\nCOPY --from=One One /", "FROM a AS one\nFROM one\nCOPY --from=one One /"),
         ("COPY --chmod=+x a /", "COPY --chmod=751 a /"),
         ("COPY --chmod=+x a b /", None),
+        ("EXPOSE 1 80-81/udp", "EXPOSE 1 80/udp 81/udp"),
+        ('FROM a AS b\nSHELL ["c"]\nFROM b\nCMD d', 'FROM a AS b\nSHELL ["c"]\nFROM b\nCMD ["c", "d"]'),
+        ('FROM a\nSHELL ["c"]\nCMD []\nFROM a\nCMD d', None),
+        ("COPY --exclude=a . /\nCOPY --exclude=**/a src /", None),
         ("COPY --from=c --chmod=+x a /", None),
         ("RUN docker run --mount=target=/a b", None),
         ("COPY <<-'END' /a\n# stays\n\nrun --mount=target=. \\\n\tEND\nUSER 1", None),
@@ -36,6 +40,19 @@ def respelled(text: str) -> str:
 )
 def test_only_flags_and_stages_are_respelled_and_lines_keep_their_numbers(written, given):
     assert respelled(written) == (given or written)
+
+
+@pytest.mark.parametrize(
+    "step",
+    [
+        "RUN --mount=src=a,target=/a,rw make",
+        "RUN --mount=type=secret,id=a --mount=type=secret,id=a,target=/b,uid=1 make",
+        "COPY --exclude=*.md src /",
+    ],
+)
+def test_a_form_with_another_result_is_refused(step):
+    with pytest.raises(ClusterError, match=r"^Dockerfile:2: Buildah .*BALSA_BUILDER"):
+        respelled(f"FROM a\n{step}")
 
 
 def test_a_secrets_variable_is_set_by_the_shell():

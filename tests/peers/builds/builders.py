@@ -71,6 +71,7 @@ class Balsa:
 
     def __init__(self, sandbox: Sandbox, builder: str, user: Sequence[str] = ()) -> None:
         self.sandbox, self.builder, self._store = sandbox, builder, sandbox.directory / "images"
+        self.output = ""  # of the last build
         self._command = (*user, sys.executable, "-m", "cluster.cli", "image")
         sandbox.environment |= {
             "PYTHONPATH": str(ROOT),
@@ -90,7 +91,7 @@ class Balsa:
 
     def build(self, context: Path, flags: Sequence[str]) -> contents.Contents:
         """Build, and return what the name then stands for in the store. Raises CalledProcessError."""
-        self.sandbox.run(*self._command, "build", "--tag=built:dev", *flags, context)
+        self.output = self.sandbox.run(*self._command, "build", "--tag=built:dev", *flags, context)
         store = Store(self._store)
         config = store.packed_config(store.name_of(normalise("built:dev")).id).read_bytes()
         return contents.of_image(config, map(store.packed_layer, json.loads(config)["rootfs"]["diff_ids"]))

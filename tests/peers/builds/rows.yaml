@@ -71,20 +71,17 @@ uv_sync:
 mount_without_type:
   files: private src/debug.log
   ignore: [private, "**/*.log"]
-  buildah_may_refuse: [3]
   dockerfile: |
     FROM base:1
     WORKDIR /work
     RUN --mount=target=. seen . > /out
 mount_after_another:
-  buildah_may_refuse: [2, 4]
   dockerfile: |
     FROM base:1
     run --mount=target=/cache,type=cache \
     # a comment within the instruction
         --mount=src=src,dst=/in,ro seen /in > /out
 mount_quoted:
-  buildah_may_refuse: [3]
   dockerfile: |
     FROM base:1
     ARG FOLDER=src
@@ -102,7 +99,6 @@ mount_file_written:
     RUN --mount=type=bind,source=src/main,target=/in,rw echo more >> /in && seen /in > /out
     COPY src /after
 mount_of_stage:
-  buildah_may_refuse: [4]
   dockerfile: |
     FROM scratch AS sources
     COPY src /src
@@ -139,7 +135,6 @@ secret_twice:
     RUN --mount=type=secret,id=token,target=/a --mount=type=secret,id=token,target=/b,mode=0440 seen /a /b > /out
 secret_env:
   flags: ["--secret=id=token,env=TOKEN"]
-  buildah_may_refuse: [3]
   docker_may_lack: a secret's env=
   dockerfile: |
     FROM base:1
@@ -204,7 +199,8 @@ copy_chown:
     COPY --chown=app:staff src /new/named
     COPY --chown=7 --chmod=750 src/ma* /var/
 copy_mode_of_folder:
-  buildah_may_refuse: [2]
+  buildah_warns: 2
+  docker_may_lack: --chmod for new folders
   dockerfile: |
     FROM scratch
     COPY --chmod=750 src /new/folder
@@ -283,7 +279,6 @@ heredoc_copy:
     say ${WORD}
     EOF
 stage_in_capitals:
-  buildah_may_refuse: [1, 4]
   dockerfile: |
     FROM base:1 AS Builder
     COPY src /src
@@ -325,14 +320,12 @@ shell_and_settings:
     STOPSIGNAL SIGQUIT
     ENTRYPOINT ["serve"]
 shell_of_entrypoint:
-  buildah_may_refuse: [3, 4]
   dockerfile: |
     FROM base:1
     COPY src /src
     SHELL ["/bin/ash", "-ec"]
     ENTRYPOINT serve
 expose_range:
-  buildah_may_refuse: [3]
   dockerfile: |
     FROM base:1
     COPY src /src
@@ -344,7 +337,7 @@ onbuild_and_short_name:
     FROM parent
     ONBUILD RUN false
 workdir_after_user:
-  buildah_may_refuse: [3, 4]
+  buildah_warns: 3
   dockerfile: |
     FROM base:1
     USER app
@@ -368,6 +361,7 @@ run_stderr:
     USER app
     RUN echo out > /dev/stdout && echo error > /dev/stderr
 run_hostname:
+  buildah_may_refuse: [3]  # the user's own, on the host's network
   dockerfile: |
     FROM base:1
     COPY src /src

@@ -27,6 +27,7 @@ class Row(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     edit: str = "echo edited > src/main"  # a script that runs between the two builds
     flags: tuple[str, ...] = ()
     buildah_may_refuse: tuple[int, ...] = ()  # the lines, one of which the refusal has to name
+    buildah_warns: int = 0  # the line at which the image may differ, if a warning names it
     docker_may_lack: str = ""  # what an older or offline Docker cannot build, even without Balsa
 
     def write(self, context: Path) -> None:

@@ -1,4 +1,4 @@
-"""Each builder gives BuildKit's image, also after an edit, or refuses with the line. The context never changes."""
+"""Each builder gives BuildKit's image, also after an edit, or names the line. The context never changes."""
 
 from __future__ import annotations
 
@@ -59,14 +59,14 @@ def test_same_image(expected, balsa, row, tmp_path):
 def _check(
     balsa: builders.Balsa, row: table.Row, context: Path, wanted: contents.Contents, when: str
 ) -> None:
-    untouched = contents.of_context(context)
+    untouched, balsa.output = contents.of_context(context), ""
     try:
         fault = contents.differences(wanted, balsa.build(context, row.flags))
     except CalledProcessError as error:
-        _skip_if_docker_lacks(balsa, row, context)
         fault = "" if _is_allowed_refusal(balsa, row, error.output) else f"no image: {error.output}"
     assert contents.of_context(context) == untouched
-    if fault:
+    if fault and f"Dockerfile:{row.buildah_warns}: if this folder is new" not in balsa.output:
+        _skip_if_docker_lacks(balsa, row, context)
         pytest.fail(f"{when}:\n{fault}", pytrace=False)
 
 
@@ -76,6 +76,10 @@ def _is_allowed_refusal(balsa: builders.Balsa, row: table.Row, output: str) -> b
 
 
 def _skip_if_docker_lacks(balsa: builders.Balsa, row: table.Row, context: Path) -> None:
-    may_lack = balsa.builder == "host_docker" and row.docker_may_lack
-    if may_lack and not balsa.sandbox.succeeds("docker", "build", *row.flags, context):
+    """Skip if plain Docker fails too, or gives the very image that Balsa got from it."""
+    if balsa.builder != "host_docker" or not row.docker_may_lack:
+        return
+    builds = balsa.sandbox.succeeds("docker", "build", "--tag=plain", *row.flags, context)
+    ids = ("docker", "inspect", "--format={{.Id}}", "plain", "built:dev")
+    if not builds or len(set(balsa.sandbox.run(*ids).split())) == 1:
         pytest.skip(f"this Docker itself lacks {row.docker_may_lack}")
