@@ -58,6 +58,8 @@ STATED = {
     "guides/dashboard.md": {
         "or after an hour": (60 * MINUTE, "cluster.dashboard.raft:CUT_S"),
         "the last ten minutes are kept": (10 * MINUTE, "cluster.dashboard.machine:MAX_LOADS"),
+        "their CPU time, once a second": (1, "cluster.dashboard.machine:INTERVAL_S"),
+        "20 times a second": (0.05, "cluster.dashboard.probe:INTERVAL_S"),
     },
     "guides/debugging.md": {"a week by default": (7 * DAY, "node.agent.ended_logs:KEEP_S")},
     "guides/operators.md": {
@@ -74,18 +76,20 @@ STATED = {
     "guides/time-travel.md": {
         "one a minute": (MINUTE, "control_plane.apiserver.recording.follower:HEARTBEAT_INTERVAL_S"),
     },
-    "maintainers/internals.md": {
-        "repeats the test every 2 s": (2, "node.machine.reachability:INTERVAL_S"),
+    "maintainers/limits.md": {"joined machine, one every 2 s": (2, "node.machine.reachability:INTERVAL_S")},
+    "maintainers/lifecycle.md": {
+        "pause for up to 5 s": (5, "cluster.snapshots.restore:LONGEST_PAUSE_S"),
         "get 7 s more": (7, "node.ingress.main:DRAIN_S"),
-        "For 1 s, every answer says": (1, "node.ingress.server:PARTING_S"),
+        "the ingress for 1 s": (1, "node.ingress.server:PARTING_S"),
         "does so after 1 s": (1, "node.proxy.shared_listener:_STICKY_NEGLECT_S"),
         "have waited for 0.2 s": (0.2, "node.proxy.shared_listener:_NEGLECT_S"),
+    },
+    "maintainers/nodes.md": {
         "four times a second": (0.25, "node.runtime.process.shim.memory_watch:MIN_INTERVAL_S"),
         "down to every 2 s": (2, "node.runtime.process.shim.memory_watch:MAX_INTERVAL_S"),
-        "their CPU time, once a second": (1, "cluster.dashboard.machine:INTERVAL_S"),
+    },
+    "maintainers/apiserver.md": {
         "writes the journal, once a second": (1, "control_plane.apiserver.recording.recorder:FLUSH_S"),
-        "20 times a second": (0.05, "cluster.dashboard.probe:INTERVAL_S"),
-        "pause for up to 5 s": (5, "cluster.snapshots.restore:LONGEST_PAUSE_S"),
     },
     "maintainers/store.md": {
         "repeats within 10 s": (10, "store.raft.events:REPEAT_S"),
