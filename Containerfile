@@ -2,7 +2,8 @@
 FROM debian:13-slim AS build
 RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates gcc libc6-dev python3-dev python3-venv
 COPY . /source
-RUN python3 -m venv /opt/balsa && /opt/balsa/bin/pip install --no-cache-dir /source
+RUN python3 -m venv /opt/balsa && PIP_CONSTRAINT=/source/requirements.lock PIP_BUILD_CONSTRAINT=/source/requirements.lock \
+    /opt/balsa/bin/pip install --no-cache-dir /source
 
 FROM debian:13-slim
 ARG MORE_PACKAGES=""

@@ -28,18 +28,18 @@ jobs:
           pids=$(cat cgroup.procs)
           for pid in $pids; do echo "$pid" >init/cgroup.procs || true; done
           echo +cpu +memory +pids >cgroup.subtree_control
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           fetch-depth: 0 # the upgrade tier unpacks earlier releases
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           # The rootless tests cannot reach root's home.
           micromamba-binary-path: /usr/local/bin/micromamba
       - run: git config --system safe.directory "$PWD" && .ci/run "$WHAT"
         env:
           WHAT: ${{ inputs.what }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         if: always()
         with:
           name: reports
