@@ -228,7 +228,7 @@ class Review:
         for record, tries, failures in self._counts:
             tries, failures = record.tries - tries, record.failures - failures
             if record.unit in (REQUEST, RUN):
-                rest = "; the others failed around the fault, which is tolerated" if failures else ""
+                rest = "; no outage lasted longer than this round allows" if failures else ""
                 if diverted := min(traffic.diverted[record.name], tries - failures):
                     rest = f"; {diverted:,} {DIVERTED}{rest}"
                 pods = (

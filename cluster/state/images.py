@@ -72,8 +72,8 @@ def situation(home: Home) -> str:
     """Return what a user should know about where images come from, or "" if nothing is unusual."""
     if is_offline():
         return (
-            "BALSA_OFFLINE is set: images are pulled from registries on this machine only; containers of others "
-            "run the programs of this machine; see `balsa image --help`"
+            "BALSA_OFFLINE is set: only registries on this machine are asked. A container whose image is missing "
+            "runs this machine's programs instead; see `balsa image --help`"
         )
     if names := decided_for_host(home):
         return (

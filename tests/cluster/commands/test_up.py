@@ -76,8 +76,8 @@ def test_what_a_start_adds_to_its_advice(sim, monkeypatch):
         '  # eval "$(balsa --name shop env)" exports the same, and the variables of etcdctl\n'
         "  kubectl get nodes\n"
         "other machines reach it at 192.0.2.1:6443; `balsa --name shop token` lets them join\n"
-        "BALSA_OFFLINE is set: images are pulled from registries on this machine only; containers "
-        "of others run the programs of this machine; see `balsa --name shop image --help`\n"
+        "BALSA_OFFLINE is set: only registries on this machine are asked. A container whose image is missing "
+        "runs this machine's programs instead; see `balsa --name shop image --help`\n"
     )
 
 
