@@ -131,7 +131,14 @@ def test_a_run_of_some_parts_leaves_the_other_tables_with_their_commit() -> None
 def test_the_readme_names_each_peer_and_the_losses() -> None:
     text = readme.figures(measured(EMPTY, "new", store=STORE, durability=DURABILITY))
     assert "| Kubernetes 1.34.3 on three members of etcd 3.4.23 | 3.0 × as fast" in text
-    assert text.endswith(' than three members of etcd 3.7 in "puts".')
+    assert text.endswith(' than etcd at "puts".')
+
+
+def test_the_readme_names_losses_of_one_kind_once_and_in_words() -> None:
+    titles = ("create pod, 1 client", "create ConfigMap, 1 client")
+    lost = [each for title in titles for each in rounds(title, "per_s", (9, 10))]
+    text = readme.figures(measured(EMPTY, "new", durability=DURABILITY | {"rounds": lost}))
+    assert text.endswith(" than Kubernetes at creating objects from one client.")
 
 
 @pytest.mark.parametrize(("load_average", "is_busy"), [(0.2, False), (14, True)])

@@ -44,10 +44,15 @@ def unstarted(tmp_path: Path) -> Iterator[Project]:
 def test_the_readme_needs_no_kubectl_and_prints_what_it_shows(unstarted: Project) -> None:
     """`make up` is replaced by what it runs after the installation, which the full run tries too."""
     commands = "".join(re.findall(r"^\$ (.*\n)", _CONSOLE, re.MULTILINE))
+    # The guide's benchmark of a failover uses this cluster, to save the start of another.
+    failover = "balsa bench api-create --fault 'kill store leader' --seconds 6"
+    commands = commands.replace("balsa down", f"{failover}\nbalsa down")
     path = os.pathsep.join(each for each in os.get_exec_path() if not os.path.lexists(Path(each, "kubectl")))
     output = unstarted.type(f"PATH={shlex.quote(path)}\n{commands.replace('make up', '.venv/bin/balsa up')}")
     assert missing(re.sub(r"(?m)^\$ .*\n", "", _CONSOLE), output) == [], output
     assert re.search(r"^api-create.* 0  -$", output, re.MULTILINE), f"requests failed:\n{output}"
+    without_errors = re.findall(r"^ +([135]) +16 .*s +0  ", output, re.MULTILINE)
+    assert without_errors == ["1", "3", "5"], f"requests failed:\n{output}"
 
 
 @pytest.mark.core
