@@ -20,7 +20,8 @@ _BEYOND_A_LEASE_S = 22.0
 _BEYOND_A_HEARTBEAT_S = 60.0
 
 _ACTION_WEIGHTS = {
-    "scale": 3, "roll-out": 2, "suspend": 1, "delete": 1, "replace": 1.5,
+    "scale": 3, "roll-out": 2, "suspend": 1, "delete": 1, "replace": 1.5, "abort": 2,
+    "withdraw-pod": 1.5, "fail-pod": 2.5,
     "run-pod": 2, "crowd": 1, "delete-pod": 2, "force-pod": 1, "relabel-pod": 2, "harm-pod": 3.5,
     "expose": 2, "configure": 1.5, "claim-volumes": 0.5, "delete-claim": 1.5, "delete-namespace": 1, "own": 2.5,
     "label-node": 1, "taint": 1, "drain": 0.7, "evict": 0.7,

@@ -113,7 +113,8 @@ class PodRules:
             self._violate("a container runs once at a time", what)
         if last.sandbox != run.sandbox:
             self._facts.reach("a pod gets a new sandbox")
-        is_retry = policy != "Never" and last.code != 0
+        # A kubelet decides on the restart when it kills for a failed probe, before it knows the exit code.
+        is_retry = policy != "Never" and (last.code != 0 or "alive" in last.failing)
         may_repeat = (
             policy == "Always" if run.name == MAIN else run.name == SIDECAR or last.sandbox != run.sandbox
         )

@@ -19,6 +19,7 @@ from control_plane.client import gvr
 from control_plane.client.client import Client
 from control_plane.client.gvr import GVR
 from control_plane.client.types import BOOKMARK
+from control_plane.client.watch import IDLE_TIMEOUT_S
 from store.client.errors import StoreError
 from tests.sim.cluster import programs
 from tests.sim.cluster.cluster import Cluster
@@ -29,7 +30,7 @@ from tests.sim.cluster.workloads import named
 
 _WATCH_S = 3.0
 _PAST_REVISIONS = 60
-_CATCH_UP_S = 120.0
+_CATCH_UP_S = IDLE_TIMEOUT_S + 30  # a client without pings waits that long for a server that has lost power
 _EVERYTHING = Selection()
 _SCOPES = (
     (gvr.PODS, _EVERYTHING),

@@ -12,11 +12,12 @@ from control_plane.client.indexer import key_of
 from control_plane.client.informer import Informer
 from control_plane.controllers.deployment import rolling
 from control_plane.controllers.garbage_collector.loop import GarbageCollector
+from control_plane.controllers.job.loop import JobController
 from control_plane.scheduler.cache import Cache
 from control_plane.scheduler.queue import SchedulingQueue
 from node.agent.manager import PodManager
 from tests.sim.cluster import insight
-from tests.sim.cluster.facts import owner_uid, phase
+from tests.sim.cluster.facts import app, owner_uid, phase
 from tests.sim.cluster.history import Change
 
 SEEDS = 100
@@ -39,6 +40,8 @@ _IN_CALLS = {
     "a watcher falls out of the history": (ResourceCache, "read", lambda own, at, _: at < own._first),
     "a watch is replayed from the store": (Replay, "_change", lambda *_: True),
     "an assumed pod is forgotten": (Cache, "forget", Cache.is_assumed),
+    "an assumed pod is deleted": (Cache, "remove_pod", Cache.is_assumed),
+    "a pod outlives its Job": (JobController, "_release_orphan", lambda *_: True),
     "a pod fits nowhere": (SchedulingQueue, "park", lambda *_: True),
     "a Deployment is scaled during a rollout": (rolling, "_proportional_scales", lambda *_: True),
     "the collector looks up an unseen owner": (GarbageCollector, "_verify_virtual", lambda *_: True),
@@ -48,6 +51,8 @@ _IN_CALLS = {
 _IN_UPDATES = {
     "a pod is adopted": ("Pod", lambda old, new: owner_uid(new) and not owner_uid(old)),
     "a pod is released": ("Pod", lambda old, new: owner_uid(old) and not owner_uid(new)),
+    "a pod of a DaemonSet fails": ("Pod", lambda _, new: phase(new) == "Failed" and "daemon-set" in app(new)),
+    "a pod of a StatefulSet fails": ("Pod", lambda _, new: phase(new) == "Failed" and "stateful" in app(new)),
     "a volume is released": ("PersistentVolume", lambda _, new: phase(new) == "Released"),
     "a node is unreachable": (
         "Node",

@@ -151,7 +151,29 @@ class User:
             await self._wait(obj, lambda latest: not self._facts.exists(latest))
             await self.client.create(kind, self._manifests[meta.name_of(obj)])
 
+    async def _abort(self, number: int, rng: random.Random) -> None:
+        """Create a workload, and delete it while its first pods start."""
+        make = rng.choice((workloads.job, workloads.job, workloads.daemon_set, workloads.deployment))
+        kind, obj = make(f"{make.__name__.replace('_', '-')}-{number}", rng)
+        made = await self.client.create(kind, obj)
+        await asyncio.sleep(rng.choice((0.05, 0.2, 1)))
+        await self.delete(kind, made, rng.choice(("Background", *_POLICIES)))
+
     # ---- pods
+
+    async def _withdraw_pod(self, number: int, _rng: random.Random) -> None:
+        """Delete a pod while it is being bound."""
+        pod = named(f"{BARE}-{number}", "default", spec=workloads.template(BARE)["spec"])
+        await self.delete(gvr.PODS, await self.client.create(gvr.PODS, pod))
+
+    async def _fail_pod(self, _number: int, rng: random.Random) -> None:
+        """Make a pod fail that would restart its containers, so that its owner has to replace it."""
+        for kind, pod in self._pick(
+            rng,
+            gvr.PODS,
+            only=lambda each: app(each).startswith(("daemon-set", "stateful-set", "deployment")),
+        ):
+            await self.patch(kind, pod, {"spec": {"activeDeadlineSeconds": 1}})
 
     async def _run_pod(self, number: int, rng: random.Random) -> None:
         pod = await self.client.create(gvr.PODS, workloads.bare_pod(f"{BARE}-{number}", rng))
@@ -197,15 +219,17 @@ class User:
             await self.patch(kind, pod, {"metadata": {"labels": labels}})
 
     async def _harm_pod(self, _number: int, rng: random.Random) -> None:
-        for _, pod in self._pick(
-            rng, gvr.PODS, only=lambda each: phase(each) == "Running" and app(each) != CROWD
-        ):
+        def runs(pod: Object) -> bool:
+            return phase(pod) == "Running" and app(pod) != CROWD
+
+        probed = self._pick(rng, gvr.PODS, only=lambda each: runs(each) and _has_probes(each))
+        for _, pod in probed or self._pick(rng, gvr.PODS, only=runs):
             await self._harm(pod, rng)
 
     async def _harm(self, pod: Object, rng: random.Random) -> None:
         """Make a probe fail, a container crash twice, or a sandbox die."""
         runtime, uid = self._runtimes[node_of(pod)], meta.uid_of(pod)
-        probes = ("ready", "alive") * 2 if "readinessProbe" in pod["spec"]["containers"][0] else ()
+        probes = ("ready", "alive") * 2 if _has_probes(pod) else ()
         harm = rng.choice(("crash", "sandbox", *probes))
         for _ in range(2 if harm == "crash" else 1):
             runs = [each for each in runtime.running(uid) if each.name == MAIN or harm not in probes]
@@ -351,6 +375,10 @@ def _with_image(number: int) -> Object:
 
 def _references(*owners: Object) -> list[Object]:
     return [meta.controller_reference(each) | {"controller": False} for each in owners]
+
+
+def _has_probes(pod: Object) -> bool:
+    return "readinessProbe" in pod["spec"]["containers"][0]
 
 
 def _has_no_identity(pod: Object) -> bool:
