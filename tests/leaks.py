@@ -29,6 +29,7 @@ _MARK = f"TESTS_OF_PROCESS_{os.getpid()}"  # a variable that all descendants inh
 
 _held: dict[pytest.FixtureDef, set[int]] = defaultdict(set)  # processes of lasting fixtures
 _of_the_session: set[int] = set()
+_earlier: set[tuple[str, int]] = set()  # the processes that ran before this one
 _has_forked = False
 _collections = 0  # of the middle generation, when the last test ended
 
@@ -40,6 +41,7 @@ def keep_for_the_session(pid: int) -> None:
 
 def pytest_configure() -> None:
     os.environ[_MARK] = "1"
+    _earlier.update(_processes())
     audit.listen("os.fork", _note_fork)
     audit.listen("subprocess.Popen", _note_fork)
 
@@ -121,9 +123,16 @@ def _of(pids: Collection[int]) -> Callable[[], set[int]]:
 def _unowned() -> set[int]:
     """Find our descendants that are not yet known, apart from those that a known one has started."""
     held = set().union(*_held.values())
-    running = (int(each.name) for each in Path("/proc").glob("[0-9]*"))
+    running = (int(name) for name, _ in _processes() - _earlier)
     new = (pid for pid in running if pid not in held and pid not in _of_the_session)
     return {pid for pid in new if _is_ours(pid) and held.isdisjoint(_ancestors(pid))}
+
+
+def _processes() -> set[tuple[str, int]]:
+    """List each PID with its inode in /proc, which tells it from an earlier process of that PID."""
+    with suppress(FileNotFoundError), os.scandir("/proc") as entries:
+        return {(each.name, each.inode()) for each in entries if each.name.isdigit()}
+    return set()
 
 
 def _is_ours(pid: int) -> bool:

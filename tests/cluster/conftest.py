@@ -14,17 +14,12 @@ from cluster.home import Home
 
 
 @pytest.fixture(autouse=True)
-def without_fsync() -> Iterator[None]:
-    """A cluster's state is dozens of small files, and no test here loses power."""
+def two_cores_without_fsync() -> Iterator[None]:
+    """On a larger machine the number of API servers would follow the load. A cluster's state is dozens of small
+    files, and no test here loses power."""
     with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("cluster.components.component.usable_cores", lambda: 2)
         patch.setattr(os, "fsync", lambda _: None)
-        yield
-
-
-@pytest.fixture(autouse=True)
-def two_cores() -> Iterator[None]:
-    """On a larger machine the number of API servers would follow the load."""
-    with mock.patch("cluster.components.component.usable_cores", return_value=2):
         yield
 
 

@@ -4,16 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
+import yaml
 
-from certs import tls
+from certs import kubeconfig_merge, tls
 from certs.ca import CertificateAuthority
 from certs.kubeconfig import KubeConfig
-from cluster import stop
+from cluster import source, stop
 from cluster.commands import parser
 from cluster.state import pki
+from cluster.supervisor import fork
 from component_base.encodings import yaml_text
 
 _results: dict[Hashable, Any] = {}
@@ -37,6 +40,12 @@ def apply(patch: pytest.MonkeyPatch) -> None:
     once(KubeConfig, "ssl_context", lambda it: (it.ca_data, it.cert_data, it.key_data, it.insecure))
     once(tls, "client_context", lambda *files: tuple(map(_content, files)))
     patch.setattr(stop, "homeless", lambda _: [])  # it reads all of /proc, where no simulated process is
+    if yaml.__with_libyaml__:
+        in_c = vars(yaml) | {"SafeLoader": yaml.CSafeLoader}
+        patch.setattr(kubeconfig_merge, "yaml", SimpleNamespace(**in_c))
+    # After a fork, pytest's large process has a page fault for each page that it writes.
+    in_child = fork.begin_in_child
+    patch.setattr(fork, "begin_in_child", lambda work: work if work is source.identify else in_child(work))
 
 
 def _content(file: Any) -> Any:
