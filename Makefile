@@ -66,7 +66,10 @@ BEGIN = exec 9<.; if command -v flock >/dev/null && ! flock -n 9; then echo "wai
 COMMIT = mv .venv/.before .venv/.scrap && touch $@
 # A virtual environment cannot be moved or copied. Releases up to 0.5 left .unfinished in one that was interrupted.
 IS_HERE = grep -qsF "$$(pwd -P)/.venv/" .venv/bin/balsa && test ! -e .venv/.unfinished
-EXTRA = import sys, tomllib; print(*tomllib.load(sys.stdin.buffer)["project"]["optional-dependencies"][sys.argv[1]], sep="\n")
+EXTRA = import sys, tomllib; listed = tomllib.load(sys.stdin.buffer)["project"]["optional-dependencies"][sys.argv[1]]; \
+	print(*(each for each in listed if not each.startswith(tuple(sys.argv[2:]))), sep="\n")
+# Plain `make test` does not wait for these.
+LINTERS := mypy ruff types-
 
 .PHONY: again
 .venv/.run: pyproject.toml $(wildcard $(LOCK) control_plane/api/native/*.[ch]) $(shell $(IS_HERE) || echo again)
@@ -84,9 +87,10 @@ EXTRA = import sys, tomllib; print(*tomllib.load(sys.stdin.buffer)["project"]["o
 
 # Only the tools are installed, so Balsa goes on working meanwhile. Few of their files are imported, and compiling all of
 # them takes longer than the rest.
-.venv/.dev .venv/.docs: .venv/.%: .venv/.run
-	@$(BEGIN); echo "installing the $(if $(filter dev,$*),test,manual's) tools into .venv"; \
-	$(BIN)/python -c '$(EXTRA)' $* <pyproject.toml >$@.txt && $(call INSTALL,--no-compile --requirement $@.txt) && $(COMMIT)
+.venv/.dev .venv/.test .venv/.docs: .venv/.%: .venv/.run
+	@$(BEGIN); echo "installing the $(if $(filter docs,$*),manual's,test) tools into .venv"; \
+	$(BIN)/python -c '$(EXTRA)' $(if $(filter test,$*),dev $(LINTERS),$*) <pyproject.toml >$@.txt && \
+	$(call INSTALL,--no-compile --requirement $@.txt) && $(COMMIT) $(if $(filter dev,$*),.venv/.test)
 
 .PHONY: on-linux
 on-linux:
@@ -95,6 +99,8 @@ on-linux:
 
 # File by file, so that the fixtures of a file are set up once. Only bench/ has a use for the plugin.
 PARALLEL = -n $(WORKERS) --dist loadfile --no-loadscope-reorder -p no:benchmark
+# One more worker than cores fills the time in which tests wait.
+SHARDS = --shards -n $(if $(filter file,$(origin WORKERS)),$$(($(WORKERS) + 1)),$(WORKERS)) -p no:benchmark -p no:hypothesispytest
 CHOSEN = $(filter -k% -m% tests%,$(ARGS))
 
 ##@ First steps
@@ -111,8 +117,8 @@ down: ## stop the cluster and keep its data
 	@if $(BIN)/balsa --version >/dev/null 2>&1; then $(BIN)/balsa down $(ARGS); \
 	else $(PYTHON) -m cluster.stop $(ARGS); fi
 
-test: .venv/.dev ## run the quick tests, which need only Python (chosen ones of any tier: ARGS="-k name")
-	@$(BIN)/pytest $(if $(CHOSEN),,--tier=quick) $(PARALLEL) $(ARGS)
+test: .venv/.$(if $(CHOSEN),dev,test) ## run the quick tests, which need only Python (chosen ones of any tier: ARGS="-k name")
+	@$(BIN)/pytest $(if $(CHOSEN),$(PARALLEL),--tier=quick --costly=without $(SHARDS)) $(ARGS)
 
 bench: .venv/.dev ## print one table in about three minutes, then run the longer benchmarks (only the table: ARGS=quick)
 	@$(BIN)/python -m bench $(ARGS)

@@ -64,11 +64,14 @@ def pytest_unconfigure(config: pytest.Config) -> None:
     reasons = Counter(
         each.partition(":")[0] for each in skipped if not _names_any(each, ALLOWED | ALLOWED_FOR_ROOT)
     )
-    if line := not_run(None if config.getoption("all_tiers") else config.getoption("tier"), reasons):
+    lacks_costly = config.getoption("costly", "") == "without"
+    if line := not_run(
+        None if config.getoption("all_tiers") else config.getoption("tier"), reasons, lacks_costly
+    ):
         reporter.write_line(line)
 
 
-def not_run(tier: str | None, reasons: Counter[str]) -> str:
+def not_run(tier: str | None, reasons: Counter[str], lacks_costly: bool) -> str:
     parts = []
     if reasons:
         named = [f"{count} × {reason}" for reason, count in reasons.most_common(MOST_REASONS)]
@@ -76,6 +79,7 @@ def not_run(tier: str | None, reasons: Counter[str]) -> str:
             f"{reasons.total()} skipped ({'; '.join([*named, '…'] if len(reasons) > MOST_REASONS else named)})"
         )
     if tier == tiers.QUICK:
+        parts += ["those of tests/costly.txt"] * lacks_costly
         parts.append(f"the tiers {', '.join(tiers.TIERS[1:])}: `make test-all` runs them")
     return f"Not run: {' and '.join(parts)}" if parts else ""
 

@@ -5,15 +5,25 @@ from __future__ import annotations
 import random
 import time
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 from typing import Any
 
 import pytest
 from _pytest.runner import runtestprotocol
-from xdist.scheduler import LoadFileScheduling
+from xdist.scheduler import EachScheduling, LoadFileScheduling
 
+_HERE = Path(__file__).parent
+# What is dealt out to the shards, the longest first. A worker then imports only its own packages.
+_PARTS = ("control_plane/apiserver/", "cluster/", "node/", "store/", "control_plane/", "")
 _BATCH_S = 0.2
 # xdist gives a worker its next file when two tests are left, so it has to hear of a file's last tests at once.
 _LAST_OF_A_FILE = 3
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--shards", action="store_true", help="each worker collects and runs its share of the files"
+    )
 
 
 def pytest_sessionstart(session: pytest.Session) -> None:
@@ -25,8 +35,22 @@ def pytest_sessionstart(session: pytest.Session) -> None:
 
 
 @pytest.hookimpl(optionalhook=True)
-def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> LoadFileScheduling | None:
+def pytest_xdist_make_scheduler(
+    config: pytest.Config, log: Any
+) -> LoadFileScheduling | EachScheduling | None:
+    if _has_shards(config):
+        return _Shards(config, log)
     return _ByFile(config, log) if config.getoption("dist") == "loadfile" else None
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Leave a file to another worker. Otherwise each of them would collect all tests."""
+    if not (_has_shards(config) and (worker := _worker(config)) and collection_path.name.startswith("test_")):
+        return None
+    below, count = str(collection_path.relative_to(_HERE)), config.workerinput["workercount"]
+    part = next(number for number, each in enumerate(_PARTS) if below.startswith(each))
+    there_and_back = [*range(count), *reversed(range(count))]
+    return worker != f"gw{there_and_back[part % len(there_and_back)]}" or None
 
 
 @pytest.hookimpl(wrapper=True)
@@ -68,6 +92,11 @@ def _shows_each_step(config: pytest.Config) -> bool:
     return option.verbose > 0 or option.durations is not None
 
 
+def _has_shards(config: pytest.Config) -> bool:
+    # pytest does not ask whether to ignore a file that is named.
+    return config.option.shards and not any(".py" in each for each in config.args)
+
+
 def _worker(config: pytest.Config) -> str | None:
     return getattr(config, "workerinput", {}).get("workerid")
 
@@ -98,6 +127,21 @@ class _Batches:
     def _flush(self) -> None:
         self._pipe.write, self._flush_at = self._write_at_once, time.monotonic() + _BATCH_S
         self._pipe.outfile.flush()
+
+
+class _Shards(EachScheduling):
+    """Each worker runs all that it has collected. One that crashes ends the run, since no other has its files."""
+
+    def __init__(self, config: pytest.Config, log: Any) -> None:
+        super().__init__(config, log)
+        self._distributor = config.pluginmanager.get_plugin("dsession")
+        self._distributor._max_worker_restart = 0
+        if self._distributor.terminal:  # xdist would print one shard's number of tests as the total
+            self._distributor.trdist.getstatus = lambda: f"{self.numnodes} shards"
+
+    def schedule(self) -> None:
+        self._distributor._session.testscollected = sum(map(len, self.node2collection.values()))
+        super().schedule()
 
 
 class _ByFile(LoadFileScheduling):

@@ -87,7 +87,8 @@ def changed(cores: int, paths: Sequence[str]) -> list[Job]:
 
 def _first(cores: int, target: str) -> list[Job]:
     quick = ["make", target, f"ARGS={' '.join(_options('quick'))}"]
-    return [Job("quick", quick, has_cluster=True, processes=cores), Job("check", ["make", "check"])]
+    costly = [_pytest("costly", tiers.QUICK, (), "--costly=only")] if target == "test" else []
+    return [Job("quick", quick, has_cluster=True, processes=cores), Job("check", ["make", "check"]), *costly]
 
 
 def _jobs_of(group: Group, *options: str) -> Iterator[Job]:
@@ -109,7 +110,7 @@ def _jobs_of(group: Group, *options: str) -> Iterator[Job]:
 
 def _pytest(name: str, tier: str, files: Sequence[str], *options: str) -> Job:
     command = [sys.executable, "-m", "pytest", f"--tier={tier}", *_options(name), *options, *files]
-    return Job(name, command, has_cluster=tier != tiers.INTEGRATION)
+    return Job(name, command, has_cluster=tier not in (tiers.QUICK, tiers.INTEGRATION))
 
 
 def _e2e(name: str, user: str, files: Sequence[str], *options: str) -> Job:
@@ -148,6 +149,7 @@ def _with_versions(versions: str, cores: int) -> Job:
     make = [
         "make",
         "test",
+        "ARGS=--costly=with",
         f"VERSIONS={versions}",
         f"PYTEST_ADDOPTS={shlex.join(_options(name, Path.cwd()))}",
     ]
