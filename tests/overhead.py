@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import itertools
 from collections.abc import Callable
 
 import pytest
@@ -23,5 +24,9 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtestloop(session: pytest.Session) -> None:
-    """Look up the hooks of a file once, since no conftest.py is loaded from now on."""
+    """Look up the hooks of a file and the source line of a function once. No conftest.py is loaded from now on."""
     session.gethookproxy = functools.cache(session.gethookproxy)
+    for _, cases in itertools.groupby(session.items, key=lambda each: (each.parent, each.originalname)):
+        first, *others = cases
+        for each in others:
+            each.location = (*first.location[:2], each.getmodpath())

@@ -81,6 +81,7 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
     has_passed = all(each.passed for each in reports)
     if has_passed:
         reports[len(reports) // 2].duration = sum(each.duration for each in reports)
+        reports[len(reports) // 2].keywords = {}  # they are half of the message
     for report in reports:
         if report.when == "call" or not has_passed:
             item.ihook.pytest_runtest_logreport(report=report)
