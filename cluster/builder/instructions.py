@@ -52,7 +52,8 @@ def mount_options(flag: str) -> dict[str, str]:
     if not flag.startswith("--mount="):
         return {}
     options = (each.partition("=") for each in re.sub("[\"']", "", flag.removeprefix("--mount=")).split(","))
-    return {"type": "bind"} | {key.lower(): value for key, _, value in options}
+    # Buildah's own options Z and U are capitals.
+    return {"type": "bind"} | {key.lower() if len(key) > 1 else key: value for key, _, value in options}
 
 
 def line_of(dockerfile: str, error: str) -> int:

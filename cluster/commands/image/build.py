@@ -101,6 +101,7 @@ def _with_own_builder(home: Home, wanted: Build, progress: Progress) -> None:
         except NoBuilder:
             raise error from None
         progress.warn(f"{wanted.name} was built with Buildah, since {error}")
+        progress.say(f"    {own.IMAGE_VARIABLE}={others[0]} chooses Buildah at once")
     commands.announce(home, [normalise(wanted.name)])
 
 
@@ -156,7 +157,8 @@ def _with_engine(home: Home, wanted: Build, progress: Progress) -> None:
 
 
 def _run_engine(home: Home, wanted: Build, scratch: Path) -> str:
-    if not builds.is_like_buildah(builds.builder()):
+    # Buildah runs a *.in through cpp, whose directives would be lost as comments.
+    if not builds.is_like_buildah(builds.builder()) or builds.dockerfile_of(wanted).suffix == ".in":
         return builds.build(wanted, scratch)
     staged = staging.staged(wanted, scratch, [home.root, directory()])
     try:

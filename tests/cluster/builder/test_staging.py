@@ -26,6 +26,7 @@ def respelled(text: str) -> str:
         ("FROM a AS One\nFROM ONE\nCOPY --from=One One /", "FROM a AS one\nFROM one\nCOPY --from=one One /"),
         ("COPY --chmod=+x a /", "COPY --chmod=751 a /"),
         ("COPY --chmod=+x a b /", None),
+        ("RUN --mount=type=bind,target=/a,Z,U make", None),
         ("EXPOSE 1 80-81/udp", "EXPOSE 1 80/udp 81/udp"),
         ('FROM a AS b\nSHELL ["c"]\nFROM b\nCMD d', 'FROM a AS b\nSHELL ["c"]\nFROM b\nCMD ["c", "d"]'),
         ('FROM a\nSHELL ["c"]\nCMD []\nFROM a\nCMD d', None),
