@@ -18,7 +18,7 @@ from tests.e2e.conftest import Cluster
 from tests.failover import matrix, verdict
 from tests.failover.stage import Stage
 
-pytestmark = [pytest.mark.core, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.timeout(300)
 Play = Callable[[matrix.Case], verdict.Record]
 
 

@@ -71,7 +71,7 @@ class Stage:
     async def play(self, case: Case) -> Record:
         record, self._began_s = Record(case), time.monotonic()
         await eventually(lambda: self._serves(matrix.SERVICES, self._began_s), "the cluster is well")
-        read_before = len(self._observed.read_text())
+        read_before, record.striking_s = len(self._observed.read_text()), time.monotonic()
         try:
             for number, strike in enumerate(case, 1):  # the second does not wait for what follows the first
                 record.reported += await self._strike(strike, waits=number == len(case))

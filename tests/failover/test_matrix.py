@@ -95,6 +95,12 @@ def test_a_sound_case_passes_with_its_documented_wait() -> None:
     assert verdict.faults(replace(SOUND, **with_request(SCHEDULING, 2, 20))) == []
 
 
+@pytest.mark.parametrize(("striking_s", "count"), [(0.95, 0), (0.5, 1)])
+def test_only_latency_before_the_strike_widens_the_tolerance(striking_s: float, count: int) -> None:
+    short = replace(SOUND, observed=SOUND.observed.replace("10.1", "8.5", 1), striking_s=striking_s)
+    assert len(verdict.faults(replace(short, **with_request(STORE, 0, 0.9)))) == count
+
+
 DEFECTS = {
     "kubectl: a request took 16.0 s": with_request(KUBECTL, 2, 18, matrix.NO_MAJORITY),
     "scheduling: a request took inf s": with_request(SCHEDULING, 2),

@@ -37,6 +37,7 @@ class Record:
     away: Sequence[str] = ()
     explained: dict[str, str] = field(default_factory=dict)  # by `status` and `why`, while those were away
     stretch: float = 1.0
+    striking_s: float = 0.0  # before the first strike
 
     def of(self, service: str) -> list[Request]:
         return [each for each in self.requests if each.service == service]
@@ -100,7 +101,9 @@ def misreported(record: Record) -> Iterator[str]:
         if service in matrix.seen_differently(record.case):
             continue
         least_s, most_s = outage_s(record.of(service))
-        tolerance_s = max(_SHARE * least_s, _TOLERANCE_S) + _JITTER_S * (record.stretch - 1)
+        # At each end of an outage, two clients can differ by the latency of a request.
+        tolerance_s = max(_SHARE * least_s, _TOLERANCE_S, 2 * _latency_s(record, service))
+        tolerance_s += _JITTER_S * (record.stretch - 1)
         # `--wait` follows only the struck component, and does not wait for a resume.
         waits_for_it = len(record.case) == 1 and _PROBED_BY_KILL.get(record.case[0].kind.component) == service
         for command, text, is_whole in (
@@ -111,6 +114,12 @@ def misreported(record: Record) -> Iterator[str]:
             is_short = is_whole and least_s > _LATENCY_S * record.stretch and said_s < least_s - tolerance_s
             if is_short or said_s > most_s + tolerance_s:
                 yield f"{service}: {command} says {said_s} s, and the client saw {least_s:.2f} to {most_s:.2f} s"
+
+
+def _latency_s(record: Record, service: str) -> float:
+    """Return the worst latency before the first strike. It shows stalls that the load average does not."""
+    before = (each for each in record.of(service) if each.has_succeeded and each.ended_s < record.striking_s)
+    return max((each.ended_s - each.sent_s for each in before), default=0.0)
 
 
 def _unexplained(record: Record) -> Iterator[str]:

@@ -31,6 +31,7 @@ class Job(NamedTuple):
     command: Sequence[str]
     has_cluster: bool = False
     processes: int = 1
+    runs_alone: bool = False
 
     @property
     def log(self) -> Path:
@@ -43,7 +44,7 @@ class Job(NamedTuple):
 
 def gate(cores: int) -> list[Job]:
     """Return the checks, the quick tier, the integration tier, the last release's upgrade, the core, the
-    README's lines in a container, and a small table of `make bench`."""
+    README's lines in a container, a small table of `make bench`, and a sample of the kill matrix."""
     core = [each for group in _of(tiers.E2E) for each in groups.files_of(group) if _has_core(each)]
     upgrade = [each for group in _of(tiers.UPGRADE) for each in groups.files_of(group) if _has_core(each)]
     return [
@@ -53,6 +54,7 @@ def gate(cores: int) -> list[Job]:
         Job("bench", [*_SMALL_BENCH, "quick"], has_cluster=True),
         _pytest("upgrade", tiers.UPGRADE, upgrade, "--gate"),
         *(job for group in _of(tiers.INTEGRATION) for job in _jobs_of(group, "--gate")),
+        _kills(rootless_first.ROOTLESS_USER),
     ]
 
 
@@ -95,6 +97,8 @@ def _jobs_of(group: Group, *options: str) -> Iterator[Job]:
     files = groups.files_of(group)
     if group.tier != tiers.E2E:
         yield _pytest(group.name, group.tier, files, *options)
+    elif group.name == "kills":
+        yield _kills(_users()[-1])
     elif group.name == "core":
         yield from (_e2e(f"core-{user}", user, files) for user in _users())
     else:
@@ -124,6 +128,11 @@ def _e2e(name: str, user: str, files: Sequence[str], *options: str) -> Job:
         *files,
     ]
     return Job(name, command, has_cluster=True)
+
+
+def _kills(user: str) -> Job:
+    """Return the kill matrix's job. It compares outages, and other jobs would cause some."""
+    return _e2e("kills", user, ["tests/e2e/test_kill_matrix.py"])._replace(runs_alone=True)
 
 
 def _first_steps(kind: str) -> Job:

@@ -28,12 +28,16 @@ class Result(NamedTuple):
 
 def next_job(waiting: Sequence[Job], running: Collection[Job], cores: int) -> Job | None:
     """Return the first job that has room, or None."""
+    if any(each.runs_alone for each in running):
+        return None
     free = cores + _MORE_THAN_CORES - sum(each.processes for each in running)
     has_room_for_a_cluster = sum(each.has_cluster for each in running) < cores
     fitting = (
         each
         for each in waiting
-        if each.processes <= free and (has_room_for_a_cluster or not each.has_cluster)
+        if each.processes <= free
+        and (has_room_for_a_cluster or not each.has_cluster)
+        and not (each.runs_alone and running)
     )
     return next(fitting, None)
 

@@ -79,6 +79,7 @@ def test_a_change_runs_its_groups(path, chosen, left_out):
 
 
 CLUSTER, PLAIN, WIDE = Job("cluster", (), has_cluster=True), Job("plain", ()), Job("wide", (), processes=2)
+ALONE = Job("alone", (), runs_alone=True)
 
 
 @pytest.mark.parametrize(
@@ -88,6 +89,9 @@ CLUSTER, PLAIN, WIDE = Job("cluster", (), has_cluster=True), Job("plain", ()), J
         ([CLUSTER, CLUSTER], [CLUSTER, PLAIN], PLAIN),
         ([CLUSTER, CLUSTER], [CLUSTER, WIDE], None),
         ([WIDE, PLAIN], [CLUSTER, PLAIN], None),
+        ([PLAIN], [ALONE, CLUSTER], CLUSTER),
+        ([], [ALONE], ALONE),
+        ([ALONE], [PLAIN], None),
     ],
 )
 def test_two_cores_have_two_clusters_and_three_processes(running, waiting, expected):
