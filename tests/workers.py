@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import random
 import time
 from collections.abc import Iterator, Sequence
@@ -47,7 +48,7 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     """Leave a file to another worker. Otherwise each of them would collect all tests."""
     if not (_has_shards(config) and (worker := _worker(config)) and collection_path.name.startswith("test_")):
         return None
-    below, count = str(collection_path.relative_to(_HERE)), config.workerinput["workercount"]
+    below, count = os.path.relpath(collection_path, _HERE), config.workerinput["workercount"]
     part = next(number for number, each in enumerate(_PARTS) if below.startswith(each))
     there_and_back = [*range(count), *reversed(range(count))]
     return worker != f"gw{there_and_back[part % len(there_and_back)]}" or None
