@@ -7,20 +7,16 @@ from dataclasses import replace
 
 from cluster.builder import buildah, session, staging
 from cluster.builder.session import Output, Session
-from cluster.cluster_file import bounded, dockerignore
-from cluster.lifecycle import builds
-from node.images import archive, export
+from node.images import export
 from node.images.reference import normalise
-from node.images.store import LOADED
 
 _RLIMITS = {"nofile": resource.RLIMIT_NOFILE, "nproc": resource.RLIMIT_NPROC}
 
 
 class BuildahSession(Session):
     async def build(self) -> str:
-        file = builds.dockerfile_of(self._wanted)
         settings = buildah.settings(has_overlays=self._container.runtime.has_layers_on_disk)
-        self._write_inputs(settings, bounded.read(file), dockerignore.content(self._wanted.context, file))
+        self._write_inputs(settings)
         await self._tidy_storage()
         limits = {name: resource.getrlimit(each)[1] for name, each in _RLIMITS.items()}
         imported: set[str] = set()
@@ -63,15 +59,13 @@ class BuildahSession(Session):
 
     async def _keep_result(self) -> None:
         built = (self._cache.scratch / buildah.ID_FILE).read_text().strip()
-        if not (built in self._record.built and self._store.is_whole(self._record.built[built])):
+        if not self._has(built):
             known = self._stand_in_for_layers({})
             await self._run(buildah.export(built))
             await self._run(buildah.export_config(built))
             config = (self._cache.scratch / buildah.CONFIG_FILE).read_bytes()
-            image = replace(self._exported(known), config=config)
-            self._record.built[built] = await archive.keep(self._store, image)
-            self._record.unpruned += 1
-        self._store.name(normalise(self._wanted.name), self._record.built[built], source=LOADED)
+            await self._keep(built, replace(self._exported(known), config=config))
+        self._name(built)
 
     def _last_step(self, output: str) -> str:
         return buildah.last_step(output)

@@ -9,12 +9,9 @@ from contextlib import asynccontextmanager, suppress
 from cluster.builder import buildkit, session, staging
 from cluster.builder.layouts import Layouts
 from cluster.builder.session import Output, Session
-from cluster.cluster_file import bounded, dockerignore
 from cluster.errors import NoBuilder
-from cluster.lifecycle import builds
 from node.images import archive
 from node.images.reference import normalise
-from node.images.store import LOADED
 from node.runtime.interface import RuntimeError_
 
 _START_POLL_S, _STOP_TIMEOUT_S = 0.01, 10.0
@@ -22,8 +19,7 @@ _START_POLL_S, _STOP_TIMEOUT_S = 0.01, 10.0
 
 class BuildKitSession(Session):
     async def build(self) -> str:
-        dockerfile = bounded.read(file := builds.dockerfile_of(self._wanted))
-        self._write_inputs(buildkit.SETTINGS, dockerfile, dockerignore.content(self._wanted.context, file))
+        dockerfile = self._write_inputs(buildkit.SETTINGS)
         layouts = Layouts(self._cache.mounted / buildkit.BASES, self._store)
         async with self._daemon():
             if self._record.unpruned >= session.BUILDS_BETWEEN_PRUNES:
@@ -45,7 +41,7 @@ class BuildKitSession(Session):
             buildkit.build(self._wanted, dockerfile, layouts.bases.values(), session.proxies())
         )
         if output is None:
-            await self._keep(self._exported(known))
+            await self._keep_result(self._exported(known))
             return ""
         if why := buildkit.host_refusal(str(output)):
             raise NoBuilder(f"BuildKit cannot run a step on this machine: {self._shown(why)}")
@@ -53,12 +49,10 @@ class BuildKitSession(Session):
             raise self._failure(output)
         return normalise(base)
 
-    async def _keep(self, image: archive.Found) -> None:
-        built = archive.image_id_of(image)
-        if not (built in self._record.built and self._store.is_whole(built)):
-            self._record.built[built] = await archive.keep(self._store, image)
-            self._record.unpruned += 1
-        self._store.name(normalise(self._wanted.name), built, source=LOADED)
+    async def _keep_result(self, image: archive.Found) -> None:
+        if not self._has(built := archive.image_id_of(image)):
+            await self._keep(built, image)
+        self._name(built)
 
     @asynccontextmanager
     async def _daemon(self) -> AsyncIterator[None]:

@@ -11,6 +11,7 @@ from pathlib import Path
 import orjson
 
 from cluster.builder import buildah, cache, container
+from cluster.cluster_file import bounded, dockerignore
 from cluster.cluster_file.description import Build
 from cluster.errors import ClusterError
 from cluster.lifecycle import builds
@@ -18,7 +19,8 @@ from cluster.past.history_text import printable
 from component_base.program.redaction import redacted
 from node.images import archive, export
 from node.images.layers import hex_of
-from node.images.store import Store
+from node.images.reference import normalise
+from node.images.store import LOADED, Store
 
 BUILDS_BETWEEN_PRUNES = 50
 _PROXIES = ("http_proxy", "https_proxy", "ftp_proxy", "no_proxy")
@@ -70,13 +72,28 @@ class Session(ABC):
     @abstractmethod
     def _evidence(self, output: Output) -> str: ...
 
-    def _write_inputs(self, settings: Mapping[str, str], dockerfile: bytes, ignored: bytes) -> None:
+    def _write_inputs(self, settings: Mapping[str, str]) -> bytes:
+        """Give the builder its settings and the build's files and secrets, and return the Dockerfile."""
+        dockerfile = bounded.read(file := builds.dockerfile_of(self._wanted))
+        ignored = dockerignore.content(self._wanted.context, file)
         files = {name: text.encode() for name, text in settings.items()}
         files |= {buildah.DOCKERFILE: dockerfile, f"{buildah.DOCKERFILE}.dockerignore": ignored}
         files |= {buildah.secret_file(at): builds.value_of(it) for at, it in enumerate(self._wanted.secrets)}
         for name, content in files.items():
             (self._container.inputs / name).touch(0o700)
             (self._container.inputs / name).write_bytes(content)
+        return dockerfile
+
+    def _has(self, built: str) -> bool:
+        """Tell whether the store has the image to which the builder gives this ID."""
+        return built in self._record.built and self._store.is_whole(self._record.built[built])
+
+    async def _keep(self, built: str, image: archive.Found) -> None:
+        self._record.built[built] = await archive.keep(self._store, image)
+        self._record.unpruned += 1
+
+    def _name(self, built: str) -> None:
+        self._store.name(normalise(self._wanted.name), self._record.built[built], source=LOADED)
 
     def _stand_in_for_layers(self, others: Mapping[str, Path]) -> dict[str, Path]:
         """Put an empty file into the OCI layout for each layer that need not be exported, and return the real
