@@ -32,6 +32,7 @@ TIMEOUT_S = 3600.0
 _BUILDERS = ("docker", "podman", "buildah")
 _DOCKERFILES = ("Dockerfile", "dockerfile", "Containerfile")
 _WORD = re.compile(r"[\w.:/-]+")
+_MOST_PULLS = 32  # for one build
 _UNRESOLVED = re.compile(
     r'short-name "([\w.:/@-]+)" did not resolve'
     r"|FROM ([\w.:/@-]+).*\nError: .*short-name resolution enforced"
@@ -65,7 +66,7 @@ def _run_build(wanted: Build, flags: list[str]) -> None:
         tools.run, str(wanted), builder(), timeout_s=TIMEOUT_S, hidden=secret_texts(wanted), merged=True
     )
     pulled: set[str] = set()
-    while True:
+    while len(pulled) < _MOST_PULLS:
         try:
             run("build", *flags)
             return
@@ -77,6 +78,7 @@ def _run_build(wanted: Build, flags: list[str]) -> None:
                 raise
         pulled.add(name)
         run("pull", normalise(name))
+    run("build", *flags)
 
 
 def _source_option(secret: BuildSecret) -> str:
