@@ -5,16 +5,15 @@ from __future__ import annotations
 import re
 from contextlib import suppress
 
-from cluster.cluster_file import bounded
+from cluster.cluster_file import bounded, instructions
 from cluster.cluster_file.description import Build
 from cluster.errors import ClusterError
 from cluster.lifecycle import builds
 from node.images.errors import InvalidName
 from node.images.reference import normalise
 
-_COMMENT_OR_BREAK = re.compile(r"(?m)^[ \t]*#.*\n|\\[ \t\r]*\n")
-_ARG = re.compile(r"(?im)^[ \t]*ARG[ \t](.*)")
-_SOURCE = re.compile(r"(?im)^[ \t]*FROM\s+(?:--\S+\s+)*(\S+)(?:[ \t]+AS[ \t]+(\S+))?|\bfrom=([^\s,]+)")
+_ARG = re.compile(r"(?m)^ARG (.*)")
+_SOURCE = re.compile(r"(?im)^FROM\s+(?:--\S+\s+)*(\S+)(?:[ \t]+AS[ \t]+(\S+))?|\bfrom=([^\s,]+)")
 _VARIABLE = re.compile(r"\$(\w+)|\$\{(\w+)(?::?-([^}]*))?\}")
 
 
@@ -23,7 +22,7 @@ def of(build: Build) -> set[str]:
     text, found, stages = "", set(), set()
     with suppress(ClusterError):  # the build reports it
         text = bounded.read(builds.dockerfile_of(build)).decode("utf-8-sig", "replace")
-    text = re.sub("[\"']", "", _COMMENT_OR_BREAK.sub("", text))
+    text = re.sub("[\"']", "", "\n".join(map(str, instructions.split(text))))
     given = dict(each.partition("=")[::2] for each in build.args)
     for name, default in re.findall(r"(\w+)=(\S*)", " ".join(_ARG.findall(text))):
         given.setdefault(name, _expanded(default, given))

@@ -11,7 +11,6 @@ buildah           Buildah's command lines and settings, and what its output mean
 buildah_session   one build with it
 staging           the context and the Dockerfile that Buildah gets, and Podman too
 forms             what those two read otherwise than BuildKit (pure)
-instructions      a Dockerfile's instructions with their lines (pure)
 
 The user's own Docker, Podman or Buildah is run by `cluster.lifecycle.builds`.
 """

@@ -11,7 +11,7 @@ import json
 import re
 from collections.abc import Callable, Iterator
 
-from cluster.builder.instructions import Instruction, escape_of, line_of, mount_options, split
+from cluster.cluster_file.instructions import Instruction, escape_of, line_of, mount_options, split
 from cluster.errors import ClusterError
 
 ModeOf = Callable[[str], int | None]

@@ -15,8 +15,8 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from cluster.builder import forms, instructions
-from cluster.cluster_file import bounded, dockerignore
+from cluster.builder import forms
+from cluster.cluster_file import bounded, dockerignore, instructions
 from cluster.cluster_file.description import Build
 from cluster.errors import ClusterError
 from cluster.lifecycle import builds

@@ -7,5 +7,6 @@ description  the result
 entries      YAML that knows its lines, so that an error names line and key
 bounded      reads the files that it names, and refuses devices, named pipes and huge files
 dockerignore which files of a build context are left out
+instructions a Dockerfile's instructions with their lines (pure)
 schema       the JSON schema, for editors
 """

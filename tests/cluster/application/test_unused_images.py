@@ -155,6 +155,8 @@ def test_the_line_that_decides_is_shown(tmp_path, monkeypatch, files, expected):
         ("from --platform=linux/amd64 \\\n  web AS web", True),
         ('ARG TAG="latest" NAME=other\nFROM ${NAME}:$TAG', True),
         ("FROM a\nRUN --mount=from=web,target=/a true", True),
+        ("FROM a\nRUN python3 <<END\nfrom web import app\nEND", False),
+        ("# escape=`\nFROM `\n  web", True),
         ("# FROM web\nFROM a\nCOPY web .", False),
         ("FROM a AS web\nFROM web\nCOPY --from=web a a", False),
     ],
