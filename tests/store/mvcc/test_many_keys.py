@@ -59,7 +59,8 @@ def test_later_pages_at_an_old_revision_look_neither_at_each_key_nor_at_each_cha
     store.range(RangeRequest(**ALL, revision=2001, limit=5))
     with counted_lines() as lines:
         assert store.range(RangeRequest(b"0005", b"\0", revision=2001, limit=5)).count == 1995
-    assert 0 < lines.total() < 1000
+    # `make guards` adds functions such as `__forced__` to the source.
+    assert 0 < sum(count for name, count in lines.items() if not name.startswith("__")) < 1000
 
 
 def test_deleting_a_range_equals_deleting_each_of_its_keys() -> None:
