@@ -9,7 +9,15 @@ import pytest
 
 from store.lease.table import LeaseTable
 from store.mvcc import log, query
-from store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest
+from store.mvcc.errors import LeaseNotFound
+from store.mvcc.messages import (
+    CompactionRequest,
+    DeleteRangeRequest,
+    PutRequest,
+    RangeRequest,
+    RequestOp,
+    TxnRequest,
+)
 from store.mvcc.sorted_keys import SortedKeys
 from store.mvcc.store import MvccStore
 from tests.growth import counted_lines
@@ -95,3 +103,18 @@ def test_sorted_keys_stay_a_sound_sorted_list(seed) -> None:
         keys._check()
         assert list(keys) == model
         assert keys.bisect_left(key(150)) == sum(each < key(150) for each in model)
+
+
+@pytest.mark.parametrize(("end", "inside"), [(b"", b"b"), (b"d", b"bc"), (b"\0", b"bcde")])
+def test_a_range_excludes_its_end_and_a_zero_is_no_end(end, inside) -> None:
+    assert bytes(each for each in b"abcde" if query.in_range(bytes([each]), b"b", end)) == inside
+
+
+def test_a_nested_put_that_cannot_be_done_stops_the_puts_before_it() -> None:
+    store = MvccStore(LeaseTable())
+    nested = TxnRequest(success=[RequestOp(request_put=PutRequest(b"b", lease=7))])
+    with pytest.raises(LeaseNotFound):
+        store.txn(
+            TxnRequest(success=[RequestOp(request_put=PutRequest(b"a")), RequestOp(request_txn=nested)])
+        )
+    assert (len(store.log), store.range(RangeRequest(**ALL)).count) == (0, 0)

@@ -11,7 +11,7 @@ import pytest
 from component_base.program.scratch import ScratchSpace
 from store.raft import log as raft_log
 from store.raft.log import FIRST, RaftLog
-from store.raft.packed_entries import BlockFiles, PackedData
+from store.raft.packed_entries import BlockFiles, PackedData, Packer
 from store.raft.wal import Wal, WalState
 from tests.store import scratch_files
 from tests.store.raft.memory_disk import MemoryDisk
@@ -126,3 +126,9 @@ def test_compression_pauses_for_large_random_entries_and_then_resumes(
     assert compressed == [2, 18, *range(34, 41)]
     assert (plain_bytes(log) == 20_000) == bool(state_bytes)
     assert (log.batch(2, 1 << 30), log.bytes_after(1)) == (entries, 40 * 20_000)
+
+
+def test_without_files_large_entries_that_do_not_compress_stay_as_they_are():
+    packer, data = Packer(), [random.Random(0).randbytes(20_000)]
+    assert isinstance(packer.pack(data, None)[0], PackedData)
+    assert packer.pack(data, None) == data

@@ -9,6 +9,7 @@ import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
+from component_base.program import durability
 from store.raft.disk import OsDisk
 from store.raft.segment_file import BLOCK_BYTES, BUFFER_BYTES, SMALL_WRITE_BYTES, ZEROS_BYTES
 
@@ -156,3 +157,12 @@ def test_where_zeros_are_written(tmp_path, monkeypatch, reserved_bytes, sizes, e
                 file.write(b"x" * size)
             file.sync()
     assert written == ends
+
+
+@pytest.mark.parametrize("syncs", [True, False])
+def test_the_page_cache_is_bypassed_only_if_writes_are_synced(tmp_path, monkeypatch, syncs):
+    flags = []
+    monkeypatch.setattr(durability, "is_on", syncs)
+    monkeypatch.setattr(fcntl, "fcntl", lambda _, __, value=0: flags.append(value) or 0)
+    with closing(OsDisk().create(tmp_path / "0.wal", RESERVED_BYTES)):
+        assert any(each & os.O_DIRECT for each in flags) == syncs
