@@ -102,7 +102,14 @@ def test_status_tells_each_outcome_and_the_remedy_works(own: Cluster, tmp_path: 
 
     for each in (first, second):
         mishaps.remove(each / "member/wal")
-    assert "balsa store snapshot save" in own.balsa("up", check=False)
+    assert "balsa up --cluster-reset" in own.balsa("up", check=False)
+    own.balsa("up", "--cluster-reset")
+    assert uid_of_default(own) == uid
+    until(has_three_voters)
+    own.balsa("down")
+
+    for each in (first, second):
+        mishaps.remove(each / "member/wal")
     own.balsa(
         "store", "snapshot", "save", str(file := tmp_path / "saved"), f"--data-dir={third}", "--up-to-damage"
     )
