@@ -137,8 +137,8 @@ class Member:
 
 
 class Cluster:
-    def __init__(self, directory: Path, tls: TlsFiles, size: int) -> None:
-        names = [f"m{number + 1}" for number in range(size)]
+    def __init__(self, directory: Path, tls: TlsFiles, size: int, prefix: str = "m") -> None:
+        names = [f"{prefix}{number + 1}" for number in range(size)]
         self.tls = tls
         self.initial_cluster = ",".join(
             f"{name}=https://127.0.0.1:{2380 + number}" for number, name in enumerate(names)

@@ -8,6 +8,7 @@ stops     it has changed no file, and names the one that was hit; after the reme
 from __future__ import annotations
 
 import asyncio
+import io
 import re
 import shutil
 from collections.abc import Coroutine, Iterator
@@ -19,6 +20,9 @@ from typing import Any
 
 from cluster.cluster_spec import ClusterSpec
 from cluster.home import Home
+from cluster.lifecycle import store_reset
+from cluster.lifecycle.progress import Progress
+from cluster.state import spec_file
 from cluster.supervisor import store_members
 from store.api import main, snapshot_file
 from store.raft import RaftError, record
@@ -53,7 +57,7 @@ class Store:
     ports: tuple[int, ...] = field(default_factory=lambda: (free_port(), free_port(), free_port()))
 
     def cluster(self) -> Cluster:
-        made = Cluster(self.home.stores, self.tls, self.size)
+        made = Cluster(self.home.stores, self.tls, self.size, prefix="store-")
         for number, member in enumerate(made.members):
             member.data_dir, member.url = self.directory(number), f"https://127.0.0.1:{self.ports[number]}"
             member.argv += [f"--listen-client-urls={member.url}"]
@@ -202,7 +206,8 @@ def _remedies(start: _Start) -> Iterator[str]:
     """Yield what the members' last words tell the user to do, apart from putting a file back."""
     for words in start.words.values():
         found = re.search(
-            r"delete \S+ and start|[Mm]ove \S+ out of|can be read|snapshot save|new cluster", words
+            r"delete \S+ and start|[Mm]ove \S+ out of|can be read|snapshot save|--cluster-reset|new cluster",
+            words,
         )
         assert found, f"no remedy: {words}"
         yield found[0]
@@ -211,9 +216,20 @@ def _remedies(start: _Start) -> Iterator[str]:
 def _follow(store: Store, remedy: str) -> bool:
     if remedy == "snapshot save":
         return _save_and_restore(store)
+    if remedy == "--cluster-reset":
+        _reset(store)
     if remedy.lower().startswith(("delete", "move")):
         mishaps.remove(Path(remedy.split()[1]))
     return remedy != "new cluster"
+
+
+def _reset(store: Store) -> None:
+    peers = re.findall(r"([\w-]+)=[^,]+:(\d+)", store.cluster().initial_cluster)
+    ports = {f"{name}/peer": int(port) for name, port in peers}
+    spec = ClusterSpec(
+        counts=dict.fromkeys(spec_file.COUNTS, 0) | {"stores": store.size}, ports=ports, token=store.token
+    )
+    store_reset.reset(store.home, spec, Progress(io.StringIO(), 0))
 
 
 def _save_and_restore(store: Store) -> bool:

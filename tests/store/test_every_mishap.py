@@ -63,6 +63,7 @@ def shaped(trial, monkeypatch):
         (1, 1, "member/wal/last: cut in half", STOPS),
         (1, 3, "member/wal: empty", REPLACED),
         (1, 3, "member/wal/last: another's", REPLACED),
+        (2, 3, "member: deleted", STOPS),
     ],
 )
 def test_a_sample(shaped, hit, size, name, expected):

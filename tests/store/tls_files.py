@@ -44,6 +44,6 @@ def tls(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TlsFiles]:
     sans = ["127.0.0.1", "localhost"]
     ca.issue_peer("server", sans).write(directory / "server.crt", directory / "server.key")
     ca.issue_client("client").write(directory / "client.crt", directory / "client.key")
-    for name in ("m1", "m2", "m3", "m4", "m5"):
+    for name in ("m1", "m2", "m3", "m4", "m5", "store-1", "store-2", "store-3"):
         ca.issue_peer(name, sans).write(directory / f"peer-{name}.crt", directory / f"peer-{name}.key")
     return TlsFiles(directory)
