@@ -7,13 +7,16 @@ something has happened to it and at least once a minute; the `kubelet_pleg_*` me
 from __future__ import annotations
 
 import time
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any, cast
 
+import prometheus_client
 from cryptography import x509
 from prometheus_client import CollectorRegistry
+from prometheus_client.metrics_core import Metric
+from prometheus_client.registry import Collector
 
 from component_base.program.series import BareCounts, Counts, Histograms, Levels
 from control_plane.api.meta import Object
@@ -70,6 +73,19 @@ STORAGE_ERRORS = _counts(
 EVICTIONS = BareCounts("kubelet_evictions", "Pods that were evicted.", ("eviction_signal",), REGISTRY)
 _BUILD = Levels("kubernetes_build_info", "What runs here.", ("major", "minor", "git_version"), REGISTRY)
 _BUILD.set(("1", str(MINOR), GIT_VERSION), 1)
+
+
+def render() -> bytes:
+    """Render the metrics of the agent and of its process."""
+    return prometheus_client.generate_latest(_Merged())
+
+
+class _Merged(Collector):
+    """Has each family once, as Go's parser demands. A fork of the supervisor inherits the API server's too."""
+
+    def collect(self) -> Iterable[Metric]:
+        registries = (prometheus_client.REGISTRY, REGISTRY)
+        return {family.name: family for each in registries for family in each.collect()}.values()
 
 
 def certificate_lifetimes(certificates: Mapping[str, bytes], now_s: float) -> str:

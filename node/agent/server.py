@@ -22,7 +22,7 @@ from typing import Any
 
 import orjson
 from aiohttp import web
-from prometheus_client import CONTENT_TYPE_LATEST, REGISTRY, generate_latest
+from prometheus_client import CONTENT_TYPE_LATEST
 
 from certs.client_certificates import shown_by_client
 from component_base.program import health
@@ -143,7 +143,7 @@ class KubeletServer:
         more = (usage.metrics(volumes), await self._stats.log_metrics(), *self._more_metrics())
         body = own + "".join(more).encode()
         body += pod_metrics.volumes(self._manager.workers(), self._parts.volumes)
-        return _metrics_response(body + generate_latest(metrics.REGISTRY) + generate_latest(REGISTRY))
+        return _metrics_response(body + metrics.render())
 
     async def _serve_cadvisor(self, request: web.Request) -> web.Response:
         return _metrics_response(await self._stats.cadvisor())

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import importlib
 import json
 import os
+import re
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -105,6 +107,12 @@ async def test_the_metrics_have_them_too(node: whole_agent.Node) -> None:
         "node_swap_usage_bytes ",
     ):
         assert f"\n{start}" in text
+
+
+async def test_no_family_of_metrics_comes_twice(node: whole_agent.Node) -> None:
+    importlib.import_module("control_plane.apiserver.documents")  # as the supervisor has, before it forks
+    names = re.findall(r"(?m)^# TYPE (\S+)", await get(node, "/metrics"))
+    assert sorted(names) == sorted({*names, "kubernetes_build_info", "process_open_fds"})
 
 
 def test_cgroups_count_before_processes_and_a_pod_keeps_the_time_of_a_former_container(
