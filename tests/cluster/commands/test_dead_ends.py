@@ -174,6 +174,14 @@ def test_a_reset_ends_no_member_whose_data_it_has_not_saved(store, monkeypatch):
     assert set(store.processes.running) == running
 
 
+def test_a_reset_needs_an_answer_only_from_members_that_run_without_their_files(store, monkeypatch):
+    store.session("pause store-1", "kill store-2 --for 5m")
+    for name in ("store-2", "store-3"):
+        shutil.rmtree(store.home.stores / name)
+    monkeypatch.setattr("store.api.snapshot_command.main", lambda _: 1)
+    assert "cannot save the data of store-3" in store.balsa("up --cluster-reset")
+
+
 def test_a_reset_makes_no_cluster(sim):
     assert "is for an existing cluster" in sim.balsa("up --store-only --cluster-reset")
     assert sim.spec is None

@@ -14,25 +14,28 @@ from cluster.lifecycle.store_reset import REVISION_BUMP
 from cluster.state import spec_file
 from cluster.supervisor import store_members
 from store.api import etcd_restore, recovery, snapshot_command
+from store.raft.interface import Member
 from store.raft.membership import Membership
 
 
 class Stopped:
     """A store of five members, of which the first have data at these revisions."""
 
-    def __init__(self, directory, *revisions, url=""):
+    def __init__(self, directory, *revisions, url="", added=()):
         self.home, self.spec = Home(directory), spec_file.create(stores=5)
         self.home.create()
         self.home.good_spec.touch()
         peers = {name: [own] for name, own in peer_urls(self.spec).items()} | (
             {"store-1": [url]} if url else {}
         )
+        members = Membership({**Membership.initial(peers, "t").members, **{each.id: each for each in added}})
         for name, revision in zip(peers, revisions, strict=False):
             machine = etcd_restore.of_values({}, revision - 1)
-            snapshot_command.write_member(self.home.stores / name, machine, Membership.initial(peers, "t"))
+            snapshot_command.write_member(self.home.stores / name, machine, members)
 
     def reset(self):
-        store_reset.reset(self.home, self.spec, Progress(io.StringIO(), 0))
+        store_reset.reset(self.home, self.spec, Progress(output := io.StringIO(), 0))
+        return output.getvalue()
 
     def revisions(self, pattern="store-?"):
         return [recovery.load(each)[0].store.revision for each in sorted(self.home.stores.glob(pattern))]
@@ -43,7 +46,8 @@ class Stopped:
 )
 def test_all_members_get_the_newest_data_and_the_old_is_kept(tmp_path, revisions, url):
     store = Stopped(tmp_path, *revisions, url=url)
-    store.reset()
+    named = [line.partition(" is kept in ")[2] for line in store.reset().splitlines() if "is kept in" in line]
+    assert named == sorted(map(str, store.home.stores.glob("*.before-reset-1")))
     assert store.revisions() == [9 + REVISION_BUMP] * 5
     assert store.revisions("*.before-reset-1") == list(revisions)
 
@@ -64,6 +68,20 @@ def test_a_reset_needs_a_reason_and_data(tmp_path, revisions, why):
     with pytest.raises(ClusterError, match=why):
         store.reset()
     assert store.revisions("*") == list(revisions)
+
+
+def test_a_store_that_has_never_been_up_needs_no_reset(tmp_path):
+    store = Stopped(tmp_path)
+    store.home.good_spec.unlink()
+    with pytest.raises(ClusterError, match="has not lost its majority"):
+        store.reset()
+
+
+@pytest.mark.parametrize(("name", "is_learner"), [("", False), ("guest", True)], ids=["unstarted", "learner"])
+def test_a_foreign_member_without_a_vote_is_no_reason_for_a_reset(tmp_path, name, is_learner):
+    store = Stopped(tmp_path, 7, 7, 7, added=[Member(255, name, ("https://127.0.0.1:1",), (), is_learner)])
+    with pytest.raises(ClusterError, match="has not lost its majority"):
+        store.reset()
 
 
 def test_a_damaged_copy_is_not_passed_over(tmp_path):

@@ -106,6 +106,42 @@ def test_members_that_are_joining_do_not_count(tmp_path: Path) -> None:
     assert not store_members.loss(home, replace(spec, joining=["store-2", "store-3"]))
 
 
+def test_a_removed_member_is_not_missed_even_if_no_other_is_left(tmp_path: Path) -> None:
+    assert not store_members.loss(*cluster(tmp_path, 1, set()), removed=["store-1"])
+
+
+def test_an_unfinished_reset_does_not_stop_a_cluster_on_etcd(tmp_path: Path) -> None:
+    home, spec = cluster(tmp_path, 1, {1})
+    store_members.reset_directory(home).mkdir()
+    assert "has not finished" in store_members.loss(home, spec)
+    assert not store_members.loss(home, replace(spec, etcd_servers="http://127.0.0.1:1"))
+
+
+@pytest.mark.parametrize(("stores", "needed"), [(1, "its only member"), (2, "most of its 2 members")])
+def test_the_user_is_told_how_much_data_is_needed(tmp_path: Path, stores: int, needed: str) -> None:
+    assert needed in store_members.loss(*cluster(tmp_path, stores, set()))
+
+
+def test_only_members_that_run_without_their_files_must_not_be_stopped(tmp_path: Path) -> None:
+    home, spec = cluster(tmp_path, 3, {1})
+    assert "Do not stop store-3 before" in store_members.loss(home, spec, running=["store-1", "store-3"])
+    assert "Do not stop" not in store_members.loss(home, spec, running=["store-1"])
+
+
+def test_a_control_plane_machine_is_advised_to_save_a_snapshot(tmp_path: Path) -> None:
+    home, spec = cluster(tmp_path, 3, {1})
+    output = store_members.loss(home, replace(spec, machine=Identity("m0", 0, "a")))
+    assert ("balsa store snapshot save" in output, "--cluster-reset" in output) == (True, False)
+
+
+def test_a_removed_member_needs_steps_by_hand_only_on_a_control_plane_machine(tmp_path: Path) -> None:
+    home, spec = cluster(tmp_path, 3, {1, 2, 3})
+    assert not store_members.objection(home, spec, "store-2", ["store-2"], [])
+    server = replace(spec, machine=Identity("m0", 0, "a"))
+    output = store_members.objection(home, server, "store-2", ["store-2"], [])
+    assert f"move {home.stores / 'store-2'} away" in output
+
+
 def test_the_user_is_told_when_the_file_that_names_an_etcd_is_lost_too(tmp_path: Path) -> None:
     home, spec = cluster(tmp_path, 1, set())
     assert "restore components.json" in store_members.loss(home, spec)
