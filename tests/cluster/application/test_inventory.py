@@ -132,3 +132,20 @@ def test_what_a_release_has_generated_is_known_by_the_object_or_else_by_the_rele
     known.save()
     (tmp_path / "a.yaml").touch()
     assert Inventory(Home(tmp_path), tmp_path / "b.yaml").earlier_releases() == {}
+
+
+@pytest.mark.parametrize(
+    ("uid", "namespace", "releases_by_namespace"),
+    [
+        pytest.param("u", "b", {"b": "a/db"}, id="the same object under another key"),
+        pytest.param("", "a", {"a": "a/db"}, id="its creation is repeated"),
+        pytest.param("", "b", {"a": "a/db", "b": ""}, id="another is being created too"),
+    ],
+)
+def test_an_object_has_one_entry_and_keeps_its_release(tmp_path: Path, uid, namespace, releases_by_namespace):
+    known = Inventory(Home(tmp_path), tmp_path / "a.yaml")
+    first, second = (Entry("v1", "PersistentVolume", each, "data").stub() for each in ("a", namespace))
+    known.put(first, uid, is_own=True)
+    known.objects[Key.of(first)].release = "a/db"
+    known.put(second, uid, is_own=True)
+    assert {key.namespace: each.release for key, each in known.objects.items()} == releases_by_namespace

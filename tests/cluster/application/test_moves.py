@@ -6,7 +6,7 @@ from cluster.application import helm
 from cluster.errors import ClusterError
 from cluster.lifecycle import tools
 from tests.cluster.application.conftest import Killed
-from tests.cluster.application.test_converge import settings
+from tests.cluster.application.test_converge import CLAIM, claim, settings
 from tests.cluster.application.test_serving import relabelled, serve, service
 from tests.cluster.application.test_waiting import fail, workload
 
@@ -90,3 +90,27 @@ def test_the_service_of_a_chart_leads_to_the_earlier_pods_until_the_new_ones_are
     project.wait = lambda _: None
     project.up(chart)
     assert leads_to() == ("b", "http")
+
+
+def test_a_claim_keeps_the_class_that_only_its_chart_has_named(project):
+    project.up(project.chart(claim(project, spec=CLAIM | {"storageClassName": "fast"})))
+    project.up(moved := claim(project))
+    assert project.objects.find(moved)["spec"]["storageClassName"] == "fast"
+
+
+def test_an_object_is_taken_from_helm_only_once(project):
+    project.up(project.chart(moved := settings(project)))
+    project.up(moved)
+    project.intercept = lambda method, _: (403, b"{}") if method == "PUT" else None
+    assert project.up(moved) == []
+
+
+def test_a_move_that_is_killed_while_it_replaces_an_object_makes_that_again(project, monkeypatch):
+    project.up(project.chart(old := settings(project, immutable=True)))
+    apply, new = project.objects.apply, settings(project, data={"a": "new"})
+    with monkeypatch.context() as patch:
+        patch.setattr(project.objects, "apply", lambda it: apply(it) if project.uid(old) else project.kill())
+        with pytest.raises(Killed):
+            project.up(new)
+    project.up(new)
+    assert project.objects.find(new)["data"] == {"a": "new"}

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import io
+
 import pytest
 
-from cluster.application import converge, helm
+from cluster.application import converge, helm, pruning
+from cluster.application.applying import Run
 from cluster.errors import ClusterError
 from cluster.lifecycle import objects
+from cluster.lifecycle.progress import Progress
 from control_plane.api import meta
 from tests.cluster.application.test_converge import OTHERS, claim, settings
+from tests.cluster.application.test_releases import noted
 from tests.cluster.application.test_waiting import fail, service, workload
 
 
@@ -127,3 +132,37 @@ def test_what_moves_into_a_later_chart_stays_if_an_earlier_one_fails(project):
     with pytest.raises(ClusterError, match="not ready"):
         project.up(project.chart(settings(project, data={})), project.chart(role, name="later"))
     assert project.uid(role)
+
+
+def next_run(project) -> Run:
+    return Run(project.home, project.objects, noted(project), Progress(io.StringIO(), 0), lambda _: True)
+
+
+def test_what_a_chart_has_not_adopted_makes_room_only_for_its_successor(project):
+    project.up(moved := settings(project))
+    for newcomer, stays in ((settings(project, "b"), True), (moved, False)):
+        pruning.make_room(next_run(project), [], [project.chart(moved)], [moved], [newcomer])
+        assert bool(project.uid(moved)) == stays
+
+
+def test_a_release_is_not_pruned_with_an_object_that_another_chart_has_too(project):
+    project.up(project.chart(shared := settings(project)))
+    pruning.prune(next_run(project), [], [project.chart(shared, name="new")], [shared])
+    assert project.uid(shared)
+
+
+def test_a_release_does_not_make_room_while_a_pod_needs_what_no_chart_brings_back(project):
+    project.up(project.chart(settings(project), used := settings(project, "b")))
+    container = {"name": "a", "image": "a", "envFrom": [{"configMapRef": {"name": "b"}}]}
+    project.by_hand(project.make("Pod", "user", spec={"containers": [container]}))
+    with pytest.raises(ClusterError, match="configmap/b, which is still in use"):
+        project.up(project.chart(settings(project), name="new"))
+    assert project.uid(used)
+
+
+def test_renaming_a_release_does_not_empty_its_claim_even_with_a_yes(project):
+    project.up(project.chart(data := claim(project)))
+    before, project.agrees = project.uid(data), True
+    with pytest.raises(ClusterError, match="persistentvolumeclaim/data is still in use"):
+        project.up(project.chart(data, name="new"))
+    assert project.uid(data) == before

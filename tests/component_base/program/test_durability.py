@@ -109,3 +109,13 @@ def test_a_key_that_cannot_be_made_again_has_its_name_on_the_disk(create, folder
     monkeypatch.setattr(durability, "sync", sync)
     create(*paths)
     assert durable == {"x", "y"}
+
+
+def test_nothing_is_flushed_or_counted_once_flushes_are_turned_off(calls, monkeypatch):
+    monkeypatch.setattr(durability, "is_on", True)  # restores it after the test
+    before = durability.flushes()
+    durability.sync(0)
+    durability.turn_off()
+    durability.sync(0)
+    durability.sync_data(0)
+    assert (calls, durability.flushes() - before) == (["fsync"], 1)
