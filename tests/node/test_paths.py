@@ -125,6 +125,12 @@ def test_a_volume_that_only_its_sandbox_has_mounted(root: Path, tmp_path: Path) 
     assert subpath.resolve(root, {"name": "v", "subPath": "e"}, {}, seen) == root / "e"
 
 
+def test_a_sub_path_without_a_stand_in_is_made_only_in_the_mount(root: Path, tmp_path: Path) -> None:
+    (seen := tmp_path / "seen").mkdir()
+    found = subpath.resolve(root, {"name": "v", "subPath": "new"}, {}, seen, stand_in=False)
+    assert (found, found.exists(), (seen / "new").is_dir()) == (root / "new", False, True)
+
+
 @pytest.mark.parametrize(
     ("path", "is_own"),
     [
