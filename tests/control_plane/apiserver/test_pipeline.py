@@ -286,6 +286,22 @@ async def test_a_server_says_why_it_has_not_read_the_store(error, likely_cause, 
     assert (answer.status, answer.headers.get("Retry-After")) == (503, retry_after)
 
 
+@pytest.mark.parametrize(
+    ("kind", "likely_cause", "expected"),
+    [
+        (store.Unavailable, "", "not available: refused"),
+        (store.Unavailable, "probably down", "not available: probably down (refused)"),
+        (store.OutcomeUnknown, "", "in time; the write"),
+        (store.OutcomeUnknown, "probably down", "in time: probably down; the write"),
+    ],
+)
+async def test_a_failed_write_names_the_likely_cause_if_there_is_one(kind, likely_cause, expected):
+    server = Server()
+    server.failure = kind("refused")
+    server.failure.likely_cause = likely_cause
+    assert expected in json.loads((await server.send(method="POST")).body)["message"]
+
+
 async def test_a_server_whose_hooks_fail_delays_only_its_first_requests():
     server = Server(has_started=False)
     server.core.feed.synced.set()

@@ -90,6 +90,14 @@ async def test_it_leads_again_if_no_standby_does(world):
     assert world.leaders == ["a"]
 
 
+async def test_after_a_clean_stop_no_standby_gets_a_head_start(world):
+    await world.start("a")
+    world.tasks[0].cancel()
+    await asyncio.wait(world.tasks)
+    await world.start("a", STANDBY)
+    assert world.leaders == ["a", "a"]
+
+
 async def test_the_release_waits_for_the_api(world):
     await world.start("b")
     world.intercept = lambda _: Response(500, {}, b"")
@@ -106,16 +114,17 @@ async def test_but_not_for_ever(world):
     await asyncio.wait_for(world.tasks[0], 61)
 
 
-async def test_the_release_spares_a_successor_that_comes_between_its_read_and_its_write(world):
+@pytest.mark.parametrize(("writer", "holder"), [("b", "b"), ("a", "")], ids=["successor", "late renewal"])
+async def test_the_release_looks_again_if_the_lease_changes_after_its_read(world, writer, holder):
     def take(method):
         if method == "PUT":
-            world.api.update(LEASES, world.lease | {"spec": {"holderIdentity": "b"}})
+            world.api.update(LEASES, world.lease | {"spec": {"holderIdentity": writer}})
             world.intercept = lambda _: None
 
     world.intercept = take
     await world.release()
     assert world.tasks[0].done()
-    assert world.lease["spec"]["holderIdentity"] == "b"
+    assert world.lease["spec"]["holderIdentity"] == holder
 
 
 async def test_with_the_wait_of_kubernetes_the_lease_has_to_expire(world):
@@ -128,9 +137,13 @@ async def test_with_the_wait_of_kubernetes_the_lease_has_to_expire(world):
     assert world.leaders == ["a"]
 
 
-async def test_a_leaders_write_names_its_term(world):
+async def test_a_leaders_write_names_its_term_and_its_read_does_not(world):
+    async def work():
+        await fenced.create(CONFIGMAPS, builders.config_map("made"), "default")
+        await fenced.get(CONFIGMAPS, "made", "default")
+
     fenced = world.client.through(FencedTransport(world, lambda: True))
-    await world.start("a", work=lambda: fenced.create(CONFIGMAPS, builders.config_map(), "default"))
+    await world.start("a", work=work)
     await asyncio.sleep(20)
     tokens = [headers[fencing_token.HEADER] for _, headers in world.sent if fencing_token.HEADER in headers]
     assert tokens == [fencing_token.of(world.lease)]

@@ -10,7 +10,7 @@ import pytest
 
 from control_plane.client.errors import LeadershipLost
 from control_plane.client.gvr import LEASES
-from control_plane.client.leader_election import LeaderElector
+from control_plane.client.leader_election import LeaderElector, Restart
 from control_plane.client.types import BOOKMARK, Response, WatchEvent
 from tests import builders
 from tests.control_plane.fakeapi import FakeApi
@@ -160,6 +160,18 @@ async def test_a_process_that_is_started_again_begins_a_new_term_at_once(a):
     assert a.record["leaseTransitions"] == 4
 
 
+@pytest.mark.parametrize("restart", Restart)
+async def test_a_claim_whose_answer_was_lost_is_not_taken_for_a_predecessors(a, restart):
+    async def lose_the_answer(*request):
+        answer = await send(*request)
+        return await fail() if request[0] == "POST" else answer
+
+    send, a.request = a.request, lose_the_answer
+    a.start(restart=restart)
+    await asyncio.sleep(2.5)
+    assert (a.elector.may_write(), a.record["leaseTransitions"]) == (True, 0)
+
+
 # --- holding
 
 
@@ -176,6 +188,25 @@ async def test_a_renewal_that_timed_out_asks_for_a_longer_lease(a):
     a.before["PUT"] = [forever]
     await asyncio.sleep(6.5)
     assert a.record["leaseDurationSeconds"] == 30
+
+
+async def test_a_renewal_leaves_the_annotations_as_they_are(a):
+    await a.lead()
+    await asyncio.sleep(2)
+    assert "annotations" not in a.api.requests("PUT")[-1].body["metadata"]
+    lease = a.api.get(LEASES, "lock", "ns")
+    lease["metadata"]["annotations"] = {"team": "blue"}
+    a.api.update(LEASES, lease)
+    await asyncio.sleep(2)
+    assert a.sent[1:] == [("PUT", 4), ("GET", 4), ("PUT", 4)], "the conflict costs no attempt"
+    assert a.api.get(LEASES, "lock", "ns")["metadata"]["annotations"] == {"team": "blue"}
+
+
+async def test_a_holder_goes_on_renewing_an_older_record_of_its_name_that_was_restored(a):
+    await a.lead()
+    a.write("a", acquireTime="2020-01-01T00:00:00.000000Z")
+    await asyncio.sleep(20)
+    assert a.elector.may_write()
 
 
 async def test_a_holder_makes_its_deleted_lease_again(a):

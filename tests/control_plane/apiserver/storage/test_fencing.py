@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
+import json
+
 import pytest
 
 from control_plane.api import fencing_token
+from control_plane.apiserver.storage import fencing
+from store.client.types import KeyValue, RangeResponse, TxnResponse
 from tests import builders
 from tests.control_plane.apiserver.local import Local
 
@@ -62,3 +67,31 @@ def test_a_late_write_changes_nothing(api, name, change):
 @pytest.mark.parametrize("token", ["x", "a/b/c/d/e", "ä/b/c/d"])
 def test_a_malformed_token_is_refused(api, token):
     assert api.request("POST", MAPS, builders.config_map("odd"), {fencing_token.HEADER: token}).status == 400
+
+
+class Leases:
+    """A store in which every Lease exists, at revision 1. It counts its transactions."""
+
+    transactions = 0
+
+    async def txn(self, compares, _success, _failure):
+        self.transactions += 1
+        (in_term,) = compares
+        *_, namespace, name = in_term.key.decode().split("/")
+        lease = json.dumps(
+            builders.build("coordination.k8s.io/v1", "Lease", name, namespace=namespace)
+        ).encode()
+        read = RangeResponse(1, [KeyValue(in_term.key, lease, mod_revision=1)])
+        return TxnResponse(1, True, []) if in_term.operand == 1 else TxnResponse(1, False, [read])
+
+
+async def test_a_known_term_costs_one_transaction_and_only_so_many_are_remembered(monkeypatch):
+    async def cost(name):
+        store.transactions = 0
+        fencing.TOKEN.set(f"default/{name}//")
+        assert (await fenced.txn([], [], [])).succeeded
+        return store.transactions
+
+    monkeypatch.setattr(fencing, "_MAX_TOKENS", 2)
+    fenced = fencing.Fencing(store := Leases())
+    assert [await asyncio.create_task(cost(name)) for name in "ababca"] == [2, 2, 1, 1, 2, 2]
