@@ -26,6 +26,7 @@ _IN_WORDS = {
     r"create (\w+), (\d+ clients)": r"creating \1s from \2",
     r"create \d+ Secrets .*": "creating large Secrets",
     r"(\w+) events, (\d+ watchers).*": r"sending \1 events to \2",
+    r"\w+ events as JSON .*, (\d+) such watchers": r"sending JSON to \1 watchers",
 }
 
 
