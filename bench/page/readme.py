@@ -6,11 +6,13 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from statistics import median_low
+from typing import NamedTuple
 
 from bench.page import markers, origins, tables
 from bench.page.tables import Cells
 
 _PAGE = "docs/performance.md"
+_SPEED = "× as fast"
 _MAX_NAMED_LOSSES = 3  # for each peer
 # what is measured, its blocks, and the peer
 _COMPARISONS = (
@@ -30,11 +32,16 @@ _IN_WORDS = {
 }
 
 
+class _Speed(NamedTuple):
+    ratio: float
+    is_loss: bool  # the page prints it in bold, also where it rounds to 1.00
+
+
 def figures(page: str) -> str:
     cores = " or ".join(sorted({each.machine.split()[0] for each in origins.read(page).values()}, key=int))
     rows = [*_comparisons(page), *_failover(page), *_idle(page)]
     return (
-        f"Ratios are medians of [many loads]({_PAGE}), with their range. More cores\n"
+        f"Ratios are medians of [many loads]({_PAGE}), with their range. Many cores\n"
         f"[should shrink the lead]({_PAGE}#more-cores).\n\n"
         f"{tables.table((f'on {cores} cores', 'peer', 'Balsa, with three members'), rows)}\n\n{_losses(page)}"
     )
@@ -42,7 +49,7 @@ def figures(page: str) -> str:
 
 def _comparisons(page: str) -> Iterator[Cells]:
     for subject, blocks, peer in _COMPARISONS:
-        if speeds := sorted(_speeds(page, blocks).values()):
+        if speeds := sorted(each.ratio for each in _speeds(page, blocks).values()):
             busy = ", on a busy machine" if tables.BUSY in markers.text(page, blocks[0]) else ""
             yield (
                 subject,
@@ -73,7 +80,7 @@ def _losses(page: str) -> str:
     store, *api = (blocks for _, blocks, _ in _COMPARISONS)
     for peer, comparisons in (("etcd", [store]), ("Kubernetes", api)):
         loads = sorted((speed, title) for each in comparisons for title, speed in _speeds(page, each).items())
-        lost = list(dict.fromkeys(_in_words(title) for speed, title in loads if speed < 1))
+        lost = list(dict.fromkeys(_in_words(title) for speed, title in loads if speed.is_loss))
         if len(lost) > _MAX_NAMED_LOSSES:
             lost[_MAX_NAMED_LOSSES:] = [f"{len(lost) - _MAX_NAMED_LOSSES} more"]
         if lost:
@@ -89,9 +96,9 @@ def _in_words(title: str) -> str:
     return f'"{title}"'
 
 
-def _speeds(page: str, blocks: tuple[str, ...]) -> dict[str, float]:
+def _speeds(page: str, blocks: tuple[str, ...]) -> dict[str, _Speed]:
     return {
-        title.removesuffix(", per s"): float(row["× as fast"].strip("*"))
+        title.removesuffix(", per s"): _Speed(float(row[_SPEED].strip("*")), row[_SPEED].startswith("*"))
         for block in blocks
         for title, row in markers.rows(page, block).items()
         if tables.counts_in_headline(title)

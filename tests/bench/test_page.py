@@ -141,6 +141,13 @@ def test_the_readme_names_losses_of_one_kind_once_and_in_words() -> None:
     assert text.endswith(" than Kubernetes at creating objects from one client.")
 
 
+def test_the_readme_names_a_loss_that_rounds_to_one() -> None:
+    lost = rounds("create pod, 1 client", "per_s", (999, 1000))
+    page = measured(EMPTY, "new", durability=DURABILITY | {"rounds": lost})
+    assert "| **1.00** |" in page
+    assert readme.figures(page).endswith(" than Kubernetes at creating objects from one client.")
+
+
 @pytest.mark.parametrize(("load_average", "is_busy"), [(0.2, False), (14, True)])
 def test_both_pages_say_that_the_machine_was_busy(load_average: float, is_busy: bool) -> None:
     page = measured(EMPTY, "new", durability=DURABILITY | {"load averages": [load_average, 15]})
