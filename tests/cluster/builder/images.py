@@ -51,11 +51,16 @@ def python_layer() -> bytes:
     return layer(*files, *copies, (f"{library}/lib-dynload"[1:], None))
 
 
-def builder_layers() -> list[bytes]:
-    files = _program("buildah")
+def need_heredocs_in_buildah() -> None:
+    """Skip the test if the installed Buildah is older than the first with heredocs."""
     version = re.findall(r"\d+", subprocess.check_output(["buildah", "--version"], text=True))
     if tuple(map(int, version[:2])) < _FIRST_WITH_HEREDOCS:
         pytest.skip("buildah 1.33 or later is not installed")
+
+
+def builder_layers() -> list[bytes]:
+    files = _program("buildah")
+    need_heredocs_in_buildah()
     return [shell_layer(), layer(*files)]
 
 

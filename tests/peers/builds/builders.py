@@ -108,6 +108,8 @@ def _use_own(balsa: Balsa, name: str, layers: list[bytes]) -> None:
 
 def _use_buildah_or_podman(balsa: Balsa, program: str) -> None:
     need(program, "runc")
+    if program == "buildah":
+        images.need_heredocs_in_buildah()
     sandbox, home = balsa.sandbox, balsa.sandbox.directory
     sandbox.write(".config/containers/policy.json", '{"default": [{"type": "insecureAcceptAnything"}]}')
     sandbox.write("netavark", "", 0o755)  # it is looked for, but not run with the sandbox's own network
