@@ -235,13 +235,18 @@ class ServiceProxy:
                 self._hurry.set()
 
     def _slice_updated(self, old: dict[str, Any], new: dict[str, Any]) -> None:
-        at_s = metrics.triggered_at_s(new)
-        if at_s is not None and at_s >= int(self._started_at_s) and at_s != metrics.triggered_at_s(old):
-            self._triggers.setdefault((new["metadata"]["namespace"], new["metadata"]["name"]), at_s)
+        self._note_trigger(new, metrics.triggered_at_s(old))
         self._slice_changed(old, new, urgently=is_urgent(old, new))
 
     def _slice_added(self, new: dict[str, Any]) -> None:
+        self._note_trigger(new, None)
         self._slice_changed(new, urgently=is_urgent({}, new))
+
+    def _note_trigger(self, new: dict[str, Any], previous_s: float | None) -> None:
+        """Keep a slice's trigger time for the next sync's metric, if it is new and not from before the start."""
+        at_s = metrics.triggered_at_s(new)
+        if at_s is not None and at_s >= int(self._started_at_s) and at_s != previous_s:
+            self._triggers.setdefault((new["metadata"]["namespace"], new["metadata"]["name"]), at_s)
 
     def _slice_deleted(self, old: dict[str, Any]) -> None:
         self._slice_changed(old, urgently=is_urgent(old, {}))

@@ -127,6 +127,21 @@ async def test_the_time_from_a_change_to_its_rules_is_measured(node: Node) -> No
         assert [after - was for after, was in zip(figures(), before, strict=True)] == pytest.approx(expected)
 
 
+@pytest.mark.parametrize(("at_s", "expected"), [(999, 0), (1000, 1)])
+async def test_a_new_slice_is_measured_unless_its_change_precedes_the_start(
+    node: Node, at_s: int, expected: int
+) -> None:
+    def count() -> float:
+        return metrics.REGISTRY.get_sample_value("kubeproxy_network_programming_duration_seconds_count") or 0
+
+    await node.start()
+    before, each = count(), slice_of("web", [])
+    each["metadata"]["annotations"] = {metrics.TRIGGER_TIME: rfc3339(at_s)}
+    node.api.create(gvr.ENDPOINT_SLICES, each)
+    await asyncio.sleep(1)
+    assert count() - before == expected
+
+
 async def test_rules_follow_the_nodes_zone_and_its_pods_host_ports(node: Node, networks: Networks) -> None:
     async def led(to: str) -> str:
         await asyncio.sleep(1)
