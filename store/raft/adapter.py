@@ -206,7 +206,10 @@ class Core:
     # The core's inputs
 
     def set_members(self, other_voters: Iterable[int], learners: Iterable[int]) -> None:
+        """Adopt new members. This ends a candidacy, whose votes count only among the voters that it began with."""
         raft, now = self._raft, self._clock()
+        if self.role is Role.CANDIDATE:
+            self.step_down(self.term)
         before = self._nodes
         voters = {each: before.get(each) or Peer(each) for each in other_voters}
         others = {each: before.get(each) or Peer(each) for each in learners}

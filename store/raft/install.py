@@ -16,7 +16,7 @@ from component_base.program import logs
 from store.raft.adapter import Core
 from store.raft.codec import Message
 from store.raft.errors import Corrupted
-from store.raft.interface import StateMachine
+from store.raft.interface import Role, StateMachine
 from store.raft.safety import check_agreement
 from store.raft.snapshot import IncomingSnapshot, SnapshotMeta, SnapshotStore
 
@@ -45,7 +45,8 @@ class Installer:
             self._send(peer, {"type": "stale", "term": self._core.term})
             return
         check_agreement(index, index_term, self._core.log)
-        if message["term"] > self._core.term:  # like every message of a later term, it deposes a leader
+        has_lost_election = self._core.role is Role.CANDIDATE  # only a leader sends snapshots
+        if message["term"] > self._core.term or has_lost_election:
             self._core.step_down(message["term"])
         if self._known(index, index_term):
             self._core.acknowledge(peer, index)

@@ -5,6 +5,9 @@ from collections import deque
 import pytest
 
 from store.raft.codec import decode
+from store.raft.interface import Role
+from store.raft.membership import Membership
+from store.raft.snapshot import SnapshotMeta
 from tests.store.raft.scripted import Scripted, commands, fields
 from tests.store.raft.simulated import SimulatedCluster, ident
 
@@ -145,3 +148,26 @@ def test_a_snapshot_of_what_is_committed_or_in_the_log_is_acknowledged_unread(in
     )
     assert fields(sent, "B", "next_node_idx", "next_node_idx") == ([index + 1] if is_known else [])
     assert (fields(sent, "B", "snapshot_reply", "offset"), a.log.last_index) == ([] if is_known else [1], 4)
+
+
+def test_a_piece_from_the_leader_of_its_own_term_ends_a_candidacy():
+    (a := Scripted("ABCDE")).core.campaign()
+    a.hear("B", "snapshot_chunk", index=9, index_term=1, offset=0, data=b"x", last=False)
+    assert (a.core.role, a.core.term, a.log.vote) == (Role.FOLLOWER, 1, ident("A"))
+
+
+def test_votes_do_not_count_among_the_voters_of_a_snapshot_that_was_loaded_during_the_election():
+    a = Scripted("ABCDE")
+    three = Membership({ident(name): a.replica.membership.members[ident(name)] for name in "ABC"})
+    sender = a.cluster.members["B"]
+    writer = sender.storage.snapshots.write(SnapshotMeta(9, 1, three))
+    writer.write_all(sender.machine.snapshot().chunks())
+    writer.finish()
+    data = sender.disk.read(writer.path)
+    a.receive("B", "snapshot_chunk", term=1, index=9, index_term=1, offset=0, data=data, last=True)
+    a.replica.step()
+    a.core.campaign()
+    a.turn()
+    assert a.replica.membership == three
+    a.hear("C", "response_vote")
+    assert not a.core.is_leader
