@@ -8,7 +8,8 @@ the log that is forgotten then, needs a moment between two turns.
 When there is nothing else to do, the files are scrubbed.
 
 An error ends the member, as one in a turn does. A snapshot of its own that does not fit on the disk is not fatal,
-because the log has everything.
+because the log has everything. However a job ends, it releases its view of the state and its files, and no thread
+of it is still running.
 """
 
 from __future__ import annotations
@@ -17,8 +18,8 @@ import asyncio
 import errno
 import time
 from collections.abc import Callable, Coroutine, Iterator
-from contextlib import suppress
-from typing import Any
+from contextlib import ExitStack, suppress
+from typing import Any, Protocol, TypeVar, runtime_checkable
 
 from component_base.program import logs
 from store.raft.codec import SESSIONS_VERSION
@@ -44,6 +45,14 @@ _HURRIED_SLICE_S, _SLICE_BYTES = 0.01, 4 * 1024 * 1024
 _NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 _NO_MORE = object()
 _log = logs.get("store.raft")
+
+_T = TypeVar("_T")
+
+
+@runtime_checkable
+class _ClosableView(Protocol):
+    def close(self) -> None:
+        """Release a view whose chunks may not have been read to their end."""
 
 
 class Background:
@@ -89,6 +98,8 @@ class Background:
         if self._job is not None:
             self._job.cancel()
             await asyncio.gather(self._job, return_exceptions=True)
+        if (received := self._replica.installer.received) is not None:
+            received[0].abort()
 
     def _measure_free_space(self) -> None:
         compaction, self._measured_at = self._replica.compaction, time.monotonic()
@@ -130,32 +141,31 @@ class Background:
         _log.info("took a snapshot", index=meta.index, term=meta.term)
 
     async def _write(self, meta: SnapshotMeta) -> None:
-        loop = asyncio.get_running_loop()
-        view = self._machine.snapshot()
+        loop, compaction = asyncio.get_running_loop(), self._replica.compaction
         may_compress = self._replica.greeter.version() >= SESSIONS_VERSION
-        compaction = self._replica.compaction
-        writer = await loop.run_in_executor(
-            None, self._snapshots.write, meta, may_compress, compaction.added_bytes
-        )
-        try:
+        with ExitStack() as held:
+            view = self._machine.snapshot()
+            if isinstance(view, _ClosableView):
+                held.callback(view.close)
+            writer = await _in_thread(
+                lambda: held.enter_context(self._snapshots.write(meta, may_compress, compaction.added_bytes))
+            )
             began, written, chunks = loop.time(), 0, iter(view.chunks())
             while some := _take(chunks, _HURRIED_SLICE_S if compaction.hurries(written) else 0.0):
-                await loop.run_in_executor(None, writer.write_all, some)
+                await _in_thread(writer.write_all, some)
                 written += sum(map(len, some))
                 ahead_s = written / self._bytes_per_s - (loop.time() - began)
                 await asyncio.sleep(0 if compaction.hurries(written) else ahead_s)
-            await loop.run_in_executor(None, writer.finish)
-        except BaseException:
-            writer.abort()
-            raise
+            await _in_thread(writer.finish)
 
     async def _scrub(self) -> None:
         """Verify the checksums of the snapshot and the WAL at a limited rate, until other work is due. If a file is
         damaged, request a new snapshot, which makes that file unnecessary.
         """
-        loop, steps, replica = asyncio.get_running_loop(), self._scrub_steps(), self._replica
+        replica = self._replica
         try:
-            while (size_bytes := await loop.run_in_executor(None, next, steps, None)) is not None:
+            steps = self._scrub_steps()
+            while (size_bytes := await _in_thread(next, steps, None)) is not None:
                 if replica.snapshot_due or replica.installer.received is not None:
                     break
                 await asyncio.sleep(size_bytes / SCRUB_BYTES_PER_S)
@@ -168,8 +178,7 @@ class Background:
     async def _install_snapshot(self) -> None:
         received = self._replica.installer.received
         assert received is not None
-        loop = asyncio.get_running_loop()
-        await loop.run_in_executor(None, received[0].finish)
+        await _in_thread(received[0].finish)
         for _ in self._replica.installer.load():
             await asyncio.sleep(0)
         await self._turns.between(self._replica.install_received)
@@ -181,9 +190,19 @@ class Background:
         pieces = compaction.forgetting()
         while await self._turns.between(lambda: next(pieces, _NO_MORE)) is not _NO_MORE:  # noqa: ASYNC110
             await asyncio.sleep(0)
-        loop, pieces = asyncio.get_running_loop(), compaction.removing()
-        while await loop.run_in_executor(None, next, pieces, _NO_MORE) is not _NO_MORE:  # noqa: ASYNC110
+        pieces = compaction.removing()
+        while await _in_thread(next, pieces, _NO_MORE) is not _NO_MORE:  # noqa: ASYNC110
             await asyncio.sleep(REMOVAL_PAUSE_S)
+
+
+async def _in_thread(function: Callable[..., _T], *arguments: Any) -> _T:
+    """Call a function in a thread. A cancelled caller still waits for it, so that no file is closed under it."""
+    call = asyncio.get_running_loop().run_in_executor(None, function, *arguments)
+    try:
+        return await asyncio.shield(call)
+    except asyncio.CancelledError:
+        await asyncio.gather(call, return_exceptions=True)
+        raise
 
 
 def _take(chunks: Iterator[bytes], duration_s: float) -> list[bytes]:

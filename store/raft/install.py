@@ -106,6 +106,11 @@ class Installer:
             self._core.acknowledge(peer, meta.index)
         return meta
 
+    def drop_obsolete(self) -> None:
+        """Remove a partly received snapshot once the log has its entries, because nobody will send the rest."""
+        if self._incoming is not None and self._known(*self._position):
+            self.abandon()
+
     def abandon(self) -> None:
         if self._incoming is not None:
             self._incoming.abort()

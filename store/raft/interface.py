@@ -142,7 +142,9 @@ and after an exception, the old state stays in place.
 
 
 class SnapshotView(Protocol):
-    """A point-in-time view that stays valid while `apply` goes on; released when its chunks are exhausted."""
+    """A point-in-time view that stays valid while `apply` goes on. If it has a `close` method, the engine calls
+    that at the end, also when it has not read all chunks.
+    """
 
     def chunks(self) -> Iterable[bytes]:
         """Yield the state in pieces of at most about 1 MiB; called from the event loop, a piece at a time."""

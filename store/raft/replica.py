@@ -303,6 +303,7 @@ class Replica:
             self.requests.proposals.expire(now)
             self.requests.reads.expire(now)
             self._replication.check_snapshots(now)
+            self.installer.drop_obsolete()
         self.leadership.announce_when_ready()
         self._due_at = self._turn_at + self._longest_sleep_s(now)
 

@@ -23,15 +23,17 @@ import shutil
 import struct
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from typing import Self
 
 import msgpack
 import zstandard
 from isal.isal_zlib import crc32
 
-from store.raft.disk import Disk, File, Reader
+from store.raft.disk import Disk, Reader
 from store.raft.errors import Corrupted, NewerFormat
 from store.raft.membership import Membership
 
@@ -273,7 +275,46 @@ class _KnownReader:
             self._closed = None
 
 
-class SnapshotWriter:
+class _Draft:
+    """A file that gets its final name once it is complete. As a context manager, it is removed unless it has."""
+
+    def __init__(self, disk: Disk, path: Path, suffix: str) -> None:
+        self._disk = disk
+        self.path = path
+        self._aside = path.with_suffix(suffix)
+        self._file = disk.create(self._aside)
+        self._is_open = self._is_aside = True
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.abort()
+
+    def finish(self) -> None:
+        """Sync the file, and give it its final name durably."""
+        self._file.sync()
+        self._close()
+        self._disk.rename(self._aside, self.path)
+        self._is_aside = False
+        self._disk.sync_dir(self.path.parent)
+
+    def abort(self) -> None:
+        """Close and remove the file, unless it has its final name. This may follow any step, even a failed one."""
+        with suppress(OSError):  # the data is no longer needed
+            self._close()
+        if self._is_aside:
+            self._is_aside = False
+            with suppress(OSError):  # the next start removes the file
+                self._disk.remove(self._aside)
+
+    def _close(self) -> None:
+        if self._is_open:
+            self._is_open = False  # a second close could hit another file that has got the same descriptor
+            self._file.close()
+
+
+class SnapshotWriter(_Draft):
     """Writes one snapshot a piece at a time. Its calls may run in a thread, one after another."""
 
     def __init__(
@@ -281,15 +322,16 @@ class SnapshotWriter:
     ) -> None:
         """Begin a snapshot file.
         If `compressed` is given, compress the chunks and call it with their plain size at the end."""
-        self._disk = disk
-        self.path = path
-        self._aside = path.with_suffix(WRITING_SUFFIX)
+        packed, version = meta.pack(), _COMPRESSED_VERSION if compressed else VERSION
+        super().__init__(disk, path, WRITING_SUFFIX)
         self._compressed = compressed
         self._crc = self._plain_bytes = 0
         self._unsynced_bytes = 0
-        self._file = disk.create(self._aside)
-        packed, version = meta.pack(), _COMPRESSED_VERSION if compressed else VERSION
-        self._file.write(_HEADER.pack(MAGIC, version, 0, len(packed), crc32(packed)) + packed)
+        try:
+            self._file.write(_HEADER.pack(MAGIC, version, 0, len(packed), crc32(packed)) + packed)
+        except OSError:
+            self.abort()
+            raise
 
     def write(self, data: bytes) -> None:
         """Append a chunk with its checksum to the snapshot file. The file is synced now and then, so that no sync
@@ -317,23 +359,16 @@ class SnapshotWriter:
     def finish(self) -> None:
         """Write the end marker, sync the file, and give it its final name durably."""
         self._file.write(_FRAME.pack(0, self._crc))
-        _sync_and_rename(self._disk, self._file, self._aside, self.path)
+        super().finish()
         if self._compressed:
             self._compressed(self._plain_bytes)
 
-    def abort(self) -> None:
-        self._file.close()
-        self._disk.remove(self._aside)
 
-
-class IncomingSnapshot:
+class IncomingSnapshot(_Draft):
     """A snapshot file on its way from the leader: bytes in order, checked as a whole before they count."""
 
     def __init__(self, disk: Disk, path: Path) -> None:
-        self._disk = disk
-        self.path = path
-        self._aside = path.with_suffix(RECEIVING_SUFFIX)
-        self._file = disk.create(self._aside)
+        super().__init__(disk, path, RECEIVING_SUFFIX)
         self.offset = 0
 
     def write(self, offset: int, data: bytes) -> bool:
@@ -343,19 +378,6 @@ class IncomingSnapshot:
         self._file.write(data)
         self.offset += len(data)
         return True
-
-    def finish(self) -> None:
-        _sync_and_rename(self._disk, self._file, self._aside, self.path)
-
-    def abort(self) -> None:
-        self._file.close()
-        self._disk.remove(self._aside)
-
-
-def _sync_and_rename(disk: Disk, file: File, aside: Path, path: Path) -> None:
-    file.sync()
-    file.close()
-    _renamed(disk, aside, path)
 
 
 def _renamed(disk: Disk, old: Path, new: Path) -> Path:

@@ -6,7 +6,7 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, closing, suppress
 from functools import partial
 from weakref import WeakSet
 
@@ -66,11 +66,12 @@ def _hopeless(damage: Corrupted, repairer: Repairer) -> StorageError:
 
 
 async def _run_attempt(config: RaftConfig, repairer: Repairer) -> bool:
-    steps, reply = repairer.attempt(), None
+    reply = None
     try:
-        while True:
-            name, request = steps.send(reply)
-            reply = await _ask(repairer.peers[name], config.client_tls, request)
+        with closing(repairer.attempt()) as steps:
+            while True:
+                name, request = steps.send(reply)
+                reply = await _ask(repairer.peers[name], config.client_tls, request)
     except StopIteration as ended:
         return bool(ended.value)
 
@@ -95,8 +96,9 @@ async def ask_hash(
 async def _ask(
     urls: Sequence[str], tls: ssl.SSLContext | None, request: Message, timeout_s: float = _TIMEOUT_S
 ) -> Message | None:
-    for host, port in map(address, urls if tls is not None else ()):
-        with suppress(OSError, ProtocolError):
+    for url in urls if tls is not None else ():
+        with suppress(OSError, ProtocolError, ValueError):  # a member may be listed at a URL without a port
+            host, port = address(url)
             async with asyncio.timeout(stretched(timeout_s)):
                 reader, writer = await asyncio.open_connection(host, port, ssl=tls, server_hostname=host)
                 try:

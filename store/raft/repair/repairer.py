@@ -170,13 +170,12 @@ class Repairer:
         """Download a member's snapshot at `index`, and rebuild the log on it if it is intact and lists this member.
         Return whether it was accepted.
         """
-        incoming = self._fetched.receive(index, 0)
-        while (reply := (yield name, self._repair_request(0, index, incoming.offset))) and reply["data"]:
-            incoming.write(incoming.offset, reply["data"])
-        if reply is None or reply["snapshot"] != index:
-            incoming.abort()
-            return False
-        incoming.finish()
+        with self._fetched.receive(index, 0) as incoming:
+            while (reply := (yield name, self._repair_request(0, index, incoming.offset))) and reply["data"]:
+                incoming.write(incoming.offset, reply["data"])
+            if reply is None or reply["snapshot"] != index:
+                return False
+            incoming.finish()
         meta = None
         with suppress(Corrupted):
             deque(self._fetched.chunks(incoming.path), maxlen=0)

@@ -171,3 +171,13 @@ def test_votes_do_not_count_among_the_voters_of_a_snapshot_that_was_loaded_durin
     assert a.replica.membership == three
     a.hear("C", "response_vote")
     assert not a.core.is_leader
+
+
+def test_a_transfer_that_the_log_has_overtaken_leaves_no_file(transfer):
+    directory = transfer.follower.config.data_dir / "member" / "snap"
+    transfer.send(0, 10)
+    transfer.cluster.run(0.2)
+    assert len(transfer.follower.disk.list(directory)) == 1
+    transfer.cluster.heal()
+    transfer.cluster.run(0.5)
+    assert transfer.follower.disk.list(directory) == []
