@@ -1,7 +1,7 @@
 """Converts the state machine to the buckets of etcd's database, and back.
 
     key                  revision → mvccpb.KeyValue;  revision = main:u64 "_" sub:u64 ["t" for a deletion]
-    lease                id:u64 → leasepb.Lease
+    lease                id:i64 → leasepb.Lease
     alarm                etcdserverpb.AlarmMember → nothing
     auth                 authEnabled → u8, authRevision → u64
     authUsers, authRoles name → authpb.User, authpb.Role
@@ -36,6 +36,7 @@ BATCH = 1000  # entries handed on at once
 
 REVISION = Struct(">QcQ")
 NUMBER = Struct(">Q")
+_LEASE_ID = Struct(">q")
 TOMBSTONE = b"t"
 
 _mod_revision = attrgetter("mod_revision")
@@ -48,9 +49,13 @@ class EtcdView:
         self._status = status
         self._compact_revision = machine.store.compact_revision
         self._released = machine.store.log.position(machine.store.compact_revision) == 0
-        self._alarms = sorted(machine.alarms)
+        self._alarms = sorted(
+            each for each in machine.alarms if each != (0, "NONE")
+        )  # bbolt has no empty key
         self._auth = machine.auth.dump()
-        self._leases = sorted(machine.leases.dump(), key=lambda lease: lease.id)
+        self._leases = sorted(
+            machine.leases.dump(), key=lambda lease: lease.id % 2**64
+        )  # the order of their keys
         self._keys = MvccView(machine.store)
         self._base: list[Record] | None = None
 
@@ -91,7 +96,7 @@ class EtcdView:
 
     def _lease_entries(self) -> Iterator[list[Entry]]:
         for at in range(0, len(self._leases), BATCH):
-            yield [(NUMBER.pack(each.id), _lease(each)) for each in self._leases[at : at + BATCH]]
+            yield [(_LEASE_ID.pack(each.id), _lease(each)) for each in self._leases[at : at + BATCH]]
 
     def _key_entries(self) -> Iterator[list[Entry]]:
         if self._base is None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from typing import Annotated
 
 import msgspec
 
@@ -49,7 +50,7 @@ class _Role(msgspec.Struct):
 
 
 class _Alarm(msgspec.Struct):
-    member_id: int = 0
+    member_id: Annotated[int, msgspec.Meta(ge=0)] = 0
     alarm: AlarmType = "NONE"
 
 
@@ -86,8 +87,11 @@ def of_values(values: Mapping[bytes, bytes], revision: int) -> StoreMachine:
 
 
 def bump_revision(machine: StoreMachine, by: int) -> None:
-    """Raise the revision and drop the history, so that clients which remember a revision read all keys again."""
+    """Raise the revision and drop the history, so that clients which remember a revision read all keys again.
+    Raises Damaged."""
     old = machine.store
+    if old.revision + by >= 2**63:
+        raise Damaged(f"revision {old.revision} cannot be raised by {by}, because a revision has 63 bits")
     live = filter(None, map(old.index.current, old.index.live_keys(b"", TO_THE_END)))
     machine.store = rebuild(
         old.revision + by, old.revision + by, (each.plain() for each in live), (), machine.leases

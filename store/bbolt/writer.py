@@ -25,7 +25,7 @@ from store.bbolt.pages import (
     Meta,
 )
 
-NODE_BYTES = 32 * 1024  # the largest size of a leaf or branch with more than one entry
+NODE_BYTES = 32 * 1024  # the largest size of a leaf or branch that has more than its fewest entries
 FREELIST_PAGE, ROOT_PAGE = 2, 3
 
 Entry = tuple[bytes, bytes]
@@ -79,7 +79,7 @@ class Writer:
             tree.leaves = nodes.nodes or [_Node(b"", 0, PAGE.size)]
             level = tree.leaves
             while len(level) > 1:
-                above = _Packer(BRANCH_ELEMENT.size)
+                above = _Packer(BRANCH_ELEMENT.size, fewest=2)  # or long keys would never reach one root
                 for node in level:
                     above.add(node.first_key, len(node.first_key))
                 level = above.nodes
@@ -113,14 +113,15 @@ class Writer:
 class _Packer:
     """Fills nodes one after another."""
 
-    def __init__(self, element_bytes: int) -> None:
+    def __init__(self, element_bytes: int, fewest: int = 1) -> None:
+        self._fewest = fewest
         self.nodes: list[_Node] = []
         self._element_bytes = element_bytes
 
     def add(self, key: bytes, size_bytes: int) -> None:
         size_bytes += self._element_bytes
-        if self.nodes and self.nodes[-1].size_bytes + size_bytes <= NODE_BYTES:
-            node = self.nodes[-1]
+        node = self.nodes[-1] if self.nodes else None
+        if node is not None and (node.size_bytes + size_bytes <= NODE_BYTES or node.count < self._fewest):
             node.count += 1
             node.size_bytes += size_bytes
         else:
