@@ -7,6 +7,7 @@ clones.py       when a claim can be a copy of another one (pure)
 volume_side.py  carries out what volumes.py says
 binder.py       the loop: persistentvolume-binder, from the claim's side
 attachments.py  which CSI volumes are to be attached where (pure)
+attachment_ledger.py  the loop's own writes that its cache lacks, and who holds an attachment (pure)
 attach_detach.py  the loop: VolumeAttachments, and what nodes are told of them
 attributes_class.py  the finalizer of classes in use
 provisioner.py  the loop: local-path-provisioner, which makes, grows and deletes volumes

@@ -2,11 +2,18 @@
 
 A key is a volume's name, or `nodes/` and a node's, whose `status.volumesAttached` is brought up to date: a volume
 is in it from when its driver has attached it until just before its VolumeAttachment is deleted.
+
+A volume is not detached under a pod, because the node's agent and this controller each write to the Node before
+they act. The agent mounts only what the Node lists both as in use and as attached. The controller takes a volume
+off the list only on the condition that the Node is unchanged since it showed the volume as not in use.
 """
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Mapping
+from http import HTTPStatus
+from weakref import WeakValueDictionary
 
 from control_plane.api import meta, skipped_time
 from control_plane.api.errors import StatusError, is_already_exists, missing_is_fine
@@ -23,12 +30,15 @@ from control_plane.client.informer import Informer
 from control_plane.client.workers import RequeueAfter
 from control_plane.controllers import pods
 from control_plane.controllers.context import NORMAL, WARNING, Context, EventType
-from control_plane.controllers.controller import Controller
+from control_plane.controllers.controller import Controller, named
 from control_plane.controllers.volumes import attachments
+from control_plane.controllers.volumes.attachment_ledger import AttachmentLedger
 from control_plane.controllers.volumes.binder import BY_CLAIM, claim_keys
 
 NODE = "nodes/"
 BY_VOLUME, BY_ATTACHED_NODE, BY_DRIVER = "volume", "attached node", "driver"
+# How soon a volume is looked at again while it depends on an attachment whose events may not wake it.
+_RECHECK_S = 2.0
 
 
 class AttachDetachController(Controller):
@@ -45,8 +55,8 @@ class AttachDetachController(Controller):
         self.nodes = self.informer(NODES)
         self.drivers = self.informer(CSI_DRIVERS)
         self.attachments = self.informer(VOLUME_ATTACHMENTS)
-        self.unwanted_since: dict[str, dict[str, float]] = {}  # by volume, by node; bounded by attachments
-        self.detaching: set[str] = set()  # attachments that their node's status no longer lists
+        self._ledger = AttachmentLedger()
+        self._node_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self.told: dict[str, set[str]] = {}  # by volume: the pods that were told to wait
         self._add_indexes()
         self._add_handlers()
@@ -64,37 +74,84 @@ class AttachDetachController(Controller):
         _on_any_change(self.pods, self._enqueue_volumes_of_pod)
         _on_any_change(self.drivers, self._enqueue_volumes_of_driver)
         self.nodes.add_handler(self._node_seen, self._node_changed, self._node_seen)
-        self.attachments.add_handler(self._attachment_seen, self._attachment_changed, self._attachment_seen)
+        self.attachments.add_handler(self._attachment_seen, self._attachment_changed, self._attachment_gone)
 
     async def reconcile(self, key: str) -> RequeueAfter:
         if key.startswith(NODE):
-            await self._patch_volumes_attached(key.removeprefix(NODE))
+            name = key.removeprefix(NODE)
+            async with self._node_lock(name):
+                if (node := self.nodes.get("", name)) is not None:
+                    await self._patch_volumes_attached(node)
             return None
-        found = list(filter(attachments.is_ours, self.attachments.by_index(BY_VOLUME, key)))
-        volume = self.volumes.get("", key)
-        if volume is None:
-            self.unwanted_since.pop(key, None)
-            self.told.pop(key, None)
-            for each in found:
-                await self._detach(each)
-            return None
-        if "csi" not in volume["spec"]:
-            return None
-        driver = self.drivers.get("", volume["spec"]["csi"]["driver"])
-        users = self._pods_using(volume) if attachments.is_attachable(volume, driver) else []
-        # The wait for a node to unmount leaves out the pauses of this process.
-        now = self.context.attention.awake_s() + skipped_time.witnessed_s
+        await self._repeat_unanswered_writes(key)
+        volume = self._csi_volume(key)
+        users = self._pods_using(volume) if volume is not None and self._is_attachable(volume) else []
+        own = list(filter(attachments.is_ours, self.attachments.by_index(BY_VOLUME, key)))
+        pending = self._pending_attachments(key, volume)
+        borrowed = self._borrowed_attachments(volume, users, own) if volume is not None else []
+        for each in (*own, *borrowed):
+            if volume is not None and attachments.attaches(each, attachments.unique_name(volume)):
+                self._ledger.hold(each, users)
+        found = [*own, *pending, *borrowed]
+        since = self._unwanted_since(own)
+        kept = {meta.name_of(each) for each in found} - {meta.name_of(each) for each, _ in since}
+        by_node = {each["spec"]["nodeName"]: at for each, at in since}
         names = {each["spec"].get("nodeName", "") for each in (*users, *found)}
         nodes = {name: there for name in names if (there := self.nodes.get("", name)) is not None}
-        since = self._track_unwanted_since(key, users, found, now)
-        wanted = attachments.plan(volume, users, found, nodes, since, now)
+        wanted = attachments.plan(volume, users, found, nodes, by_node, self._now_s(), kept)
         self._report_refusals(key, users, wanted.refused)
-        self._keep([each for each in found if each not in wanted.detach])
-        for node in wanted.attach:
-            await self._create_attachment(volume, node)
+        for name in wanted.attach:
+            assert volume is not None
+            await self._create_attachment(attachments.attachment(volume, name))
         for each in wanted.detach:
-            await self._detach(each)
-        return wanted.look_again_s
+            await self._detach(each, by_node[each["spec"]["nodeName"]])
+        return _RECHECK_S if pending or borrowed else wanted.look_again_s
+
+    def _now_s(self) -> float:
+        """Return the clock of the wait for a node to unmount, which leaves out the pauses of this process."""
+        return self.context.attention.awake_s() + skipped_time.witnessed_s
+
+    def _csi_volume(self, name: str) -> Object | None:
+        volume = self.volumes.get("", name)
+        return volume if volume is not None and "csi" in volume["spec"] else None
+
+    def _is_attachable(self, volume: Object) -> bool:
+        return attachments.is_attachable(volume, self.drivers.get("", volume["spec"]["csi"]["driver"]))
+
+    def _pending_attachments(self, key: str, volume: Object | None) -> list[Object]:
+        """Return the requested attachments of a volume, or of its disk, that the cache may not show yet."""
+        requested = (each.attachment for each in self._ledger.creations(self.attachments.applied_version))
+        return [
+            each
+            for each in requested
+            if _volume_of(each) == key
+            or (volume is not None and attachments.attaches(each, attachments.unique_name(volume)))
+        ]
+
+    def _borrowed_attachments(self, volume: Object, users: list[Object], own: list[Object]) -> list[Object]:
+        """Return the attachments of a volume's disk that were made for a PersistentVolume of another name.
+
+        They matter only while a pod lacks an attachment, so they are not searched for at other times.
+        """
+        names = {meta.name_of(each) for each in own}
+        wanted = {pod["spec"]["nodeName"] for pod in users if attachments.wants(pod)}
+        if all(attachments.attachment_name(volume, node) in names for node in wanted):
+            return []
+        nodes = (
+            self.attachments.index_values(BY_ATTACHED_NODE) if attachments.is_exclusive(volume) else wanted
+        )
+        others = {attachments.attachment_name(volume, node) for node in nodes} - names
+        return [found for name in sorted(others) if (found := self.attachments.get("", name)) is not None]
+
+    def _unwanted_since(self, own: list[Object]) -> list[tuple[Object, float]]:
+        """Return the attachments that no pod holds, each with the time since which that is so, the latest last."""
+        now = self._now_s()
+        times = (
+            (each, self._ledger.unwanted_since(each, lambda key: named(self.pods, key), now))
+            for each in own
+            if not self._is_going(each)
+        )
+        return sorted(((each, at) for each, at in times if at is not None), key=lambda pair: pair[1])
 
     def _pods_using(self, volume: Object) -> list[Object]:
         reference = volume["spec"].get("claimRef") or {}
@@ -105,66 +162,96 @@ class AttachDetachController(Controller):
         bound = reference.get("uid") in (None, "", meta.uid_of(claim))
         return [pod for pod in self.pods.by_index(BY_CLAIM, key) if _may_use(pod, claim)] if bound else []
 
-    def _track_unwanted_since(
-        self, key: str, users: list[Object], found: list[Object], now: float
-    ) -> dict[str, float]:
-        wanted = {pod["spec"]["nodeName"] for pod in users if attachments.wants(pod)}
-        before = self.unwanted_since.get(key, {})
-        there = {each["spec"]["nodeName"] for each in found}
-        since = {node: before.get(node, now) for node in there - wanted}
-        if since:
-            self.unwanted_since[key] = since
-        else:
-            self.unwanted_since.pop(key, None)
-        return since
-
-    def _keep(self, found: list[Object]) -> None:
-        """Cancel the pending detach of VolumeAttachments that are needed again and are not yet being deleted."""
-        for each in found:
-            if meta.name_of(each) in self.detaching and not meta.is_deleting(each):
-                self.detaching.discard(meta.name_of(each))
-                self.queue.add(NODE + each["spec"]["nodeName"])
-
     # ---- writes
 
-    async def _create_attachment(self, volume: Object, node: str) -> None:
-        wanted = attachments.attachment(volume, node)
-        self.detaching.discard(meta.name_of(wanted))
-        try:
-            await self.client.create(VOLUME_ATTACHMENTS, wanted)
-        except StatusError as error:
-            if not is_already_exists(error):
-                raise
+    async def _repeat_unanswered_writes(self, key: str) -> None:
+        """Repeat a volume's creations and deletions whose outcome is unknown, because they may still happen."""
+        for creation in self._ledger.creations(self.attachments.applied_version):
+            if creation.version is None and _volume_of(creation.attachment) == key:
+                await self._create_attachment(creation.attachment)
+        for each in self.attachments.by_index(BY_VOLUME, key):
+            if self._ledger.is_deleted(each) and not meta.is_deleting(each):
+                await self._delete_attachment(each)
 
-    async def _detach(self, found: Object) -> None:
-        """Delete a VolumeAttachment.
+    async def _create_attachment(self, wanted: Object) -> None:
+        creation = self._ledger.begin_creation(wanted)
+        try:
+            made = await self.client.create(VOLUME_ATTACHMENTS, wanted)
+        except StatusError as error:
+            if not _has_changed_nothing(error):
+                raise
+            # An earlier request may have made it.
+            if (found := await self.client.find(VOLUME_ATTACHMENTS, meta.name_of(wanted))) is None:
+                self._ledger.cancel_creation(wanted)
+                if is_already_exists(error):
+                    return
+                raise
+            made = found
+        creation.version = int(made["metadata"]["resourceVersion"])
+
+    async def _detach(self, found: Object, unwanted_since: float) -> None:
+        """Delete a VolumeAttachment, unless the Node, as the API server has it now, uses the volume.
 
         The node's status is updated first, so that it starts no pod on that volume.
         """
-        self.detaching.add(meta.name_of(found))
-        await self._patch_volumes_attached(found["spec"]["nodeName"])
-        with missing_is_fine():
-            await self.client.delete(VOLUME_ATTACHMENTS, meta.name_of(found), uid=meta.uid_of(found))
+        name = found["spec"]["nodeName"]
+        async with self._node_lock(name):
+            node = await self.client.find(NODES, name)
+            if attachments.unmounted_in_s(found, node, unwanted_since, self._now_s()):
+                self.queue.add_after(_volume_of(found), _RECHECK_S)
+                return
+            if node is not None:
+                await self._patch_volumes_attached(node, without=meta.name_of(found))
+            if not self._is_cached(found):
+                return
+            self._ledger.set_deleted(found, True)
+        await self._delete_attachment(found)
 
-    async def _patch_volumes_attached(self, name: str) -> None:
-        node = self.nodes.get("", name)
-        if node is None:
+    async def _delete_attachment(self, found: Object) -> None:
+        try:
+            with missing_is_fine():
+                await self.client.delete(VOLUME_ATTACHMENTS, meta.name_of(found), uid=meta.uid_of(found))
+        except StatusError as error:
+            if _has_changed_nothing(error):
+                await self._keep_if_not_deleted(found)
+            raise
+
+    async def _keep_if_not_deleted(self, found: Object) -> None:
+        """Let the node use a volume again after the deletion of its attachment was refused."""
+        current = await self.client.find(VOLUME_ATTACHMENTS, meta.name_of(found))
+        if current is None or meta.is_deleting(current) or meta.uid_of(current) != meta.uid_of(found):
             return
+        if self._is_cached(found):
+            self._ledger.set_deleted(found, False)
+            self.queue.add(NODE + found["spec"]["nodeName"])
+
+    async def _patch_volumes_attached(self, node: Object, without: str = "") -> None:
+        """Bring a Node's list of attached volumes up to date, on the condition that the Node is unchanged."""
+        name = meta.name_of(node)
         attached = sorted(
-            attachments.unique_name(volume)
+            unique
             for each in self.attachments.by_index(BY_ATTACHED_NODE, name)
-            if attachments.is_attached(each) and not self._is_going(each)
-            if (volume := self.volumes.get("", _volume_of(each))) is not None and "csi" in volume["spec"]
+            if attachments.is_attached(each) and not self._is_going(each) and meta.name_of(each) != without
+            if (unique := attachments.name_on_node(each, self._csi_volume(_volume_of(each)), node))
         )
         reported = [each["name"] for each in meta.nested(node, "status", "volumesAttached", default=())]
         if attached == sorted(reported):
             return
         listed = [{"name": each, "devicePath": ""} for each in attached]
-        patch = {"metadata": {"uid": meta.uid_of(node)}, "status": {"volumesAttached": listed}}
+        unchanged = {"uid": meta.uid_of(node), "resourceVersion": node["metadata"]["resourceVersion"]}
+        patch = {"metadata": unchanged, "status": {"volumesAttached": listed}}
         await self.client.patch(NODES, name, patch, "", "merge", "status")
 
+    def _node_lock(self, name: str) -> asyncio.Lock:
+        """Return the lock that keeps a node from being told of a volume that is about to be detached."""
+        return self._node_locks.setdefault(name, asyncio.Lock())
+
+    def _is_cached(self, found: Object) -> bool:
+        cached = self.attachments.get("", meta.name_of(found))
+        return cached is not None and meta.uid_of(cached) == meta.uid_of(found)
+
     def _is_going(self, found: Object) -> bool:
-        return meta.is_deleting(found) or meta.name_of(found) in self.detaching
+        return meta.is_deleting(found) or self._ledger.is_deleted(found)
 
     def _report_refusals(self, key: str, users: list[Object], refused: Mapping[str, str]) -> None:
         before = self.told.get(key, set())
@@ -187,6 +274,11 @@ class AttachDetachController(Controller):
         for key in claim_keys(pod):
             if (claim := self.claims.get(*meta.split_key(key))) is not None:
                 self._enqueue_volume_of_claim(claim)
+        for each in self.attachments.by_index(
+            BY_ATTACHED_NODE, meta.nested(pod, "spec", "nodeName", default="")
+        ):
+            if self._ledger.is_held_by(each, pod):
+                self.queue.add(_volume_of(each))
 
     def _enqueue_volumes_of_driver(self, driver: Object) -> None:
         for volume in self.volumes.by_index(BY_DRIVER, meta.name_of(driver)):
@@ -206,10 +298,12 @@ class AttachDetachController(Controller):
             self._node_seen(new)
 
     def _attachment_seen(self, found: Object) -> None:
-        if self.attachments.get("", meta.name_of(found)) is None:
-            self.detaching.discard(meta.name_of(found))
         self.queue.add(_volume_of(found))
         self.queue.add(NODE + found["spec"]["nodeName"])
+
+    def _attachment_gone(self, found: Object) -> None:
+        self._ledger.forget(found)
+        self._attachment_seen(found)
 
     def _attachment_changed(self, old: Object, new: Object) -> None:
         self._attachment_seen(new)
@@ -231,6 +325,11 @@ class AttachDetachController(Controller):
 
 def _on_any_change(informer: Informer, seen: Callable[[Object], None]) -> None:
     informer.add_handler(seen, lambda _, new: seen(new), seen)
+
+
+def _has_changed_nothing(error: StatusError) -> bool:
+    """Tell whether a request was refused. After a server's error or a timeout, it may still have taken effect."""
+    return error.code < HTTPStatus.INTERNAL_SERVER_ERROR
 
 
 def _may_use(pod: Object, claim: Object) -> bool:

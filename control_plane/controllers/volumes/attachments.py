@@ -9,8 +9,9 @@ that only one node may use is attached to the second only once the first has let
 from __future__ import annotations
 
 import hashlib
+import itertools
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from control_plane.api import meta
@@ -21,13 +22,37 @@ from control_plane.controllers.pod_gc import OUT_OF_SERVICE_TAINT
 MAX_WAIT_FOR_UNMOUNT_S = 360.0
 MANAGED = "volumes.kubernetes.io/controller-managed-attach-detach"
 _OURS = re.compile("csi-[0-9a-f]{64}")
+_PLUGIN = "kubernetes.io/csi/"
 SHARED_MODES = frozenset({"ReadWriteMany", "ReadOnlyMany"})
 
 
 def attachment_name(volume: Object, node: str) -> str:
     """Return the name of the VolumeAttachment for a volume and a node, as every CSI attacher expects it."""
-    csi = volume["spec"]["csi"]
-    return f"csi-{hashlib.sha256((csi['volumeHandle'] + csi['driver'] + node).encode()).hexdigest()}"
+    return _attachment_name(unique_name(volume), node)
+
+
+def _attachment_name(unique: str, node: str) -> str:
+    driver, _, handle = unique.removeprefix(_PLUGIN).partition("^")
+    return f"csi-{hashlib.sha256((handle + driver + node).encode()).hexdigest()}"
+
+
+def attaches(found: Object, unique: str) -> bool:
+    """Tell whether a VolumeAttachment is for the disk with this unique name.
+
+    The PersistentVolume that it names does not show that, because it may have been deleted or replaced since.
+    """
+    return meta.name_of(found) == _attachment_name(unique, found["spec"]["nodeName"])
+
+
+def name_on_node(found: Object, volume: Object | None, node: Object) -> str | None:
+    """Return the unique name of a VolumeAttachment's disk, or None if neither the volume nor the node has it."""
+    status = node.get("status") or {}
+    names = itertools.chain(
+        [unique_name(volume)] if volume is not None and "csi" in volume["spec"] else [],
+        status.get("volumesInUse") or (),
+        (each["name"] for each in status.get("volumesAttached") or ()),
+    )
+    return next((each for each in names if attaches(found, each)), None)
 
 
 def is_ours(found: Object) -> bool:
@@ -38,7 +63,7 @@ def is_ours(found: Object) -> bool:
 def unique_name(volume: Object) -> str:
     """Return the name under which nodes report a CSI volume."""
     csi = volume["spec"]["csi"]
-    return f"kubernetes.io/csi/{csi['driver']}^{csi['volumeHandle']}"
+    return f"{_PLUGIN}{csi['driver']}^{csi['volumeHandle']}"
 
 
 def attachment(volume: Object, node: str) -> Object:
@@ -92,31 +117,36 @@ class Plan:
 
 
 def plan(
-    volume: Object,
+    volume: Object | None,
     users: Sequence[Object],
     attachments: Sequence[Object],
     nodes: Mapping[str, Object],
     unwanted_since: Mapping[str, float],
     now: float,
+    kept: Collection[str] = (),
 ) -> Plan:
-    """Plan where to attach and detach a volume.
+    """Plan where to attach and detach a volume, which is None if it is gone.
 
-    `users` are the pods with its claim. `unwanted_since` says, by node, since when no pod there has wanted it.
+    `users` are the pods with its claim. `attachments` may include those of an earlier volume of this name, with
+    another disk. `unwanted_since` says, by node, since when no pod there has wanted it. `kept` names attachments
+    that must stay.
     """
     wanted = _by_node([pod for pod in users if wants(pod)])
-    there = {each["spec"]["nodeName"]: each for each in attachments}
+    of_disk = [each for each in attachments if volume is not None and attaches(each, unique_name(volume))]
+    there = {each["spec"]["nodeName"]: each for each in of_disk}
     detach: list[Object] = []
     waits: list[float] = []
-    for name, found in there.items():
-        if name in wanted or meta.is_deleting(found):
+    for found in attachments:
+        name = found["spec"]["nodeName"]
+        if (name in wanted and found in of_disk) or meta.is_deleting(found) or meta.name_of(found) in kept:
             continue
-        wait_s = _unmounted_in_s(volume, nodes.get(name), unwanted_since.get(name, now), now)
+        wait_s = unmounted_in_s(found, nodes.get(name), unwanted_since.get(name, now), now)
         if wait_s:
             waits.append(wait_s)
         else:
             detach.append(found)
     candidates = [name for name in wanted if name not in there and name in nodes and is_managed(nodes[name])]
-    attach, refused = _allowed_and_refused(volume, candidates, wanted, there)
+    attach, refused = _allowed_and_refused(volume, candidates, wanted, there) if volume else ([], {})
     return Plan(tuple(attach), tuple(detach), refused, min(waits, default=None))
 
 
@@ -162,11 +192,11 @@ def _multi_attach(volume: Object, pod: Object, holders: Sequence[Object]) -> str
     return f'Multi-Attach error for volume "{meta.name_of(volume)}" {why}'
 
 
-def _unmounted_in_s(volume: Object, node: Object | None, since: float, now: float) -> float:
+def unmounted_in_s(found: Object, node: Object | None, since: float, now: float) -> float:
     """Return the seconds to wait for a node to unmount a volume, or 0 if it may be detached now."""
     if node is None or _is_out_of_service(node):
         return 0
-    if unique_name(volume) not in meta.nested(node, "status", "volumesInUse", default=()):
+    if not any(attaches(found, each) for each in meta.nested(node, "status", "volumesInUse", default=())):
         return 0
     waited_s = now - since
     if waited_s < MAX_WAIT_FOR_UNMOUNT_S:
