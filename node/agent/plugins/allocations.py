@@ -9,6 +9,8 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
+from certs.files import PUBLIC_MODE, write_atomic
+
 FILE = "kubelet_internal_checkpoint"
 
 
@@ -42,9 +44,7 @@ class Allocations:
 
     def save(self) -> None:
         document = {"allocations": [asdict(each) for each in self._all], "resources": sorted(self.resources)}
-        draft = self._file.with_name(f".{FILE}")
-        draft.write_text(json.dumps(document))
-        draft.replace(self._file)
+        write_atomic(self._file, json.dumps(document).encode(), PUBLIC_MODE)
 
     def of(self, pod: str, container: str = "") -> list[Allocation]:
         """Return the device allocations of a pod's container, or of all its containers for ""."""

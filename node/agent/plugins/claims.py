@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from certs.files import PUBLIC_MODE, write_atomic
 from component_base.program import logs
 from control_plane.api.meta import Object
 from control_plane.client import gvr
@@ -109,7 +110,7 @@ class Claims:
         names = [
             name
             for use in dynamic_resources.of_container(uses, container)
-            for _, device in self._devices(use, namespace(pod))
+            for _, device in self._devices(use, pod)
             for name in device.get("cdi_device_ids", ())
         ]
         return self._cdi(names)
@@ -121,7 +122,7 @@ class Claims:
             return []
         found = []
         for use in dynamic_resources.of_container(dynamic_resources.uses(pod), container):
-            shown = (self._health_of(*each) for each in self._devices(use, namespace(pod)))
+            shown = (self._health_of(*each) for each in self._devices(use, pod))
             if use.name and (by_id := {each["resourceID"]: each for each in shown}):
                 name = "/".join(filter(None, (use.name, use.request)))
                 found.append({"name": f"claim:{name}", "resources": list(by_id.values())})
@@ -149,19 +150,25 @@ class Claims:
         )
         if uid(pod) not in known["pods"]:
             known["pods"].append(uid(pod))
-        self._save()  # saved before the driver is called, so that it is also told to unprepare
+        self._save()
         for driver in dict.fromkeys(each["driver"] for each in results):
             if driver not in known["drivers"]:
+                if driver in self._drivers:
+                    # A call that fails or times out may have prepared devices, so the driver must unprepare them.
+                    known["unanswered"] = driver
+                    self._save()
                 answer = await self._call_driver(driver, "NodePrepareResources", "PrepareResponse", key)
                 known["drivers"][driver] = answer.get("devices", [])
+                known.pop("unanswered", None)
                 self._save()
 
-    def _devices(self, use: Use, of_namespace: str) -> Iterable[tuple[str, Fields]]:
+    def _devices(self, use: Use, pod: Object) -> Iterable[tuple[str, Fields]]:
         """Yield the driver and the device for each prepared device of the ResourceClaim that `use` names. If `use`
         names one of the claim's requests, the devices of other requests are skipped.
         """
         for known in self._prepared.values():
-            if (known["namespace"], known["name"]) != (of_namespace, use.claim):
+            # An earlier claim of the same name may still be prepared, for another pod.
+            if known["name"] != use.claim or uid(pod) not in known["pods"]:
                 continue
             for driver, devices in known["drivers"].items():
                 for device in devices:
@@ -182,6 +189,9 @@ class Claims:
                 if pod_uid not in known["pods"]:
                     continue
                 if known["pods"] == [pod_uid]:
+                    if driver := known.get("unanswered"):
+                        await self._call_driver(driver, "NodeUnprepareResources", "UnprepareResponse", key)
+                        del known["unanswered"]
                     for driver in list(known["drivers"]):
                         await self._call_driver(driver, "NodeUnprepareResources", "UnprepareResponse", key)
                         del known["drivers"][driver]
@@ -212,6 +222,4 @@ class Claims:
         return found
 
     def _save(self) -> None:
-        draft = self._checkpoint_path.with_name(f".{FILE}")
-        draft.write_text(json.dumps(self._prepared))
-        draft.replace(self._checkpoint_path)
+        write_atomic(self._checkpoint_path, json.dumps(self._prepared).encode(), PUBLIC_MODE)

@@ -91,6 +91,28 @@ async def test_what_is_wrong(
     assert node.runtime.running("main") is None
 
 
+async def test_a_claim_whose_preparation_failed_is_unprepared(node: Node, driver: ClaimDriver) -> None:
+    await driver.registrar.statuses.get()
+    driver.problem = "it is half done"
+    node.api.create(gvr.PODS, using_claim(node, "web"))
+    await eventually(lambda: ("prepare", "mine") in driver.calls)
+    node.api.delete(gvr.PODS, "web", "default")
+    await eventually(lambda: ("unprepare", "mine") in driver.calls)
+
+
+async def test_a_pod_gets_no_device_of_an_earlier_claim_of_the_same_name(
+    node: Node, driver: ClaimDriver
+) -> None:
+    await driver.registrar.statuses.get()
+    driver.device = "example.com/gpu=hooked"  # no container starts with this device
+    node.api.create(gvr.PODS, using_claim(node, "old"))
+    await eventually(lambda: ("prepare", "mine") in driver.calls)
+    node.api.delete(gvr.RESOURCE_CLAIMS, "mine", "default")
+    driver.device = "example.com/gpu=gpu-0"
+    node.api.create(gvr.PODS, using_claim(node, "new"))
+    await eventually(lambda: node.phase("new") == "Running")
+
+
 async def test_no_driver(node: Node) -> None:
     node.api.create(gvr.PODS, using_claim(node, "web"))
     message = f"Failed to prepare dynamic resources: DRA driver {NAME} is not registered"
