@@ -14,6 +14,7 @@ from dataclasses import replace
 from typing import Any
 
 from component_base.program import logs
+from component_base.program.ticks import until_tick
 from control_plane.api.meta import Object
 from control_plane.client import gvr
 from control_plane.client.client import Client
@@ -34,7 +35,7 @@ from node.agent.node_object import Disk, Health, Machine
 from node.agent.node_status import NodeStatus
 from node.agent.objects import ObjectCache
 from node.agent.options import Options as Options
-from node.agent.own_node import OwnNode, attached_volumes
+from node.agent.own_node import OwnNode
 from node.agent.parts import Parts
 from node.agent.plugins.hub import Plugins
 from node.agent.plugins.places import Places
@@ -49,6 +50,8 @@ from node.agent.volumes import csi
 from node.agent.volumes.refresher import Refresher
 from node.network.interface import Network
 from node.runtime.interface import Runtime
+
+_ORPHAN_RETRY_S = 30.0
 
 log = logs.get("node")
 
@@ -74,7 +77,7 @@ class Agent:
         )
         places = Places(options.root)
         self._plugins = Plugins(
-            places, client, name, self._driver_came, self._devices_changed, self._live_pod_uids
+            places, client, name, self._release_orphans, self._devices_changed, self._live_pod_uids
         )
         self._are_pods_known = False
         self._measured = self._measure()
@@ -85,6 +88,7 @@ class Agent:
         self._storage = Storage(
             options, client, runtime, network, self._node, self._objects, self._plugins, self._status_changed,
             self._volume_grew, lambda *event: self._parts.warn(*event),
+            lambda: self._node_status.mountable_volumes(),
         )  # fmt: skip
         self._parts = self._make_parts()
         self._manager = PodManager(self._parts, self._node.get, options.root / "pods")
@@ -97,8 +101,9 @@ class Agent:
             self._node_health,
             self._events,
             options.update_interval_s,
+            self._volumes_became_mountable,
         )
-        self._node.informer.add_handler(self._node_status.seen, self._node_changed)
+        self._node.informer.add_handler(self._node_status.seen, lambda _, new: self._node_status.seen(new))
         self._eviction = EvictionManager(
             options.eviction, self._parts, self._measure, self._manager.workers, options.root / "pods",
             self._node_status.warn, self._node_status.changed, self._keeper.collect, self._memory_left,
@@ -150,7 +155,8 @@ class Agent:
             self._spawn(self._static.run())
         self._manager.synced()
         self._are_pods_known = True
-        await self._driver_came()
+        await self._release_orphans()
+        self._spawn(self._release_orphans_forever())
         log.info("node agent ready", node=self._options.settings.name, pods=len(self._pods))
 
     async def _serve_inside(self, context: ssl.SSLContext, served: tuple[str, int]) -> None:
@@ -312,25 +318,33 @@ class Agent:
         self._refresher.mark(pod_uid)
         self._manager.objects_changed(pod_uid)
 
-    def _node_changed(self, old: Object, new: Object) -> None:
-        self._node_status.seen(new)
-        if attached_volumes(old) != attached_volumes(new):
-            for worker in self._manager.workers():
-                worker.volumes_changed()
+    def _volumes_became_mountable(self) -> None:
+        for worker in self._manager.workers():
+            worker.volumes_changed()
 
     def _devices_changed(self) -> None:
         self._node_status.changed()
         for worker in self._manager.workers():
             worker.wake()
 
-    async def _driver_came(self) -> None:
-        """Release the volumes and claims of pods that are gone, after a driver has registered. Do nothing until the
-        node's pods are known.
-        """
+    async def _release_orphans(self) -> None:
+        """Release the volumes and claims of pods that are gone. Do nothing until the node's pods are known."""
         if self._are_pods_known:
-            known = {uid(pod) for pod in self._manager.pods()}
-            await self._storage.volumes.tear_down_orphans(known)
-            await self._plugins.release_orphans(known)
+            await self._storage.volumes.tear_down_orphans(self._known_pod_uids())
+            await self._plugins.release_orphans(self._known_pod_uids())
+
+    async def _release_orphans_forever(self) -> None:
+        """Retry what a driver has failed to release, because a pod that is gone has no worker to do that."""
+        clock = self._client.clock
+        while True:
+            await clock.sleep(until_tick(_ORPHAN_RETRY_S, clock.monotonic()))
+            try:
+                await self._release_orphans()
+            except OSError as error:
+                log.warning("cannot release the volumes and claims of pods that are gone", reason=str(error))
+
+    def _known_pod_uids(self) -> set[str]:
+        return {uid(pod) for pod in self._manager.pods()}
 
     def _live_pod_uids(self) -> set[str]:
         workers = self._manager.workers()

@@ -24,6 +24,7 @@ from control_plane.client.client import Client
 from control_plane.client.errors import ClientError
 from node.agent import node_object
 from node.agent.node_object import Health, Machine, Settings
+from node.agent.own_node import attached_volumes
 from node.agent.parts import Recorder
 from node.agent.pod_spec import version
 from node.agent.times import rfc3339_micro
@@ -47,7 +48,9 @@ class NodeStatus:
         health: Callable[[], Health],
         events: Recorder,
         update_interval_s: float,
+        on_mountable: Callable[[], None] = lambda: None,
     ) -> None:
+        """Set up the Node's upkeep. `on_mountable` is called when a volume joins `mountable_volumes`."""
         self._client = client
         self._settings = settings
         self._measure = measure
@@ -56,6 +59,9 @@ class NodeStatus:
         self._update_interval_s = update_interval_s
         self._changed = asyncio.Event()
         self._written_at_s = 0.0
+        self._on_mountable = on_mountable
+        # The volumes in use that the last status write has reported, and that no later request has left out.
+        self._reported_in_use: set[str] = set()
         self.node: Object = {}
         self.registered = asyncio.Event()
 
@@ -63,15 +69,29 @@ class NodeStatus:
         """Wake the loop that updates the Node's status, because the node's health may have changed."""
         self._changed.set()
 
+    def mountable_volumes(self) -> set[str]:
+        """Return the volumes that the Node lists both as attached and as in use.
+
+        The attach-detach controller may detach any other volume at any moment.
+        """
+        return self._reported_in_use & _in_use(self.node.get("status") or {}) & attached_volumes(self.node)
+
     def seen(self, node: Object) -> None:
         """Record a newer Node from the watch, and trigger a status update if it is no longer Ready or lacks
         the annotation with the agent's port."""
         if not self.node or version(node) <= version(self.node):
             return
-        was_ready, self.node = _is_ready(self.node), node
+        was_ready = _is_ready(self.node)
+        self._take(node, self._reported_in_use)
         rested = self._client.clock.monotonic() - self._written_at_s >= MIN_INTERVAL_S
         if rested and ((was_ready and not _is_ready(node)) or self._lacks_port()):
             self._changed.set()
+
+    def _take(self, node: Object, reported_in_use: set[str]) -> None:
+        before = self.mountable_volumes()
+        self.node, self._reported_in_use = node, reported_in_use
+        if self.mountable_volumes() - before:
+            self._on_mountable()
 
     async def register(self) -> None:
         """Register the node, retrying until that succeeds."""
@@ -149,13 +169,17 @@ class NodeStatus:
         old = self.node.get("status") or {}
         wanted = self._make_node(old)["status"]
         due = self._client.clock.monotonic() - self._written_at_s >= REPORT_INTERVAL_S
-        if not force and not due and not self._lacks_port() and not node_object.changed(old, wanted):
+        in_use = _in_use(wanted)
+        is_outdated = node_object.changed(old, wanted) or in_use != self._reported_in_use
+        if not force and not due and not self._lacks_port() and not is_outdated:
             return
+        self._reported_in_use &= in_use
+        before = self.node
         patch = {"status": {**wanted, **_with_removals(old, wanted)}}
         if self._lacks_port():
             patch["metadata"] = {"annotations": self._settings.port_annotation}
         try:
-            self.node = await self._client.patch(
+            written = await self._client.patch(
                 gvr.NODES, self._settings.name, patch, patch_type="strategic", subresource="status"
             )
         except StatusError as error:
@@ -163,6 +187,9 @@ class NodeStatus:
                 raise
             log.warning("the node's object was deleted; it comes back when the agent restarts")
             return
+        # The watch may have delivered a later Node while the answer was on its way.
+        is_overtaken = self.node is not before and version(self.node) > version(written)
+        self._take(self.node if is_overtaken else written, in_use)
         self._written_at_s = self._client.clock.monotonic()
         self._record_readiness_event(old, wanted)
         self._record_pressure_events(old, wanted)
@@ -258,6 +285,10 @@ def _is_written(node: Object, wanted: Object) -> bool:
     """Return whether the Node that the API server returned has the `wanted` status, apart from heartbeat
     times."""
     return not node_object.changed(node.get("status") or {}, wanted["status"])
+
+
+def _in_use(status: Object) -> set[str]:
+    return set(status.get("volumesInUse") or ())
 
 
 def _is_ready(node: Object) -> bool:

@@ -19,6 +19,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from certs.files import PUBLIC_MODE, write_atomic
 from control_plane.api.meta import Object
 from control_plane.client import gvr
 from node.agent import times
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
 
 DIRECTORY = "kubernetes.io~csi"
 RECORD, MOUNT, STAGED = "vol_data.json", "mount", "globalmount"
+_RECORD_KEYS = ("specVolID", "driverName", "volumeHandle", "volumeLifecycleMode")
 DEFAULT_TOKEN_S = 3600
 # The interval for a driver with `requiresRepublish`, whose volumes have content that expires.
 REPUBLISH_S = 60.0
@@ -75,8 +77,15 @@ class CsiVolume:
         return await publish(request, _inline_source(request))
 
     async def tear_down(self, directory: Path, services: Services) -> None:
-        """Tear down a CSI volume, inline or of a claim."""
-        record = _read(directory / RECORD)
+        """Tear down a CSI volume, inline or of a claim.
+
+        The record is removed last. So a failure is tried again, and the node reports the volume in use until then.
+        """
+        record = read_record(directory / RECORD)
+        if record is None:
+            # The driver was never called, or a power loss has damaged the record and ended the mount too.
+            _remove_with_record(directory)
+            return
         assert services.storage is not None
         assert services.places is not None
         driver = services.storage.get(record["driverName"])
@@ -85,17 +94,14 @@ class CsiVolume:
             await services.let_go(directory / MOUNT)
             await driver.unmount("NodeUnpublishVolume", handle, "target_path", directory / MOUNT)
             _remove(directory / MOUNT)
-            (directory / RECORD).unlink()
-            _remove(directory)
             staged = staging_path(services.places.staging, driver.name, handle)
-            others = [
-                each for each in records(services.places.pods) if _is_record_of(each, driver.name, handle)
-            ]
-            if staged.exists() and not others:
+            users = sum(_is_record_of(each, driver.name, handle) for each in records(services.places.pods))
+            if staged.exists() and users == 1:
                 await services.let_go(staged)
                 await driver.unmount("NodeUnstageVolume", handle, "staging_target_path", staged)
                 _remove(staged)
                 _remove(staged.parent)
+            _remove_with_record(directory)
         services.volumes_changed()
 
 
@@ -143,6 +149,8 @@ async def publish(request: Request, source: Source) -> Volume:
     described = await services.find(gvr.CSI_DRIVERS, source.driver, "") or {"spec": {}}
     _check_mode(described, source)
     place = services.places.pods / uid(request.pod) / "volumes" / DIRECTORY / segment(source.name)
+    if (earlier := read_record(place / RECORD)) and not _is_record_of(earlier, source.driver, source.handle):
+        await _release_replaced(place, services)
     async with driver.lock(source.handle):
         _write(place, source, services.node().name)
         services.volumes_changed()
@@ -171,6 +179,16 @@ async def publish(request: Request, source: Source) -> Volume:
         await asyncio.to_thread(ownership.apply_by_policy, request.pod, place / MOUNT)
     again_s = services.now_s() + REPUBLISH_S if described["spec"].get("requiresRepublish") else None
     return Volume(place / MOUNT, source.read_only, is_block=source.is_block, renew_at_s=again_s)
+
+
+async def _release_replaced(place: Path, services: Services) -> None:
+    """Tear down the disk of an earlier PersistentVolume of this name, whose record would be overwritten."""
+    if (place / MOUNT).exists():
+        raise MountError(
+            f'MountVolume.SetUp failed for volume "{place.name}" : the pod has mounted another volume of this '
+            "name; delete the pod to use the new one"
+        )
+    await PLUGIN.tear_down(place, services)
 
 
 async def _stage_volume(
@@ -292,7 +310,7 @@ def staging_path(root: Path, driver: str, handle: str) -> Path:
 
 
 def records(pods: Path) -> Iterable[Object]:
-    return map(_read, record_files(pods))
+    return filter(None, map(read_record, record_files(pods)))
 
 
 def record_files(pods: Path) -> Iterable[Path]:
@@ -309,12 +327,16 @@ def _is_record_of(record: Object, driver: str, handle: str) -> bool:
     return (record["driverName"], record["volumeHandle"]) == (driver, handle)
 
 
-def _read(path: Path) -> Object:
+def read_record(path: Path) -> Object | None:
+    """Return the record of a published volume, or None if it is missing or damaged. Raises VolumeError."""
     try:
-        found: Object = json.loads(path.read_bytes())
-    except (OSError, ValueError) as error:
+        found = json.loads(path.read_bytes())
+    except (FileNotFoundError, NotADirectoryError, ValueError):
+        return None
+    except OSError as error:
         raise VolumeError(f"failed to load volume data file [{path}]: {error}") from error
-    return found
+    is_whole = isinstance(found, dict) and all(isinstance(found.get(key), str) for key in _RECORD_KEYS)
+    return found if is_whole else None
 
 
 def _write(place: Path, source: Source, node: str) -> None:
@@ -326,9 +348,16 @@ def _write(place: Path, source: Source, node: str) -> None:
         "nodeName": node,
         "volumeLifecycleMode": "Ephemeral" if source.is_inline else "Persistent",
     }
-    draft = place / f".{RECORD}"
-    draft.write_text(json.dumps(record))
-    draft.replace(place / RECORD)
+    if read_record(place / RECORD) != record:
+        write_atomic(place / RECORD, json.dumps(record).encode(), PUBLIC_MODE)
+
+
+def _remove_with_record(directory: Path) -> None:
+    """Remove a volume's directory, with its record and the drafts of that record that a crash has left."""
+    _remove(directory / MOUNT)
+    for each in (*directory.glob(f".{RECORD}*"), directory / RECORD):
+        each.unlink(missing_ok=True)
+    _remove(directory)
 
 
 def _remove(directory: Path) -> None:

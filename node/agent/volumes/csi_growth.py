@@ -8,7 +8,6 @@ remembered.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable
 
 from component_base.program import logs
@@ -47,7 +46,8 @@ class Growth:
         places = self._services.places
         for path in csi.record_files(places.pods) if places else ():
             try:
-                await self._expand_if_pending(json.loads(path.read_bytes()), path.parts[-5])
+                if record := csi.read_record(path):
+                    await self._expand_if_pending(record, path.parts[-5])
             except (VolumeError, StatusError, ClientError, OSError, ValueError) as error:
                 log.warning("cannot check a volume for expansion", record=str(path), reason=str(error))
 
@@ -62,6 +62,11 @@ class Growth:
         reference = ((volume or {}).get("spec") or {}).get("claimRef") or {}
         claim = await self._services.claim(reference.get("namespace", ""), reference.get("name", ""))
         if volume is None or claim is None:
+            return
+        # Either may have been deleted and created again under its name.
+        if volume["spec"].get("csi", {}).get("volumeHandle") != record["volumeHandle"]:
+            return
+        if reference.get("uid") != claim["metadata"].get("uid"):
             return
         wanted = volume["spec"].get("capacity", {}).get("storage", "0")
         has = (claim.get("status") or {}).get("capacity", {}).get("storage")
@@ -97,7 +102,7 @@ class Growth:
         await self._client.patch(
             gvr.PERSISTENT_VOLUME_CLAIMS,
             meta["name"],
-            {"status": patch},
+            {"metadata": {"uid": meta.get("uid")}, "status": patch},
             meta["namespace"],
             "merge",
             "status",

@@ -56,7 +56,7 @@ class Services:
     now_s: Callable[[], float] = float
     places: Places | None = None  # what the node has in place of a kubelet's directories
     storage: StorageDrivers | None = None
-    attached: Callable[[], set[str]] = set  # volumes that their drivers have attached to this node
+    attached: Callable[[], set[str]] = set  # the volumes that the Node lists as attached and as in use
     volumes_changed: Callable[[], None] = lambda: None  # called when the CSI volumes in use change
     let_go: Callable[[Path], Awaitable[None]] = kept_by_nobody  # called before the mount at a path is removed
     netns_path: Callable[[], str | None] = lambda: None  # the node's namespace; None: the machine's

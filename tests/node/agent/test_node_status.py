@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -11,6 +12,7 @@ import pytest
 from control_plane.api import meta
 from control_plane.api.meta import Object
 from control_plane.client import gvr
+from control_plane.client.errors import ConnectionFailed
 from node.agent.node_object import Disk, Health, Machine, Settings
 from node.agent.node_status import NodeStatus
 from tests.control_plane.fakeapi import FakeApi
@@ -27,10 +29,16 @@ class Reported:
     def __init__(self) -> None:
         self.clock, self.api, self.events = VirtualClock(), FakeApi(), FakeEvents()
         self.client = self.api.client("kubelet", self.clock)
-        self.health = Health()
+        self.health, self.machine, self.wakings = Health(), MACHINE, []
         settings = Settings("node-1", "172.30.0.11", "10.244.1.0/24", second_ip="fd00:172:30::11")
         self.status = NodeStatus(
-            self.client, settings, lambda: MACHINE, lambda: self.health, self.events, PERIOD_S
+            self.client,
+            settings,
+            lambda: self.machine,
+            lambda: self.health,
+            self.events,
+            PERIOD_S,
+            lambda: self.wakings.append(self.status.mountable_volumes()),
         )
 
     @property
@@ -145,3 +153,34 @@ async def test_each_change_of_pressure_is_an_event(reported: Reported) -> None:
         reported.health = Health(pressure=frozenset(pressure))
         await reported.clock.advance(PERIOD_S)
     assert reported.events.reasons()[-2:] == ["NodeHasInsufficientMemory", "NodeHasSufficientMemory"]
+
+
+async def use_volumes(reported: Reported, *names: str) -> None:
+    reported.machine = replace(MACHINE, volumes_in_use=list(names))
+    reported.status.changed()
+    await reported.clock.advance(0.001)
+
+
+async def test_a_volume_may_be_mounted_once_the_node_lists_it_as_attached_and_in_use(
+    reported: Reported,
+) -> None:
+    await reported.others_say(volumesAttached=[{"name": "early", "devicePath": ""}])
+    assert reported.status.mountable_volumes() == set()
+    await use_volumes(reported, "early", "late")
+    await reported.others_say(
+        volumesAttached=[{"name": each, "devicePath": ""} for each in ("early", "late")]
+    )
+    assert reported.wakings == [{"early"}, {"early", "late"}]
+
+
+async def test_a_volume_is_reported_again_after_a_write_that_may_have_released_it(reported: Reported) -> None:
+    await reported.others_say(volumesAttached=[{"name": "disk", "devicePath": ""}])
+    await use_volumes(reported, "disk")
+    reported.api.fail_next(lambda method, _: method == "PATCH", lambda: ConnectionFailed("reset"))
+    await use_volumes(reported)
+    assert reported.status.mountable_volumes() == set()
+    writes = reported.writes()
+    await use_volumes(reported, "disk")
+    await reported.clock.advance(1)
+    assert reported.writes() == writes + 1
+    assert reported.status.mountable_volumes() == {"disk"}

@@ -12,6 +12,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from component_base.program import durability
 from control_plane.api.errors import StatusError
 from control_plane.client import gvr
 from node.agent.errors import AgentError, VolumeError
@@ -67,8 +68,10 @@ class Storage:
         self.calls[method] = call
         self.mounted.add(place)
 
-    async def unmount(self, _method: str, _handle: str, _field: str, place: Path) -> None:
-        self.mounted.remove(place)
+    async def unmount(self, method: str, _handle: str, _field: str, place: Path) -> None:
+        if method == self.failing:
+            raise VolumeError("no")
+        self.mounted.discard(place)
 
     async def publish(self, pod: str = "web", spec: Any = None, **source: Any) -> Any:
         volume = {
@@ -199,6 +202,65 @@ async def test_a_volume_stays_staged_until_its_last_pod_has_gone(tmp_path: Path)
     assert "cannot remove" in await awaited(
         VolumeError, csi.PLUGIN.tear_down(volumes[0].path.parent, driver.services)
     )
+
+
+@pytest.mark.parametrize("failing", ["NodeUnpublishVolume", "NodeUnstageVolume"])
+async def test_a_volume_is_in_use_until_its_teardown_has_succeeded(tmp_path: Path, failing: str) -> None:
+    driver = Storage(tmp_path, STAGE_UNSTAGE)
+    directory = (await driver.publish()).path.parent
+    driver.failing = failing
+    assert await awaited(VolumeError, csi.PLUGIN.tear_down(directory, driver.services)) == "no"
+    assert csi.in_use(driver.places.pods) == ["kubernetes.io/csi/d^h"]
+    driver.failing = ""
+    await csi.PLUGIN.tear_down(directory, driver.services)
+    assert not driver.mounted
+    assert not csi.in_use(driver.places.pods)
+
+
+@pytest.mark.parametrize(
+    ("name", "content"),
+    [
+        (csi.RECORD, b""),
+        (csi.RECORD, b"\0\xff"),
+        (csi.RECORD, b"[]"),
+        (csi.RECORD, b"{}"),
+        (f".{csi.RECORD}.7", b"{"),
+    ],
+)
+async def test_a_damaged_record_blocks_no_other_volume_and_no_deletion(
+    tmp_path: Path, name: str, content: bytes
+) -> None:
+    driver = Storage(tmp_path, STAGE_UNSTAGE)
+    directory = driver.places.pods / "gone" / "volumes" / csi.DIRECTORY / "pv"
+    (directory / csi.MOUNT).mkdir(parents=True)
+    (directory / name).write_bytes(content)
+    await driver.publish()
+    assert csi.in_use(driver.places.pods) == ["kubernetes.io/csi/d^h"]
+    data = directory / csi.MOUNT / "data"
+    data.write_text("kept")
+    assert "cannot remove" in await awaited(VolumeError, csi.PLUGIN.tear_down(directory, driver.services))
+    data.unlink()
+    await csi.PLUGIN.tear_down(directory, driver.services)
+    assert not directory.exists()
+
+
+async def test_a_record_reaches_the_disk_before_the_driver_mounts(tmp_path: Path) -> None:
+    before = durability.flushes()
+    await Storage(tmp_path).publish()
+    assert durability.flushes() > before
+
+
+async def test_the_disk_of_a_replaced_volume_is_released_before_its_record_is_overwritten(
+    tmp_path: Path,
+) -> None:
+    driver = Storage(tmp_path, STAGE_UNSTAGE)
+    mount = (await driver.publish(volumeHandle="old")).path
+    mount.mkdir()
+    assert "has mounted another volume of this name" in await awaited(VolumeError, driver.publish())
+    assert csi.in_use(driver.places.pods) == ["kubernetes.io/csi/d^old"]
+    mount.rmdir()
+    await driver.publish()
+    assert driver.mounted == {mount, csi.staging_path(driver.places.staging, "d", "h")}
 
 
 @pytest.mark.parametrize(("code", "times", "is_written"), [(409, 4, True), (409, 5, False), (403, 1, False)])

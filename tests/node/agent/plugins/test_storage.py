@@ -12,6 +12,7 @@ import pytest
 
 from control_plane.api.meta import Object
 from control_plane.client import gvr
+from node.agent import agent
 from node.agent.plugins.places import Places
 from node.agent.volumes import csi, pod_files
 from node.runtime.interface import Device
@@ -168,6 +169,26 @@ async def test_a_volume_of_a_pod_that_went_meanwhile(node: Node, driver: Storage
     node.runtime.sandboxes.clear()
     node.runtime.containers.clear()
     await node.start()
+    await eventually(lambda: driver.of("NodeUnstageVolume"))
+
+
+async def test_the_volume_of_an_orphan_is_released_after_a_failure(
+    node: Node, driver: StorageDriver, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node.api.create(gvr.CSI_DRIVERS, described())
+    await driver.registrar.statuses.get()
+    node.api.create(gvr.PODS, wanted("web", **claimed(node)))
+    await eventually(lambda: node.phase("web") == "Running")
+    await node.stop()
+    node.api.delete(gvr.PODS, "web", "default")
+    node.runtime.sandboxes.clear()
+    node.runtime.containers.clear()
+    driver.refuses = "NodeUnstageVolume"
+    monkeypatch.setattr(agent, "_ORPHAN_RETRY_S", 0.05)
+    await node.start()
+    await driver.registrar.statuses.get()
+    await eventually(lambda: len(driver.of("NodeUnpublishVolume")) > 3)
+    driver.refuses = ""
     await eventually(lambda: driver.of("NodeUnstageVolume"))
 
 
