@@ -83,8 +83,13 @@ class Greeter:
 
     @property
     def applied(self) -> int:
-        """Return the index of the last applied entry."""
-        return self._applied()
+        """Return the index up to which the membership includes all changes. A joiner's is ahead of its log."""
+        return max(self._applied(), self.joined_at)
+
+    @property
+    def joined_at(self) -> int:
+        """Return the index as of which this member was given the members when it joined, or else 0."""
+        return self._identity.since if self._identity.joined else 0
 
     @property
     def awaited(self) -> list[str]:
@@ -122,7 +127,7 @@ class Greeter:
         peer, data_id, founded = hello["member_id"], hello["data_id"], hello["founded"]
         member = self._membership.members.get(peer)
         if member is None:
-            return Verdict.REMOVED if self.applied >= hello["since"] else Verdict.LATER
+            return Verdict.REMOVED if self._applied() >= hello["since"] else Verdict.LATER
         known = member.data_id or self._identity.met.get(peer, 0)
         if data_id == known:
             return Verdict.KNOWN

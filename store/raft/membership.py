@@ -121,6 +121,21 @@ class Membership:
     def apply(self, change: Change) -> Membership:
         """Return the membership after a change. An invalid one raises MembershipError on every member alike."""
         self.check(change)
+        return self._changed(change)
+
+    def replay(self, change: Change) -> Membership:
+        """Return the membership after a logged change that may be older than this membership.
+
+        The leader checked the change against the members of its time, so later members must not make it fail. Once
+        all later changes are replayed too, every field has the value of the last change that set it.
+        """
+        if change.operation is Operation.REFUSE:
+            return self
+        is_known = change.member.id in self.members
+        is_possible = not is_known if change.operation is Operation.ADD else is_known
+        return self._changed(change) if is_possible else self
+
+    def _changed(self, change: Change) -> Membership:
         operation, member = change.operation, change.member
         members = dict(self.members)
         if operation is Operation.ADD:

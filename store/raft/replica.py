@@ -361,7 +361,17 @@ class Replica:
 
     @property
     def snapshot_due(self) -> bool:
-        return self.compaction.due(self.core.applied) and not self._applier.is_midway
+        return self.compaction.due(self.core.applied) and self.can_snapshot
+
+    @property
+    def can_snapshot(self) -> bool:
+        """Tell whether the state machine and the membership are both those of the last applied entry."""
+        return not (self._applier.is_midway or self._members_are_ahead)
+
+    @property
+    def _members_are_ahead(self) -> bool:
+        """Tell whether this member has joined with the members of an entry that it has not applied yet."""
+        return self.core.applied < self.greeter.joined_at
 
     def snapshot_meta(self) -> SnapshotMeta:
         """Begin a snapshot of the state machine as it is now, and return its index, term and membership."""
@@ -478,7 +488,8 @@ class Replica:
     def _change_members(self, change: Change) -> None:
         """Apply a change of members. Raises MembershipError, on every member alike."""
         name = change.member.name or self._events.name(change.member.id)
-        self._adopt(self.membership.apply(change))
+        apply = self.membership.replay if self._members_are_ahead else self.membership.apply
+        self._adopt(apply(change))
         _log.info("members changed", operation=change.operation.value, member=name)
 
     def _adopt(self, membership: Membership) -> None:

@@ -1,0 +1,58 @@
+"""A joiner begins with the members of a late entry, and then applies the log from its beginning."""
+
+from dataclasses import replace
+
+from store.raft import Join, Limits
+from store.raft.membership import Change, Operation
+from tests.store.raft.scripted import change
+from tests.store.raft.simulated import SimulatedCluster, ident, url
+
+
+def at(operation, name, host):
+    member = change(operation, name, is_learner=True).member
+    return Change(operation, replace(member, peer_urls=tuple(url(host))))
+
+
+def join_after(*changes, **settings):
+    """Make these changes, and start J with the members that result from them."""
+    cluster = SimulatedCluster("AB", limits=Limits(append_bytes=1, inbox_messages=1))
+    leader = cluster.elect("A")
+    history = {}
+    for each in (*changes, change(Operation.ADD, "J", is_learner=True)):
+        outcome = leader.change(each)
+        cluster.run(2, until=lambda outcome=outcome: outcome.done)
+        assert outcome.succeeded, outcome.error
+        history[leader.core.applied] = leader.replica.membership
+    join = Join(leader.storage.cluster_id, leader.replica.membership.sorted(), leader.core.applied)
+    members = {name: url(name) for name in "ABJ"}
+    return cluster, cluster.boot("J", initial_members=members, join=join, **settings), history
+
+
+def test_it_ends_with_the_same_members_although_urls_were_used_again():
+    cluster, joiner, _ = join_after(
+        at(Operation.ADD, "X", "first"),
+        at(Operation.UPDATE, "X", "second"),
+        at(Operation.ADD, "Y", "last-of-x"),
+        at(Operation.UPDATE, "Y", "last-of-z"),
+        at(Operation.UPDATE, "X", "last-of-x"),
+        change(Operation.REMOVE, "Y"),
+        at(Operation.ADD, "Z", "last-of-z"),
+    )
+    cluster.run(2)
+    assert joiner.replica.membership == cluster.leader.replica.membership
+    assert joiner.replica.membership.members[ident("X")].peer_urls == tuple(url("last-of-x"))
+
+
+def test_it_takes_no_snapshot_before_its_log_has_reached_its_members():
+    changes = at(Operation.ADD, "X", "x"), change(Operation.REMOVE, "X")
+    cluster, joiner, history = join_after(*changes, snapshot_count=1)
+    taken, write = [], joiner.storage.snapshots.write
+    joiner.storage.snapshots.write = lambda meta: taken.append(meta) or write(meta)
+    cluster.run(2)
+    assert taken[0].index >= max(history)
+    assert all(each.membership == history.get(each.index, each.membership) for each in taken)
+
+
+def test_it_tells_the_next_joiner_the_index_of_its_members_and_not_that_of_its_log():
+    _, joiner, history = join_after()
+    assert joiner.core.applied < joiner.replica.greeter.applied == max(history)
