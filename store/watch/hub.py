@@ -292,11 +292,11 @@ class WatchHub:
         self._gathered, self._late = None, {}
         for stream in self._streams:
             for watcher in stream.watchers.values():
+                watcher.backlog = None  # it refers to the old store, which is being freed
                 if watcher.synced:
-                    watcher.next_revision = max(watcher.next_revision, seen + 1)
-                    self._remove_synced(watcher)
-                    stream.unsynced[watcher] = None
-            self.sync(stream)
+                    self._fall_behind(watcher, max(watcher.next_revision, seen + 1))
+            if self.sync(stream):
+                stream.wake()  # the turn may have queued no response that would wake it
 
     # -- progress --
 

@@ -162,3 +162,15 @@ def test_a_range_is_a_candidate_once_and_only_for_keys_near_it():
         specs[:2],
         specs[2:],
     ]
+
+
+def test_a_new_store_wakes_a_stream_whose_first_turn_of_history_has_nothing_for_it(bench, monkeypatch):
+    monkeypatch.setattr(hub_module, "SYNC_CHANGES", 1)
+    monkeypatch.setattr(hub_module, "SYNC_TURN_CHANGES", 1)
+    (stream := watch(bench, Spec(b"a", b"b"))).take()
+    store, woken = finished(loading(MvccView(bench.store).chunks(), LeaseTable())), bench.woken
+    for key in (b"x", b"y", b"a"):
+        store.put(PutRequest(key))
+    bench.hub.reset(store)
+    assert bench.woken > woken
+    assert told(bench.drain(stream)) == ["+a@5"]
