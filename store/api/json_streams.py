@@ -47,6 +47,7 @@ class Messages:
         self._ended = False
         self._failure: RequestError | None = None
         self.wake = asyncio.Event()
+        stream.on_lost_callback = self.wake.set
         stream.attach(self._feed, self._end)
 
     @property
@@ -112,8 +113,10 @@ class JsonStreams:
         def take() -> int | None:
             return None if (text := incoming.pop()) is None else decode(m.LeaseIdRequest, text).id
 
-        service, wants_leader = self._for_caller(request), _wants_leader(request)
-        answers = renewals(service, take, lambda: incoming.ended, incoming.wake, wants_leader)
+        def has_ended() -> bool:
+            return incoming.ended or stream.lost.is_set()
+
+        answers = renewals(self._for_caller(request), take, has_ended, incoming.wake, _wants_leader(request))
         try:
             async with aclosing(answers):
                 async for results in answers:
@@ -160,7 +163,6 @@ class JsonWatch(WatchSession):
         self._stream = stream
 
     async def run(self) -> None:
-        self._stream.on_lost_callback = self._incoming.wake.set
         try:
             await self.serve()
         except RequestError as error:

@@ -1,8 +1,8 @@
 """A watch stream, whatever the transport: many watches on one call, created, cancelled and answered while it lasts.
 
-A single task turns between its two sources, the client's messages and the hub's outbox. A response is
-encoded when the client can take it: while it cannot, the hub keeps the outbox, and then the watchers fall
-behind and catch up from history.
+One task serves the client's requests and another writes the hub's outbox, so a request takes effect even while a
+write waits for a slow client. A response is encoded when the client can take it: while it cannot, the hub keeps the
+outbox, and then the watchers fall behind and catch up from history.
 """
 
 from __future__ import annotations
@@ -10,11 +10,13 @@ from __future__ import annotations
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable
+from itertools import islice
 
 from store.api import leader_check
 from store.api import messages as m
 from store.api.service import StoreService
 from store.mvcc import slices
+from store.mvcc.errors import RequestError
 from store.mvcc.messages import Event
 from store.mvcc.slices import Steps
 from store.watch.stream import Batch, Spec, WatchResponse, WatchStream
@@ -23,6 +25,7 @@ MAX_WATCH_STREAMS = 10_000  # at one member, through both transports; more are r
 LEADER_CHECK_S, LEADERLESS_S = leader_check.LEADER_CHECK_S, leader_check.LEADERLESS_S
 FRAGMENT_BYTES = 3 * 512 * 1024  # a watcher that takes fragments gets longer responses in pieces, as in etcd
 WRITE_BYTES = 256 * 1024  # responses are joined to writes of about this size
+_REQUESTS_AT_ONCE = 500
 
 
 class WatchSession(ABC):
@@ -33,14 +36,16 @@ class WatchSession(ABC):
         self._service = service
         self._wake = wake
         self._hub = service.machine.hub
-        self._watch: WatchStream = self._hub.open_stream(wake.set)
+        self._has_output = asyncio.Event()
+        self._watch: WatchStream = self._hub.open_stream(self._has_output.set)
+        self._is_closing = False
         self._wants_leader = wants_leader
 
     # -- the transport's part --
 
     @abstractmethod
     def ended(self) -> bool:
-        """Tell whether the client will send nothing more, or has gone."""
+        """Tell whether the client has gone. One that has only closed its sending side still gets its events."""
 
     @abstractmethod
     def take(self) -> m.WatchRequest | None:
@@ -62,25 +67,41 @@ class WatchSession(ABC):
     # -- the loop --
 
     async def serve(self) -> None:
+        """Serve the stream until its client has gone. Raises RequestError, or what `write` raises."""
+        writer = asyncio.create_task(self._write_responses())
+        writer.add_done_callback(lambda _: self._wake.set())
         try:
-            with leader_check.checking_leader(self._service, self._wake, self._wants_leader) as check_leader:
-                while not self.ended():
-                    check_leader()
-                    self._wake.clear()
-                    while (message := self.take()) is not None:
-                        self._on_message(message)
-                    await self._drain()
-                    if not self.ended():
-                        await self._wake.wait()
+            await self._serve_requests(writer)
+        except RequestError:
+            self._is_closing = True
+            self._has_output.set()
+            await writer  # the error must not interrupt a response
+            raise
         finally:
             self._hub.close_stream(self._watch)
+            writer.cancel()
+            await asyncio.gather(writer, return_exceptions=True)
 
-    async def _drain(self) -> None:
-        """Write the queued watch responses to the client, and let its unsynced watchers catch up, until nothing is
-        left to send.
-        """
-        more = True
-        while more:
+    async def _serve_requests(self, writer: asyncio.Task[None]) -> None:
+        with leader_check.checking_leader(self._service, self._wake, self._wants_leader) as check_leader:
+            while not self.ended():
+                if writer.done():
+                    writer.result()  # raises what has ended it
+                check_leader()
+                self._wake.clear()
+                room = _REQUESTS_AT_ONCE if self._watch.takes_requests else 0
+                if messages := list(islice(iter(self.take, None), room)):
+                    for message in messages:
+                        self._on_message(message)
+                else:
+                    await self._wake.wait()
+
+    async def _write_responses(self) -> None:
+        """Write the queued watch responses to the client, and let its unsynced watchers catch up."""
+        while not self._is_closing:
+            self._has_output.clear()
+            if not self._watch.takes_requests:
+                self._wake.set()  # emptying the outbox makes room for them
             pieces: list[bytes] = []
             size = 0
             for response in self._watch.take():
@@ -98,9 +119,10 @@ class WatchSession(ABC):
                         await asyncio.sleep(0)
             if pieces:
                 await self.write(b"".join(pieces))
-            more = self._hub.sync(self._watch) or not self._watch.is_idle
-            if more:
+            if self._hub.sync(self._watch) or not self._watch.is_idle:
                 await asyncio.sleep(0)
+            else:
+                await self._has_output.wait()
 
     def _grouping(
         self,

@@ -18,6 +18,7 @@ from store.mvcc.query import in_range
 MAX_OUTBOX_EVENTS = 4096  # per stream; beyond this, watchers become unsynced
 MAX_OUTBOX_BYTES = 8 * 1024 * 1024
 EVENT_OVERHEAD_BYTES = 128
+_MAX_OUTBOX_RESPONSES = 2 * MAX_OUTBOX_EVENTS  # beyond this, the client's requests wait
 
 
 class Spec(msgspec.Struct, frozen=True):
@@ -126,6 +127,11 @@ class WatchStream:
     @property
     def has_room(self) -> bool:
         return self._events < MAX_OUTBOX_EVENTS and self._size_bytes < MAX_OUTBOX_BYTES
+
+    @property
+    def takes_requests(self) -> bool:
+        """Tell whether the outbox has room for answers to requests. Events alone never use up that room."""
+        return len(self._outbox) < _MAX_OUTBOX_RESPONSES
 
     def put(self, response: WatchResponse) -> None:
         self._outbox.append(response)

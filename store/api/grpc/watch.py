@@ -23,7 +23,7 @@ class GrpcWatch(WatchSession):
     def ended(self) -> bool:
         if self._call.reset:
             raise CallReset
-        return self._call.ended
+        return False
 
     def take(self) -> m.WatchRequest | None:
         message = self._call.take()
@@ -51,7 +51,6 @@ async def watch(service: StoreService, call: Call) -> None:
         raise TooManyRequests
     call.start()
     await GrpcWatch(service, call).serve()
-    call.finish()
 
 
 def watch_messages(header: bytes, response: WatchResponse) -> list[bytes]:

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from typing import Any
 
+from store.api.leases import LeaseKeeper
+from store.api.machine import StoreMachine
+from store.api.service import StoreService
 from store.raft.codec import LATEST_VERSION
 from store.raft.interface import Member, NotLeader, RaftError, RaftStatus, Role, StateMachine
 
@@ -62,3 +66,12 @@ class InstantEngine:
         self.members = tuple(member for member in self.members if member.id != member_id)
 
     async def update_member(self, member: Member) -> None: ...
+
+
+def instant_service() -> StoreService:
+    """Return a service over an `InstantEngine`, which has the time of the event loop."""
+    leases = LeaseKeeper(lambda: 0.0)
+    machine = StoreMachine(leases)
+    return StoreService(
+        InstantEngine(machine), machine, leases, now=lambda: asyncio.get_running_loop().time()
+    )

@@ -81,8 +81,13 @@ async def test_many_watches_on_one_stream(peer) -> None:
     assert (cancelled.watch_id, cancelled.created, cancelled.canceled) == (1, False, True)
     progress = await answer_to(progress_request={})
     assert (progress.watch_id, progress.header.revision) == (-1, 3)
-    peer.send(stream, b"", end=True)
-    assert await peer.read(stream) is None
+
+
+async def test_a_watch_goes_on_after_its_client_has_closed_the_sending_side(peer) -> None:
+    stream = peer.open("Watch", framed(pb.WatchRequest(create_request={"key": b"a"})), end=True)
+    assert pb.WatchResponse.FromString(await peer.read(stream)).created
+    await peer.call("Put", key=b"a")
+    assert [each.kv.key for each in pb.WatchResponse.FromString(await peer.read(stream)).events] == [b"a"]
 
 
 async def test_a_lease_lives_as_long_as_it_is_renewed(peer) -> None:
