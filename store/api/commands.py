@@ -13,9 +13,13 @@ from typing import Any, Literal
 import msgspec
 
 from store.auth import messages as auth
+from store.lease.table import Stamp
 from store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, Request, TxnRequest
 
 AlarmType = Literal["NONE", "NOSPACE", "CORRUPT"]
+
+CONDITIONS_VERSION = 4
+"""From this version of the members' protocol on, a member's own commands have conditions."""
 
 
 class LeaseGrant(Request):
@@ -32,13 +36,15 @@ class LeaseRenew(Request):
 
 
 class LeaseExpire(Request):
-    """A command that revokes a lease unless it has been renewed since."""
+    """The expiry before `CONDITIONS_VERSION`. It cannot tell a lease from a later one with the same ID."""
 
     id: int
     renewals: int
 
 
 class LeaseCheckpoint(Request):
+    """The checkpoint of earlier releases, which has no condition. Members apply it, but no longer propose it."""
+
     remaining: list[tuple[int, int]]
 
 
@@ -66,6 +72,33 @@ class ExpireSessions(Request):
     """A command that ends the sessions that have not been used since their table's clock showed `since`."""
 
     since: int
+
+
+class EnableConditions(Request):
+    """A command that switches the cluster to `CONDITIONS_VERSION`, which the three commands below need.
+
+    Unlike `SetVersion`, it needs no user, and an older member stops at it even where it would refuse that one.
+    """
+
+
+class ExpireIfUnchanged(Request):
+    """A command that revokes a lease if it still has this stamp."""
+
+    id: int
+    stamp: Stamp
+
+
+class CheckpointIfUnchanged(Request):
+    """A command that records the remaining seconds of each lease that still has its stamp."""
+
+    remaining: list[tuple[int, Stamp, int]]
+
+
+class NoSpaceUnlessCompacted(Request):
+    """A command that raises a member's NOSPACE alarm, unless a compaction has freed space since it was proposed."""
+
+    member_id: int
+    compact_revision: int
 
 
 # A write's name is its session, its sequence number, and the number below which all results are acknowledged.
@@ -97,6 +130,10 @@ Command = (
     | OpenSession
     | ExpireSessions
     | Named
+    | EnableConditions
+    | ExpireIfUnchanged
+    | CheckpointIfUnchanged
+    | NoSpaceUnlessCompacted
     | auth.AuthCommand
     | auth.As
 )
@@ -130,6 +167,10 @@ KINDS: dict[int, type[Command]] = {
     26: OpenSession,
     27: ExpireSessions,
     28: Named,
+    29: EnableConditions,
+    30: ExpireIfUnchanged,
+    31: CheckpointIfUnchanged,
+    32: NoSpaceUnlessCompacted,
 }
 
 _VIEW_BYTES = 4096  # a view of a shorter command costs more than a copy

@@ -1,6 +1,9 @@
 """Tracks the deadlines of leases on this member, and on the leader proposes to revoke those that have expired.
 
 It observes the state machine. Every member keeps deadlines; only the leader acts on them.
+
+Its commands name the stamp of each lease (see `store.lease.table`), which members of earlier releases cannot read.
+While the cluster may have such a member, the leader proposes their kind of expiry, and no checkpoints.
 """
 
 from __future__ import annotations
@@ -19,6 +22,7 @@ from store.raft.interface import Engine, RaftError
 EXPIRY_INTERVAL_S = 0.5  # as in etcd
 QUIET_INTERVAL_S = 2.0  # while no lease is about to end
 MAX_EXPIRIES_IN_FLIGHT = 16
+_LEASES_PER_CHECKPOINT = 10_000  # keeps a command far below the limit of a request
 RECONNECT_S = 3.0  # the time for a leader's death to be noticed, and for clients to find the next
 
 log = logs.get("lease")
@@ -65,31 +69,49 @@ class LeaseKeeper:
                 self._led_at = self._now()
             if not self._leading:
                 continue
-            await self._expire(engine, table())
+            if table() and can_enable_conditions(engine, table()):
+                await _propose(engine, c.EnableConditions())
+            await self._expire(engine, table(), with_stamps=table().has_agreed_stamps)
             if self._now() >= checkpoint_at:
                 checkpoint_at = self._now() + CHECKPOINT_INTERVAL_S
-                await self._checkpoint(engine, table())
+                if table().has_agreed_stamps:
+                    await self._checkpoint(engine, table())
 
     def _is_due_soon(self) -> bool:
         deadline = self._clock.next_deadline()
         return deadline is not None and deadline <= self._now() + QUIET_INTERVAL_S
 
-    def due(self, table: LeaseTable) -> list[c.LeaseExpire]:
+    def due(self, table: LeaseTable) -> list[c.Command]:
         """Return the commands that expire the leases whose time is up, or none if this member does not lead."""
+        return self._expiries(table, table.has_agreed_stamps)
+
+    def _expiries(self, table: LeaseTable, with_stamps: bool) -> list[c.Command]:
         if not self._leading:
             return []
-        expired = [lease for id in self._clock.expired(self._now()) if (lease := table.find(id)) is not None]
-        return [c.LeaseExpire(lease.id, lease.renewals) for lease in expired]
+        expired = [(id, stamp) for id in self._clock.expired(self._now()) if (stamp := table.stamp(id))]
+        if with_stamps:
+            return [c.ExpireIfUnchanged(id, stamp) for id, stamp in expired]
+        return [c.LeaseExpire(id, renewals) for id, (_, renewals) in expired]
 
-    async def _expire(self, engine: Engine, table: LeaseTable) -> None:
-        due = self.due(table)
+    async def _expire(self, engine: Engine, table: LeaseTable, with_stamps: bool = True) -> None:
+        due = self._expiries(table, with_stamps)
         for start in range(0, len(due), MAX_EXPIRIES_IN_FLIGHT):
             commands = due[start : start + MAX_EXPIRIES_IN_FLIGHT]
             await asyncio.gather(*(_propose(engine, command) for command in commands))
 
     async def _checkpoint(self, engine: Engine, table: LeaseTable) -> None:
-        if remaining := self._clock.checkpoints(table, self._now()):
-            await _propose(engine, c.LeaseCheckpoint(remaining))
+        remaining = [
+            (id, stamp, remaining_s)
+            for id, remaining_s in self._clock.checkpoints(table, self._now())
+            if (stamp := table.stamp(id))
+        ]
+        for start in range(0, len(remaining), _LEASES_PER_CHECKPOINT):
+            await _propose(engine, c.CheckpointIfUnchanged(remaining[start : start + _LEASES_PER_CHECKPOINT]))
+
+
+def can_enable_conditions(engine: Engine, table: LeaseTable) -> bool:
+    """Tell whether the cluster has yet to switch to `CONDITIONS_VERSION`, and every member is known to read it."""
+    return not table.has_agreed_stamps and engine.common_version() >= c.CONDITIONS_VERSION
 
 
 async def _propose(engine: Engine, command: c.Command) -> None:

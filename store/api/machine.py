@@ -7,15 +7,16 @@ no longer do, goes through observers, and nothing comes back.
 `start` does the same, but leaves an entry that touches a range of keys to be applied in slices. Readers and
 watchers see each of its commands as a whole or not at all; a snapshot must wait while the machine `is_midway`.
 
-    snapshot = (kind:u8 chunk)*      kinds: alarms, users, downgrade, version, sessions, leases, keys
+    snapshot = (kind:u8 chunk)*      kinds: alarms, users, downgrade, version, sessions, leases, serials, keys
 
-The chunks of version and sessions are left out until all members read them (see `named_writes`).
+The chunks of version, sessions and serials are left out until all members read them (see `named_writes`, `leases`).
 """
 
 from __future__ import annotations
 
 from collections.abc import Generator, Iterable, Iterator, Sequence
 from contextlib import closing
+from itertools import islice
 from types import GeneratorType
 from typing import Protocol
 
@@ -138,6 +139,8 @@ class StoreMachine:
         keys = _split(chunks, head)
         first = next(keys, None)
         table = LeaseTable.load(head.leases)
+        if head.version >= c.CONDITIONS_VERSION:
+            table.agree_on_stamps(head.last_serial, head.serials)
         store = yield from snapshot.loading(_prepend(first, keys), table, self._scratch)
 
         def put_in_place() -> None:
@@ -279,6 +282,11 @@ class StoreMachine:
                 return self.store.compact(command)
             case c.SetAlarm():
                 return self._set_alarm(command)
+            case c.NoSpaceUnlessCompacted():
+                if command.compact_revision == self.store.compact_revision:
+                    self.alarms.add((command.member_id, "NOSPACE"))
+            case c.EnableConditions():
+                self._raise_version(c.CONDITIONS_VERSION)
             case c.SetDowngrade():
                 self.downgrade = command.target
             case c.SetVersion():
@@ -296,6 +304,11 @@ class StoreMachine:
     def _set_version(self, version: int) -> None:
         if version > LATEST_VERSION:
             raise c.UnknownCommand(f"the cluster needs version {version}: this member is older")
+        self._raise_version(version)
+
+    def _raise_version(self, version: int) -> None:
+        if self.version < c.CONDITIONS_VERSION <= version:
+            self.leases.agree_on_stamps()
         self.version = max(self.version, version)
 
     def _lease(self, command: c.Command) -> Result | Steps[Result]:
@@ -306,6 +319,15 @@ class StoreMachine:
                 return self._renewed(self.leases.renew(command.id))
             case c.LeaseRevoke():
                 return self._revoke(command.id)
+            case c.ExpireIfUnchanged():
+                if self.leases.stamp(command.id) == command.stamp:
+                    return self._revoke(command.id)
+            case c.CheckpointIfUnchanged():
+                for id, stamp, remaining_s in command.remaining:
+                    if self.leases.stamp(id) == stamp:
+                        self.leases.checkpoint(id, remaining_s)
+            case _ if self.version >= c.CONDITIONS_VERSION:
+                pass  # a command without a stamp was proposed before the switch, and may be outdated
             case c.LeaseExpire():
                 if self.leases.is_due(command.id, command.renewals):
                     return self._revoke(command.id)
@@ -358,7 +380,7 @@ class StoreMachine:
         return auth.AuthResult(self.store.revision)
 
     def _refuse_under_alarm(self, command: c.Command) -> None:
-        if isinstance(command, c.SetAlarm | c.LeaseRenew | c.LeaseCheckpoint):
+        if isinstance(command, _ALLOWED_UNDER_ALARM):
             return
         if self.has_alarm("CORRUPT"):
             raise Corrupt
@@ -366,6 +388,14 @@ class StoreMachine:
             raise NoSpace
 
 
+_ALLOWED_UNDER_ALARM = (
+    c.SetAlarm
+    | c.NoSpaceUnlessCompacted
+    | c.EnableConditions
+    | c.LeaseRenew
+    | c.LeaseCheckpoint
+    | c.CheckpointIfUnchanged
+)
 _NEEDS_USER = (
     PutRequest
     | DeleteRangeRequest
@@ -388,11 +418,12 @@ def needs_space(command: c.Command) -> bool:
 
 
 _ALARMS, _USERS, _LEASES, _KEYS, _DOWNGRADE = b"A", b"U", b"L", b"K", b"D"
-_VERSION, _SESSION = b"V", b"S"
+_VERSION, _SESSION, _SERIALS = b"V", b"S", b"N"
 _encode = msgspec.msgpack.Encoder().encode
 _decode_alarms = msgspec.msgpack.Decoder(list[Alarm]).decode
 _decode_users = msgspec.msgpack.Decoder(auth.AuthState).decode
 _decode_leases = msgspec.msgpack.Decoder(list[Lease]).decode
+_decode_serials = msgspec.msgpack.Decoder(tuple[int, list[tuple[int, int]]]).decode  # (the last, by lease)
 _decode_version = msgspec.msgpack.Decoder(tuple[int, int]).decode  # (version, the sessions' clock)
 _decode_session = msgspec.msgpack.Decoder(Session).decode
 _decode_result = msgspec.msgpack.Decoder(Response | LeaseResult | Refusal).decode
@@ -408,6 +439,7 @@ class MachineView:
         self._version, self._session_clock = machine.version, machine.sessions.clock
         self._sessions = machine.sessions.dump()
         self._leases = machine.leases.dump()
+        self._last_serial, self._serials = machine.leases.last_serial, machine.leases.serials.copy()
         self._keys = snapshot.MvccView(machine.store)
 
     def chunks(self) -> Iterator[bytes]:
@@ -423,6 +455,10 @@ class MachineView:
                 yield _SESSION + _encode(session)
             for start in range(0, len(self._leases), LEASES_PER_CHUNK):
                 yield _LEASES + _encode(self._leases[start : start + LEASES_PER_CHUNK])
+            if self._version >= c.CONDITIONS_VERSION:
+                serials = iter(self._serials.items())
+                for _ in range(len(self._serials) // LEASES_PER_CHUNK + 1):
+                    yield _SERIALS + _encode((self._last_serial, list(islice(serials, LEASES_PER_CHUNK))))
             yield from self._keys.chunks(_KEYS)
         finally:
             self.close()
@@ -438,6 +474,8 @@ class _Head:
         self.alarms: list[Alarm] = []
         self.users: auth.AuthState | None = None
         self.leases: list[Lease] = []
+        self.last_serial = 0
+        self.serials: list[tuple[int, int]] = []
         self.downgrade = ""
         self.version, self.session_clock = PROTOCOL_VERSION, 0
         self.sessions: list[Session] = []
@@ -458,6 +496,9 @@ def _split(chunks: Iterable[bytes], head: _Head) -> Iterator[bytes]:
                 head.users = _decode_users(body)
             elif kind == _LEASES:
                 head.leases += _decode_leases(body)
+            elif kind == _SERIALS:
+                head.last_serial, serials = _decode_serials(body)
+                head.serials += serials
             elif kind == _DOWNGRADE:
                 head.downgrade = body.decode()
             elif kind == _VERSION:

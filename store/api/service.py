@@ -42,7 +42,7 @@ from store.api.errors import (
     TooManyLeases,
     from_raft,
 )
-from store.api.leases import LeaseKeeper
+from store.api.leases import LeaseKeeper, can_enable_conditions
 from store.api.machine import AlarmResult, LeaseResult, StoreMachine
 from store.api.messages import (
     AlarmMember,
@@ -271,6 +271,8 @@ class StoreService:
         if len(self.machine.leases) >= MAX_LEASES:
             raise TooManyLeases
         ttl_s = max(ttl_s, self.limits.min_lease_ttl_s)
+        if id:  # an expiry of an earlier lease with this ID may be on its way into the log
+            await self._enable_conditions()
         result: LeaseResult = await self._write(c.LeaseGrant(id or secrets.randbits(62) + 1, ttl_s), name)
         self.counters.leases_granted += 1
         return result
@@ -410,8 +412,14 @@ class StoreService:
         """Propose a write, or raise the NOSPACE alarm instead if it would reach the quota, as etcd does."""
         cost_bytes = quota.cost_bytes(command)
         if cost_bytes and self.machine.store.size_bytes + cost_bytes >= self.limits.quota_bytes:
-            return self._raise_no_space()
+            return self._write_near_quota(command, name, cost_bytes)
         return self.propose(command, name)
+
+    async def _write_near_quota(self, command: c.Command, name: c.Name | None, cost_bytes: int) -> Any:
+        await self._update_size()
+        if self.machine.store.size_bytes + cost_bytes >= self.limits.quota_bytes:
+            await self._raise_no_space()
+        return await self.propose(command, name)
 
     async def guard_quota(self) -> None:
         """Check the store's size periodically, and raise the NOSPACE alarm when writes through other members have
@@ -425,19 +433,28 @@ class StoreService:
                     await self._raise_no_space_if_full()
 
     async def _raise_no_space_if_full(self) -> None:
-        """Raise the NOSPACE alarm if the store is still at its quota after catching up and freeing compacted
-        history. A member that replays its log passes through old sizes.
-        """
-        await self.linearize()
-        await self.release()
+        await self._update_size()
         if self.machine.store.size_bytes >= self.limits.quota_bytes and not self.machine.store.is_in_use:
             await self._raise_no_space()
+
+    async def _update_size(self) -> None:
+        """Catch up and free compacted history, since a member that lags or replays its log has an old size."""
+        await self.linearize()
+        await self.release()
 
     async def _raise_no_space(self) -> NoReturn:
         member_id = self.engine.status().member_id
         if (member_id, "NOSPACE") not in self.machine.alarms:
-            await self.as_member().propose(c.SetAlarm(member_id, "NOSPACE", active=True))
+            alarm: c.Command = c.NoSpaceUnlessCompacted(member_id, self.machine.store.compact_revision)
+            await self._enable_conditions()
+            if self.machine.version < c.CONDITIONS_VERSION:
+                alarm = c.SetAlarm(member_id, "NOSPACE", active=True)
+            await self.as_member().propose(alarm)
         raise NoSpace
+
+    async def _enable_conditions(self) -> None:
+        if can_enable_conditions(self.engine, self.machine.leases):
+            await self.as_member().propose(c.EnableConditions())
 
     async def propose(self, command: c.Command, name: c.Name | None = None) -> Any:
         if self.machine.auth.enabled and self.caller is not None:

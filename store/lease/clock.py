@@ -12,6 +12,7 @@ and the heap is rebuilt when most of it is stale.
 from __future__ import annotations
 
 import heapq
+import math
 from collections.abc import Iterable
 
 from store.lease.table import Lease
@@ -77,10 +78,10 @@ class LeaseClock:
 
     def checkpoints(self, leases: Iterable[Lease], now: float) -> list[tuple[int, int]]:
         """Return (id, remaining seconds) of the long leases, for the leader to propose every
-        `CHECKPOINT_INTERVAL_S`.
+        `CHECKPOINT_INTERVAL_S`. The seconds are rounded up, so that a checkpoint never shortens a lease.
         """
         return [
-            (lease.id, int(self.remaining_s(lease.id, now)))
+            (lease.id, math.ceil(self.remaining_s(lease.id, now)))
             for lease in leases
             if lease.ttl_s > CHECKPOINT_INTERVAL_S and self.remaining_s(lease.id, now) >= 1
         ]

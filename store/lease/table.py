@@ -1,9 +1,9 @@
 """The lease table: which leases exist and which keys are attached to them. Pure, replicated, without a clock.
 
 Time is kept beside it (`store.lease.clock`), by every member for itself; only the leader acts on it, by
-proposing to revoke. Between that proposal and its application a renewal may be applied: so each renewal
-counts up `renewals`, an expiry names the count it saw, and is void if the count has moved on. A lease that
-was kept alive in time is therefore never revoked, whatever the order in which the proposals arrive.
+proposing to revoke. Between that proposal and its application, the lease may be renewed, or revoked and granted
+again under the same ID. So an expiry and a checkpoint name the `Stamp` of the lease that the leader saw, and are
+void if the lease has another one by then, whatever the order in which the proposals arrive.
 """
 
 from __future__ import annotations
@@ -16,6 +16,10 @@ from store.mvcc.errors import LeaseExists, LeaseNotFound, LeaseTtlTooLarge
 
 MAX_TTL_S = 9_000_000_000  # etcd's limit
 MAX_LEASES = 1_000_000  # members refuse to grant more; what is in the log stays
+
+
+Stamp = tuple[int, int]
+"""Identifies one period of a lease: the serial number of its grant, and the number of renewals since then."""
 
 
 class Lease(msgspec.Struct):
@@ -31,6 +35,9 @@ class LeaseTable:
         self._leases: dict[int, Lease] = {}
         # A dump shares the leases with these IDs, so each is copied before it is changed.
         self._dumped: set[int] = set()
+        self.last_serial = 0
+        self.serials: dict[int, int] = {}  # by lease ID; leases from before `agree_on_stamps` have none
+        self.has_agreed_stamps = False  # true once every member gives each lease the same stamp
 
     def __len__(self) -> int:
         return len(self._leases)
@@ -58,6 +65,7 @@ class LeaseTable:
         if id in self._leases:
             raise LeaseExists
         lease = self._leases[id] = Lease(id, ttl_s)
+        self.last_serial = self.serials[id] = self.last_serial + 1
         return lease
 
     def renew(self, id: int) -> Lease:
@@ -75,6 +83,7 @@ class LeaseTable:
         """Remove a lease from the table and return it. The caller deletes its keys."""
         lease = self._get(id)
         del self._leases[id]
+        self.serials.pop(id, None)
         self._dumped.discard(id)
         return lease
 
@@ -82,6 +91,15 @@ class LeaseTable:
         """Tell whether an expiry still applies: the lease exists and has been renewed exactly `renewals` times."""
         lease = self._leases.get(id)
         return lease is not None and lease.renewals == renewals
+
+    def stamp(self, id: int) -> Stamp | None:
+        """Return the lease's stamp, which changes with each grant and renewal, or None if there is no such lease."""
+        lease = self._leases.get(id)
+        return None if lease is None else (self.serials.get(id, 0), lease.renewals)
+
+    def agree_on_stamps(self, last_serial: int = 0, serials: Iterable[tuple[int, int]] = ()) -> None:
+        """Replace the serial numbers by ones that every member has. Members of earlier releases kept none."""
+        self.last_serial, self.serials, self.has_agreed_stamps = last_serial, dict(serials), True
 
     def attach(self, id: int, key: bytes) -> None:
         self._own(self._get(id)).keys.add(key)

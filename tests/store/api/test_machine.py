@@ -144,3 +144,19 @@ def test_clearing_an_alarm_leaves_those_of_other_kinds_and_members(machine):
 def test_a_full_store_refuses_only_what_may_add_data(machine, alarm, command, is_refused):
     result = apply(machine, c.SetAlarm(1, alarm, active=True), command)
     assert isinstance(result, kv_errors.NoSpace) is is_refused
+
+
+def test_commands_without_a_condition_are_void_after_the_switch_to_conditions(guarded):
+    apply(guarded, c.EnableConditions(), c.LeaseExpire(OWN, renewals=0), c.LeaseCheckpoint([(OWN, 7)]))
+    assert guarded.leases.find(OWN).remaining_s == 0
+
+
+def test_members_agree_on_stamps_after_the_switch_whatever_they_counted_before(machine):
+    (restored := new_machine()).restore(machine.snapshot().chunks())
+    for member in (machine, restored):
+        apply(member, c.EnableConditions(), c.LeaseGrant(3, 60), c.LeaseGrant(4, 60), c.LeaseRevoke(4))
+    restored.restore(restored.snapshot().chunks())
+    for member in (machine, restored):
+        apply(member, c.EnableConditions(), c.LeaseGrant(4, 60))
+        assert [member.leases.stamp(id) for id in (OWN, 3, 4)] == [(0, 0), (1, 0), (3, 0)]
+        assert member.leases.has_agreed_stamps

@@ -53,7 +53,9 @@ def test_the_cost_of_a_command(command, size_bytes):
     assert cost_bytes(command) == size_bytes
 
 
-async def test_a_write_that_would_reach_the_quota_is_not_applied(service):
+@pytest.mark.parametrize("version", [c.CONDITIONS_VERSION - 1, c.CONDITIONS_VERSION])
+async def test_a_write_that_would_reach_the_quota_is_not_applied(service, version):
+    service.engine.version = version
     await service.put(PUT)
     with pytest.raises(NoSpace):
         await service.put(PUT)
@@ -78,3 +80,25 @@ async def test_history_that_is_compacted_but_not_freed_yet_raises_none(guarded, 
     from_another_member(guarded, PUT, PUT, PUT, CompactionRequest(4))
     await asyncio.sleep(5)
     assert not guarded.machine.alarms
+
+
+async def test_a_member_that_lags_behind_a_compaction_raises_no_alarm(service):
+    async def catch_up(timeout_s):
+        from_another_member(service, DeleteRangeRequest(b"k"), CompactionRequest(3))
+
+    await service.put(PUT)
+    service.engine.read_index = catch_up
+    await service.put(PUT)
+    assert not service.machine.alarms
+
+
+async def test_an_alarm_that_a_compaction_has_overtaken_is_void(service):
+    def propose_late(command, timeout_s, propose=service.engine.propose):
+        from_another_member(service, DeleteRangeRequest(b"k"), CompactionRequest(3))
+        return propose(command)
+
+    await service.put(PUT)
+    service.engine.version, service.engine.propose = c.CONDITIONS_VERSION, propose_late
+    with pytest.raises(NoSpace):
+        await service.put(PUT)
+    assert not service.machine.alarms

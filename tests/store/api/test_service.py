@@ -237,3 +237,10 @@ def test_an_unknown_command_stops_the_member() -> None:
     for command in (b"", b"\xff\x80", b"\x01\x81\xa1x\x01"):
         with pytest.raises(c.UnknownCommand):
             Fixture().machine.apply(1, [command])
+
+
+async def test_an_expiry_from_before_the_switch_to_conditions_misses_a_lease_granted_again(fixture) -> None:
+    fixture.engine.version = c.CONDITIONS_VERSION
+    await fixture.service.lease_grant(7, 60)
+    await fixture.service.propose(c.LeaseExpire(7, renewals=0))
+    assert fixture.machine.leases.exists(7)

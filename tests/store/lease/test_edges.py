@@ -54,3 +54,8 @@ def test_a_deadline_without_a_lease_expires_nothing():
     keeper.on_leadership(table, leading=True)
     keeper.renewed(Lease(1, 0))
     assert keeper.due(table) == []
+
+
+def test_a_checkpoint_rounds_up():
+    (deadlines := LeaseClock()).set(1, 500.1)
+    assert deadlines.checkpoints([Lease(1, 1000)], 0) == [(1, 501)]

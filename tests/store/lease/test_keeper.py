@@ -8,6 +8,7 @@ from store.api import commands as c
 from store.api.leases import QUIET_INTERVAL_S, RECONNECT_S, LeaseKeeper
 from store.api.machine import StoreMachine
 from store.lease.clock import CHECKPOINT_INTERVAL_S
+from store.raft.codec import SESSIONS_VERSION
 from store.raft.interface import OutcomeUnknown
 from tests.store.api.doubles import InstantEngine
 from tests.virtual_time import now
@@ -20,6 +21,7 @@ class Member:
         self.keeper = LeaseKeeper(now)
         self.machine = StoreMachine(self.keeper)
         self.engine = InstantEngine(self.machine)
+        self.engine.version = c.CONDITIONS_VERSION
 
     def lead(self, leading=True):
         self.keeper.on_leadership(self.machine.leases, leading)
@@ -86,9 +88,9 @@ async def test_only_long_leases_are_checkpointed_and_only_now_and_then(member):
     assert (await member.leases_after(CHECKPOINT_INTERVAL_S + 3), member.engine.index) == ([], 0)
     await member.grant(300, 1000)
     await asyncio.sleep(CHECKPOINT_INTERVAL_S - 5)
-    assert member.engine.index == 2
+    assert member.engine.index == 3  # the grants, and the switch to conditions
     assert await member.leases_after(10) == [1000]
-    assert (member.machine.leases.find(1000).remaining_s // 10, member.engine.index) == (70, 4)
+    assert (member.machine.leases.find(1000).remaining_s // 10, member.engine.index) == (70, 5)
 
 
 async def test_a_member_looks_less_often_while_no_lease_is_about_to_end(member):
@@ -97,3 +99,37 @@ async def test_a_member_looks_less_often_while_no_lease_is_about_to_end(member):
     member.engine.status = lambda: looks.append(now()) or status()
     await asyncio.sleep(10 * QUIET_INTERVAL_S + 0.1)
     assert len(looks) == 10
+
+
+async def test_beside_an_older_member_leases_expire_by_the_command_that_it_reads(member):
+    member.engine.version, proposed, propose = SESSIONS_VERSION, [], member.engine.propose
+    await member.grant(2, 1000)
+    member.engine.propose = lambda command: proposed.append(c.decode(command)) or propose(command)
+    member.lead()
+    assert await member.leases_after(CHECKPOINT_INTERVAL_S + 5) == [1000]
+    assert proposed == [c.LeaseExpire(2, renewals=0)]
+
+
+@pytest.mark.parametrize(
+    "meanwhile", [[c.LeaseRenew(310)], [c.LeaseRevoke(310), c.LeaseGrant(310, 310)]], ids=["renewed", "new"]
+)
+async def test_a_late_checkpoint_or_expiry_leaves_a_lease_alone_that_has_changed(member, meanwhile):
+    member.lead()
+    await member.grant(310)
+    await asyncio.sleep(10)
+    delayed, propose = [], member.engine.propose
+    member.engine.propose = lambda command: asyncio.sleep(0, delayed.append(command))
+    await asyncio.sleep(301)
+    assert {type(c.decode(each)) for each in delayed} == {c.CheckpointIfUnchanged, c.ExpireIfUnchanged}
+    for command in (*map(c.encode, meanwhile), *delayed):
+        await propose(command)
+    assert member.machine.leases.find(310).remaining_s == 0
+
+
+async def test_many_leases_are_checkpointed_in_several_commands(member, monkeypatch):
+    monkeypatch.setattr("store.api.leases._LEASES_PER_CHECKPOINT", 2)
+    member.lead()
+    await member.grant(1000, 1001, 1002)
+    await asyncio.sleep(CHECKPOINT_INTERVAL_S + 5)
+    assert all(each.remaining_s for each in member.machine.leases)
+    assert member.engine.index == 6
