@@ -40,7 +40,8 @@ _NEEDLESS = "--cluster-reset: the store has not lost its majority for good; noth
 class _Copy:
     name: str
     machine: StoreMachine
-    index: int = 0  # of its last log entry
+    last_entry: tuple[int, int]  # its term and index
+    committed_revision: int
     has_wrong_urls: bool = False  # it lists a voter at a URL where no process of the cluster listens for it
 
 
@@ -87,9 +88,9 @@ def _rescue(home: Home, spec: ClusterSpec) -> None:
 
 
 def _newest_copy(home: Home, spec: ClusterSpec, progress: Progress) -> StoreMachine:
-    """Load the copy with the highest revision. Raises ClusterError if there is none, or no need for a reset."""
+    """Load the most up-to-date copy. Raises ClusterError if there is none, or no need for a reset."""
     loss = store_members.loss(home, spec)
-    newest = max(_copies(home, spec), key=lambda it: (it.machine.store.revision, it.index), default=None)
+    newest = _most_up_to_date(list(_copies(home, spec)))
     if newest is None:
         raise ClusterError(loss or _NEEDLESS)
     if not (loss or newest.has_wrong_urls):
@@ -101,16 +102,30 @@ def _newest_copy(home: Home, spec: ClusterSpec, progress: Progress) -> StoreMach
     return newest.machine
 
 
+def _most_up_to_date(copies: list[_Copy]) -> _Copy | None:
+    """Choose by the term and index of the last entry, as an election does (Raft §5.4.1). The revision would favour
+    a deposed leader, whose last writes were never committed.
+
+    A copy that lacks a committed revision of another is left out first. It may be from before an earlier reset or
+    restore, at which the terms began again.
+    """
+    committed = max((each.committed_revision for each in copies), default=0)
+    complete = (each for each in copies if each.machine.store.revision >= committed)
+    return max(complete, key=lambda each: (each.last_entry, each.machine.store.revision), default=None)
+
+
 def _copies(home: Home, spec: ClusterSpec) -> Iterator[_Copy]:
     urls = membership.peer_urls(spec)
     for name in urls:
         if (file := store_members.rescued(home, name)).exists():
-            yield _Copy(name, snapshot_file.load(file))
+            machine = snapshot_file.load(file)
+            yield _Copy(name, machine, snapshot_file.last_entry(file), machine.store.revision)
         if store_members.has_data(home.stores / name):
-            machine, status, _ = recovery.load(home.stores / name)
+            machine, status, committed_revision, _, _ = recovery.read(home.stores / name)
             voters = (each for each in status.members if each.started and not each.is_learner)
             has_wrong_urls = any(urls.get(each.name) not in each.peer_urls for each in voters)
-            yield _Copy(name, machine, status.applied_index, has_wrong_urls)
+            last_entry = status.applied_term, status.applied_index
+            yield _Copy(name, machine, last_entry, committed_revision, has_wrong_urls)
 
 
 def _build(home: Home, spec: ClusterSpec, machine: StoreMachine) -> None:

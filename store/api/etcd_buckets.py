@@ -8,8 +8,9 @@
     members              id in hex → JSON
     meta                 consistent_index, term, scheduledCompactRev, finishedCompactRev, confState
 
-Numbers are big-endian. What etcd writes and does not need for its data (its version, members removed) is left
-out, and so are the members when a file is read: who restores names them again.
+Numbers are big-endian. As in etcd, `term` is that of the entry at `consistent_index`. What etcd writes and does not
+need for its data (its version, members removed) is left out, and so are the members when a file is read: who
+restores names them again.
 """
 
 from __future__ import annotations
@@ -85,7 +86,7 @@ class EtcdView:
 
     def _meta(self) -> Iterator[Entry]:
         yield b"consistent_index", NUMBER.pack(self._status.applied_index)
-        yield b"term", NUMBER.pack(self._status.term)
+        yield b"term", NUMBER.pack(self._status.applied_term or self._status.term)
         voters = [each.id for each in self._status.members if not each.is_learner]
         yield b"confState", orjson.dumps({"voters": voters, "auto_leave": False})
         if self._compact_revision:

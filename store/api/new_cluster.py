@@ -14,6 +14,7 @@ import itertools
 import os
 import secrets
 import shutil
+from contextlib import closing
 from pathlib import Path
 
 from component_base.program import logs
@@ -49,18 +50,20 @@ def _force(data_dir: Path, name: str) -> None:
     """Write the data directory of a new one-member cluster from this member's state, and rename the previous one
     aside. A member that is alone already stays as it is, so `--force-new-cluster` may be left in place.
     """
-    machine, status, _ = recovery.load(data_dir)
+    copy = recovery.read(data_dir)
+    machine, status, members = copy.machine, copy.status, copy.committed_members.members
     if status.name != name:
         raise FatalError(f"{data_dir} belongs to member {status.name!r}, not to {name!r}")
-    own = next((each for each in status.members if each.id == status.member_id), None)
+    own = members.get(status.member_id)
     if own is None:
         raise FatalError(f"--force-new-cluster: {name} is no member of its cluster; choose one that is")
-    if len(status.members) == 1:
+    if len(members) == 1:
         return
     lock = lock_directory(data_dir)
     try:
         config = RaftConfig(name, data_dir / _DRAFT, {name: own.peer_urls}, secrets.token_hex(8))
-        _write(config, EtcdView(machine, status))
+        with closing(EtcdView(machine, status)) as view:
+            _write(config, view)
         places = (data_dir / f"member.former-{number}" for number in itertools.count(1))
         kept = (data_dir / "member").rename(next(each for each in places if not each.exists()))
     finally:
@@ -82,7 +85,6 @@ def _write(config: RaftConfig, view: EtcdView) -> None:
     snapshot.touch(mode=0o600)
     with snapshot.open("wb") as file:
         file.writelines(piece for piece, _ in snapshot_file.pieces(view))
-    view.close()
     membership = Membership.initial(config.initial_members, config.cluster_token)
     write_member(draft, snapshot_file.load(snapshot), membership)
     snapshot.unlink()

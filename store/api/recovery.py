@@ -9,20 +9,38 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
+from typing import NamedTuple
 
 from store.api.leases import LeaseKeeper
 from store.api.machine import StoreMachine
 from store.raft import identity, offline, watermark
 from store.raft.disk import OsDisk
-from store.raft.entry import Kind, unpack_change, unpack_commands
+from store.raft.entry import Kind, after_changes, unpack_commands
 from store.raft.errors import Corrupted, Differs, Diverged, EntriesLost, Foreign, Incomplete
-from store.raft.interface import MembershipError, RaftStatus, Role
+from store.raft.interface import RaftStatus, Role
 from store.raft.membership import Membership
 from store.raft.storage import lock_directory
+from store.raft.wal import Entry
 
 _DIVERGED = "member/diverged"  # empty, so that a full disk has room for it
+
+
+class Copy(NamedTuple):
+    """What a stopped member has."""
+
+    machine: StoreMachine
+    status: RaftStatus
+    committed_revision: int  # later revisions may be from writes that were never committed
+    committed_members: Membership  # the member itself follows no later change
+    damage: Corrupted | None  # the state ends there
+
+
+def read(data_dir: Path, up_to_damage: bool = False) -> Copy:
+    """Read a stopped member's data directory. Raises StorageError, Damaged."""
+    with _locked(data_dir):
+        return _restore(offline.read(OsDisk(), data_dir, up_to_damage))
 
 
 def load(data_dir: Path, up_to_damage: bool = False) -> tuple[StoreMachine, RaftStatus, Corrupted | None]:
@@ -30,9 +48,8 @@ def load(data_dir: Path, up_to_damage: bool = False) -> tuple[StoreMachine, Raft
 
     Raises StorageError, Damaged.
     """
-    with _locked(data_dir):
-        remains = offline.read(OsDisk(), data_dir, up_to_damage)
-        return *_restore(remains), remains.damage
+    copy = read(data_dir, up_to_damage)
+    return copy.machine, copy.status, copy.damage
 
 
 def verify(data_dir: Path) -> tuple[StoreMachine, RaftStatus, offline.Tail | None]:
@@ -42,7 +59,8 @@ def verify(data_dir: Path) -> tuple[StoreMachine, RaftStatus, offline.Tail | Non
     with _locked(data_dir):
         identity.read(OsDisk(), data_dir / "member")
         remains = offline.read(OsDisk(), data_dir)
-        return *_restore(remains), remains.tail
+        copy = _restore(remains)
+        return copy.machine, copy.status, remains.tail
 
 
 @contextlib.contextmanager
@@ -56,37 +74,31 @@ def _locked(data_dir: Path) -> Iterator[None]:
         os.close(lock)
 
 
-def _restore(remains: offline.Remains) -> tuple[StoreMachine, RaftStatus]:
+def _restore(remains: offline.Remains) -> Copy:
     machine = StoreMachine(LeaseKeeper(lambda: 0.0))
     if remains.snapshot is not None:
         machine.restore(remains.snapshots.chunks(remains.snapshot))
-    membership, applied = _replay(remains, machine)
-    term = max(remains.state.term, remains.state.entries[-1][2] if remains.state.entries else 0)
+    log = remains.log()
+    (_, first, _), (_, last, last_term) = log[0], log[-1]
+    commit = min(max(remains.state.commit, first), last)
+    _replay(log[1 : commit - first + 1], machine)
+    committed_revision = machine.store.revision
+    _replay(log[commit - first + 1 :], machine)
+    committed_members = after_changes(remains.membership, log, first, commit)
+    members = after_changes(committed_members, log, commit, last).sorted()
+    term = max(remains.state.term, last_term)
     status = RaftStatus(
         *(remains.cluster_id, remains.member_id, remains.name, Role.FOLLOWER, term, 0),
-        *(applied, applied, applied, remains.snapshot_index, 0, membership.sorted()),
+        *(last, last, last, remains.snapshot_index, 0, members),
+        applied_term=last_term,
     )
-    return machine, status
+    return Copy(machine, status, committed_revision, committed_members, remains.damage)
 
 
-def _replay(remains: offline.Remains, machine: StoreMachine) -> tuple[Membership, int]:
-    membership = remains.membership
-    entries = remains.state.entries
-    applied = remains.snapshot_index or (entries[0][1] if entries else 0)
-    for data, index, _ in entries[1:]:
-        if index <= applied:
-            continue
-        if index != applied + 1:
-            raise Corrupted(
-                remains.snapshot, 0, f"ends at entry {applied}, but the log goes on with entry {index}"
-            )
+def _replay(entries: Iterable[Entry], machine: StoreMachine) -> None:
+    for data, index, _ in entries:
         if data[0] == Kind.COMMANDS:
             machine.apply(index, [command for group in unpack_commands(data) for command in group.commands])
-        elif data[0] == Kind.CHANGE:
-            with contextlib.suppress(MembershipError):  # the change was refused when first applied, too
-                membership = membership.apply(unpack_change(data)[2])
-        applied = index
-    return membership, applied
 
 
 def advice(data_dir: Path) -> str:

@@ -13,6 +13,7 @@ import shutil
 import sys
 from binascii import a2b_base64
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -132,18 +133,24 @@ def _save(args: argparse.Namespace) -> None:
         if _may_be_better(args.file, aside):
             print(f"The previous file may hold more than this one, and is now {keep_as_previous(args.file)}")
         aside.replace(args.file)
+        OsDisk().sync_dir(args.file.parent)
     finally:
         aside.unlink(missing_ok=True)
+    term, index = snapshot_file.last_entry(args.file)
+    print(f"The snapshot's last entry has term {term} and index {index}")
     print(f"Snapshot saved at {args.file}")
 
 
 def _may_be_better(old: Path, new: Path) -> bool:
-    """Report whether the existing file `old` is worth keeping when the snapshot `new` replaces it: it has a higher
-    revision, or is no readable snapshot. After a data loss, the store that is saved may be an empty one.
+    """Report whether the existing file `old` is worth keeping when the snapshot `new` replaces it: it has a later
+    last entry or a higher revision, or is no readable snapshot. After a data loss, the store that is saved may be
+    an empty one.
     """
     if not (old.is_file() and old.stat().st_size):
         return False
     try:
+        if snapshot_file.last_entry(old) > snapshot_file.last_entry(new):
+            return True
         return snapshot_file.load(old).store.revision > snapshot_file.load(new).store.revision
     except (BadSnapshot, OSError):
         return True
@@ -153,10 +160,9 @@ def _salvage(args: argparse.Namespace) -> Iterator[bytes]:
     machine, status, damage = recovery.load(args.data_dir, args.up_to_damage)
     if damage is not None:
         print(f"everything after the damaged record is lost: {damage}", file=sys.stderr)
-    view = EtcdView(machine, status)
-    for piece, _ in snapshot_file.pieces(view):
-        yield piece
-    view.close()
+    with closing(EtcdView(machine, status)) as view:
+        for piece, _ in snapshot_file.pieces(view):
+            yield piece
 
 
 def _download(args: argparse.Namespace) -> Iterator[bytes]:

@@ -97,6 +97,18 @@ def load(path: Path) -> StoreMachine:
         raise BadSnapshot(f"{path}: {error}") from error
 
 
+def last_entry(path: Path) -> tuple[int, int]:
+    """Return the term and index of the last log entry that a snapshot file includes, or 0 for what it does not
+    say. Of two files of one cluster, the one with the greater pair is more up to date. Raises BadSnapshot.
+    """
+    try:
+        with Reader(path, path.stat().st_size - DIGEST_BYTES) as reader:
+            meta = dict(reader.entries(b"meta"))
+    except BadFile as error:
+        raise BadSnapshot(f"{path}: {error}") from error
+    return int.from_bytes(meta.get(b"term", b"")), int.from_bytes(meta.get(b"consistent_index", b""))
+
+
 def entries(path: Path) -> int:
     """Count the entries of all buckets, as `etcdctl snapshot status` does. Raises BadSnapshot."""
     try:

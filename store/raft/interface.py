@@ -100,6 +100,7 @@ class RaftStatus:
     wal_size_bytes: int
     members: tuple[Member, ...]
     leader_changes: int = 0  # seen since this member started
+    applied_term: int = 0  # the term of the entry at `applied_index`
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,7 +23,7 @@ from store.raft.membership import Membership
 from store.raft.record import HEADER_BYTES, Scan, check_header, scan
 from store.raft.repair import salvage
 from store.raft.snapshot import SnapshotMeta, SnapshotStore, StoppedSnapshots
-from store.raft.wal import SUFFIX, WalState, replay, segment_numbers
+from store.raft.wal import SUFFIX, Entry, WalState, replay, segment_numbers
 
 
 class Tail(NamedTuple):
@@ -46,6 +46,23 @@ class Remains:
     snapshot_index: int
     damage: Corrupted | None
     tail: Tail | None = None
+    snapshot_term: int = 0
+
+    def log(self) -> list[Entry]:
+        """Return a placeholder for the snapshot's last entry, followed by the entries that continue it.
+
+        A crash during an installation leaves the leader's snapshot beside the log that it was to replace. Such a
+        log counts for nothing, as at a start. Raises Corrupted if entries are missing in between.
+        """
+        entries, first = self.state.entries, (b"", self.snapshot_index, self.snapshot_term)
+        if self.snapshot is None:
+            return entries or [FIRST]
+        offset = self.snapshot_index - entries[0][1] if entries else 0
+        if offset < 0 and len(entries) > 1:
+            why = f"ends at entry {self.snapshot_index}, but the log goes on with entry {entries[1][1]}"
+            raise Corrupted(self.snapshot, 0, why)
+        is_continued = 0 <= offset < len(entries) and entries[offset][2] == self.snapshot_term
+        return [first, *entries[offset + 1 :]] if is_continued else [first]
 
 
 def read(disk: Disk, data_dir: Path, up_to_damage: bool = False) -> Remains:
@@ -86,8 +103,9 @@ def _salvaged(disk: Disk, directory: Path, damage: Corrupted) -> Remains | None:
         return None
     state = WalState(found.metadata, *found.promises, min(found.commit, entries[-1][1]), entries)
     lost = damage if (entries[-1][2], entries[-1][1]) < max(found.end, found.floor) else None
+    index = meta.index if path else 0
     return Remains(
-        cluster, member, name, meta.membership, state, snapshots, path, meta.index if path else 0, lost
+        cluster, member, name, meta.membership, state, snapshots, path, index, lost, None, meta.term
     )
 
 
@@ -108,7 +126,9 @@ def _read(disk: Disk, directory: Path, up_to_damage: bool) -> Remains:
             )
         return Remains(cluster, member, name, membership, state, found, None, 0, damage, tail)
     meta = found.read_meta(newest)
-    return Remains(cluster, member, name, meta.membership, state, found, newest, meta.index, damage, tail)
+    return Remains(
+        cluster, member, name, meta.membership, state, found, newest, meta.index, damage, tail, meta.term
+    )
 
 
 def _check_continuous(remains: Remains) -> None:

@@ -352,6 +352,7 @@ class Replica:
             wal_size_bytes=self._log.wal.size_bytes,
             members=self.membership.sorted(),
             leader_changes=self.leadership.changes,
+            applied_term=self._log.term_at(core.applied) or 0,
         )
 
     def view(self) -> RaftView:

@@ -16,6 +16,7 @@ from cluster.supervisor import store_members
 from store.api import etcd_restore, recovery, snapshot_command
 from store.raft.interface import Member
 from store.raft.membership import Membership
+from tests.store.stopped import put, write_log
 
 
 class Stopped:
@@ -50,6 +51,25 @@ def test_all_members_get_the_newest_data_and_the_old_is_kept(tmp_path, revisions
     assert named == sorted(map(str, store.home.stores.glob("*.before-reset-1")))
     assert store.revisions() == [9 + REVISION_BUMP] * 5
     assert store.revisions("*.before-reset-1") == list(revisions)
+
+
+@pytest.mark.parametrize("is_rescued", [False, True])
+def test_a_later_term_counts_for_more_than_a_deposed_leaders_higher_revision(tmp_path, is_rescued):
+    store, current = Stopped(tmp_path / "a"), tmp_path / "current"
+    write_log(store.home.stores / "store-1", [(put(b"refused"), 1)] * 5, term=3)
+    write_log(current, [(put(b"acknowledged"), 2)])
+    if is_rescued:
+        file = store_members.rescued(store.home, "store-2")
+        assert snapshot_command.main(["save", str(file), f"--data-dir={current}"]) == 0
+    else:
+        current.rename(store.home.stores / "store-2")
+    assert "the data of store-2 at revision 2" in store.reset()
+
+
+def test_a_copy_from_before_an_earlier_reset_does_not_win_by_its_term(tmp_path):
+    store = Stopped(tmp_path, REVISION_BUMP)
+    write_log(store.home.stores / "store-2", [(put(b"old"), 9)], commit=2)
+    assert "the data of store-1" in store.reset()
 
 
 def test_data_that_was_saved_from_a_running_member_counts(tmp_path):

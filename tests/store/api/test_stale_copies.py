@@ -1,0 +1,48 @@
+"""What is read from a stopped member whose log has entries that were never committed."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from store.api import main, new_cluster, recovery
+from store.mvcc.messages import RangeRequest
+from store.raft.entry import pack_change
+from store.raft.interface import Member
+from store.raft.membership import Change, Operation
+from tests.store.stopped import MEMBERS, put, write_log, write_snapshot
+
+
+def keys(directory: Path) -> list[bytes]:
+    return [each.key for each in recovery.load(directory)[0].store.range(RangeRequest(b"\0", b"\0")).kvs]
+
+
+def test_a_log_that_an_installed_snapshot_contradicts_is_left_out(tmp_path: Path) -> None:
+    write_log(tmp_path, [(put(b"stale%d" % number), 1) for number in range(4)])
+    write_snapshot(tmp_path, index=3, term=2, values={b"installed": b""})
+    status = recovery.load(tmp_path)[1]
+    assert keys(tmp_path) == [b"installed"]
+    assert (status.term, status.applied_term, status.applied_index) == (2, 2, 3)
+
+
+def test_a_log_that_continues_the_snapshot_is_applied(tmp_path: Path) -> None:
+    write_log(tmp_path, [(put(b"covered"), 1), (put(b"later"), 2)])
+    write_snapshot(tmp_path, index=2, term=1, values={b"installed": b""})
+    assert keys(tmp_path) == [b"installed", b"later"]
+
+
+def test_a_removal_that_was_never_committed_does_not_prevent_a_new_cluster(tmp_path: Path) -> None:
+    other = Member(MEMBERS.by_name("m2").id, "", (), ())
+    write_log(tmp_path, [(pack_change(1, 1, Change(Operation.REMOVE, other)), 1)])
+    new_cluster.prepare(tmp_path, "m1", is_forced=True)
+    assert (tmp_path / "member.former-1").is_dir()
+
+
+def test_a_backup_names_its_last_entry_and_one_of_a_later_term_is_kept(tmp_path: Path, capsys) -> None:
+    write_log(tmp_path / "current", [(put(b"acknowledged"), 2)])
+    write_log(tmp_path / "deposed", [(put(b"refused"), 1)] * 3, term=3)
+    for name in ("current", "deposed"):
+        assert main.main(["snapshot", "save", str(tmp_path / "file"), f"--data-dir={tmp_path / name}"]) == 0
+    output = capsys.readouterr().out
+    assert "last entry has term 2 and index 2" in output
+    assert "last entry has term 1 and index 4" in output
+    assert (tmp_path / "file.previous").exists()

@@ -1,0 +1,41 @@
+"""Data directories of a stopped member m1 of two, with a log and a snapshot of the test's choice."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from store.api import commands, etcd_restore
+from store.mvcc.messages import PutRequest
+from store.raft import RaftConfig
+from store.raft.disk import OsDisk
+from store.raft.entry import Group, pack_commands
+from store.raft.membership import Membership
+from store.raft.snapshot import SnapshotMeta, SnapshotStore
+from store.raft.storage import open_storage
+
+_URLS = {"m1": ["https://127.0.0.1:1"], "m2": ["https://127.0.0.1:2"]}
+MEMBERS = Membership.initial(_URLS, "token")
+
+
+def put(key: bytes) -> bytes:
+    """Return the data of a log entry that writes a key."""
+    return pack_commands([Group(1, (1,), (commands.encode(PutRequest(key, b"")),))])
+
+
+def write_log(directory: Path, entries: Sequence[tuple[bytes, int]], commit: int = 1, term: int = 0) -> None:
+    """Write a log with these pairs of data and term, from index 2 on. `term` is the member's current one."""
+    log = open_storage(RaftConfig("m1", directory, _URLS, "token"), OsDisk()).log
+    log.set_hard_state(term or entries[-1][1], None)
+    for index, (data, entry_term) in enumerate(entries, 2):
+        log.append((data, index, entry_term))
+    log.set_commit(commit)
+    log.sync()
+    log.wal.close()
+
+
+def write_snapshot(directory: Path, index: int, term: int, values: Mapping[bytes, bytes]) -> None:
+    snapshots = SnapshotStore(OsDisk(), directory / "member" / "snap")
+    with snapshots.write(SnapshotMeta(index, term, MEMBERS)) as writer:
+        writer.write_all(etcd_restore.of_values(values, 1).snapshot().chunks())
+        writer.finish()
