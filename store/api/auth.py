@@ -3,12 +3,20 @@ a request.
 
 Passwords are checked here, against the replicated table, and only hashes and digests are proposed. The table
 itself decides again when a command is applied, in the name it was proposed in.
+
+This member's table may be out of date. So a check of a caller has to be made in one of three ways:
+
+    after `linearize`           for an answer that must be current
+    by `propose(check=…)`       for a command, which is void if the table has changed before it is applied
+    by `admit`                  for an answer from this member's own state, which is then no newer than the table
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeVar
 
 from store.api.machine import StoreMachine
@@ -16,11 +24,12 @@ from store.auth import errors as e
 from store.auth import messages as m
 from store.auth import passwords
 from store.auth.messages import Permission
-from store.auth.table import AuthTable
+from store.auth.table import ROOT, AuthTable
 from store.auth.tokens import TOKEN_TTL_S, TokenTable, digest, new_token
 
 MAX_PASSWORD_CHECKS = 2  # this many run at a time, since each takes 16 MiB and 50 ms of a core
 MAX_PASSWORD_BYTES = 1024
+MAX_ATTEMPTS = 3  # for a command that changes of users or roles keep overtaking
 
 T = TypeVar("T")
 
@@ -31,6 +40,7 @@ class TokenKeeper:
     def __init__(self, now: Callable[[], float], ttl_s: float = TOKEN_TTL_S) -> None:
         self._now = now
         self._table = TokenTable(ttl_s)
+        self.ttl_s = ttl_s
 
     def assigned(self, user: str, token_digest: bytes) -> None:
         self._table.assign(user, token_digest, self._now())
@@ -41,6 +51,10 @@ class TokenKeeper:
     def disabled(self) -> None:
         self._table.clear()
 
+    def replaced(self) -> None:
+        """Forget all tokens, since a snapshot does not show which were revoked. Their clients log in again."""
+        self._table.clear()
+
     def user(self, token: str) -> str:
         user = self._table.user(token, self._now())
         if user is None:
@@ -48,12 +62,29 @@ class TokenKeeper:
         return user
 
 
+@dataclass(frozen=True, slots=True)
+class Token:
+    """The token that a call has presented. It is looked up for every check, since a call may outlast it."""
+
+    keeper: TokenKeeper
+    text: str = field(repr=False)
+
+    @classmethod
+    def from_header(cls, keeper: TokenKeeper, value: bytes) -> Token:
+        return cls(keeper, value.decode("latin-1").removeprefix("Bearer "))
+
+
 class Proposer(Protocol):
     """The part of the service that authentication needs. It proposes commands in its caller's name."""
 
     machine: StoreMachine
-    caller: str | None
     password_checks: asyncio.Semaphore
+
+    @property
+    def caller(self) -> str | None: ...
+
+    @property
+    def has_leader(self) -> bool: ...
 
     async def propose(self, command: Any) -> Any: ...
 
@@ -69,13 +100,33 @@ class AuthService:
         return self._service.machine.auth
 
     def require_admin(self) -> None:
-        if self._service.caller is not None:
-            self._table.check_admin(self._service.caller)
+        if (caller := self._service.caller) is not None:
+            self._table.check_admin(caller)
 
     def require_user(self) -> None:
-        """Raise UserEmpty if authentication is on and the caller is anonymous."""
-        if self._service.caller == "" and self._table.enabled:
+        """Raise AuthError if authentication is on, and the caller is anonymous or its token is invalid."""
+        if self._table.enabled and self._service.caller == "":
             raise e.UserEmpty
+
+    async def admit(self, check: Callable[[], object]) -> None:
+        """Run a check of the caller. If it refuses, catch up and run it again, since this member may not have
+        applied the caller's login or a new permission yet. Raises RequestError.
+        """
+        try:
+            check()
+        except e.AuthError:
+            if not self._service.has_leader:
+                raise
+            await self._service.linearize()
+            check()
+
+    async def catch_up(self) -> None:
+        """Apply all acknowledged changes of users and roles before a watch begins, since it is checked only once.
+
+        Authentication needs the user root. Without that user, a watch does not wait for a quorum.
+        """
+        if self._table.has_user(ROOT):
+            await self._service.linearize()
 
     # -- on and off --
 
@@ -89,6 +140,12 @@ class AuthService:
 
     async def authenticate(self, name: str, password: str) -> str:
         """Check a user's password, and return a new token. Raises AuthError."""
+        for _ in range(MAX_ATTEMPTS - 1):
+            with suppress(e.OldRevision):  # users or roles have changed, so the password is checked again
+                return await self._log_in(name, password)
+        return await self._log_in(name, password)
+
+    async def _log_in(self, name: str, password: str) -> str:
         await self._service.linearize()
         table = self._table
         if not table.enabled:
@@ -115,7 +172,6 @@ class AuthService:
         return await self.change(m.UserAdd(name, password_hash))
 
     async def change_password(self, name: str, password: str) -> m.AuthResult:
-        self._table.user(name)
         password_hash = await self._hashing(passwords.hash_password, password)
         return await self.change(m.UserChangePassword(name, password_hash))
 

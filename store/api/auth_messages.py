@@ -134,6 +134,7 @@ async def _authenticate(service: StoreService, request: AuthenticateRequest) -> 
 
 
 async def _status(service: StoreService, request: EmptyRequest) -> AuthStatusResponse:
+    await service.linearize()
     return AuthStatusResponse(*service.auth.status())
 
 

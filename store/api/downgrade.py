@@ -19,21 +19,20 @@ _VERSION = re.compile(r"(\d+)\.(\d+)(\.\d+)?(-[0-9A-Za-z.-]+)?(\+[0-9A-Za-z.-]+)
 
 
 async def downgrade(service: StoreService, request: DowngradeRequest) -> DowngradeResponse:
+    await service.linearize()
     service.auth.require_admin()
     if request.action == "CANCEL":
-        await service.linearize()
         if service.machine.downgrade:
-            await service.propose(c.SetDowngrade(""))
+            await service.propose(c.SetDowngrade(""), None, service.auth.require_admin)
         return DowngradeResponse(CLUSTER_VERSION)
     target = parse(request.version)
-    await service.linearize()
     major, minor = map(int, CLUSTER_VERSION.split("."))
     if target != (major, minor - 1):
         raise DowngradeRefused
     if service.machine.downgrade:
         raise DowngradeInProcess
     if request.action == "ENABLE":
-        await service.propose(c.SetDowngrade(f"{major}.{minor - 1}.0"))
+        await service.propose(c.SetDowngrade(f"{major}.{minor - 1}.0"), None, service.auth.require_admin)
     return DowngradeResponse(CLUSTER_VERSION)
 
 

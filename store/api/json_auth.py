@@ -12,7 +12,7 @@ from typing import Any
 import orjson
 
 from store.api import json_encode as encode
-from store.api.auth import TokenKeeper
+from store.api.auth import Token, TokenKeeper
 from store.api.auth_messages import (
     AuthStatusResponse,
     NamesResponse,
@@ -59,11 +59,9 @@ PATHS = {
 
 
 def caller(service: StoreService, tokens: TokenKeeper, headers: Mapping[bytes, bytes]) -> StoreService:
-    """Return the service acting for the user whose token is in the headers, if authentication is on."""
-    if not service.machine.auth.enabled:
-        return service
+    """Return the service acting for the user whose token is in the headers, or for an anonymous one."""
     token = headers.get(b"authorization") or headers.get(b"grpc-metadata-token")
-    return service.on_behalf_of(tokens.user(token.decode("latin-1")) if token else "")
+    return service.with_token(Token.from_header(tokens, token)) if token else service
 
 
 def _encoder(names: str) -> Encoder:

@@ -125,7 +125,7 @@ class JsonGateway:
             row = UNARY.get(request.path)
             if row is None:
                 if request.path == _RAFT_PATH:
-                    return self._raft_view(request)
+                    return await self._raft_view(request)
                 is_own = request.method == b"POST" and request.path in _OWN_PATHS
                 return await (self._own(request) if is_own else self._probe(request))
             if request.method != b"POST":
@@ -188,10 +188,11 @@ class JsonGateway:
         finally:
             self._in_flight -= 1
 
-    def _raft_view(self, request: HttpRequest) -> Response:
+    async def _raft_view(self, request: HttpRequest) -> Response:
         if request.method != b"POST":
             return self.error(405, "Method Not Allowed")
-        json_auth.caller(self._service, self._tokens, request.headers).auth.require_user()
+        auth = json_auth.caller(self._service, self._tokens, request.headers).auth
+        await auth.admit(auth.require_user)
         return Response(200, orjson.dumps(self._service.engine.view()))
 
     async def _probe(self, request: HttpRequest) -> Response:

@@ -131,7 +131,7 @@ class JsonStreams:
         return b'{"result":{"header":%b,"ID":"%d"}}\n' % (header, result.id)
 
     async def snapshot(self, request: HttpRequest, stream: Stream) -> None:
-        self._for_caller(request).auth.require_admin()
+        await self._for_caller(request).admit_snapshot()
         async for blob, remaining in blobs(self._service):
             await stream.write(self._blob(blob, remaining))
 

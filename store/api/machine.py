@@ -81,6 +81,8 @@ class AuthObserver(Protocol):
 
     def disabled(self) -> None: ...
 
+    def replaced(self) -> None: ...
+
 
 class StoreMachine:
     def __init__(
@@ -146,7 +148,9 @@ class StoreMachine:
         def put_in_place() -> None:
             self._retired.append(self.store)
             self.leases, self.store, self.alarms = table, store, set(head.alarms)
-            self.auth = AuthTable(head.users)
+            known_revision, self.auth = self.auth.revision, AuthTable(head.users)
+            if self._auth_observer is not None and self.auth.revision != known_revision:
+                self._auth_observer.replaced()
             self.downgrade = head.downgrade
             self.version, self.sessions = head.version, SessionTable(head.session_clock, head.sessions)
             self.is_midway = False

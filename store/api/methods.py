@@ -29,13 +29,35 @@ def full_name(name: str) -> str:
 
 
 async def _status(service: StoreService, request: m.EmptyRequest) -> m.StatusResponse:
-    service.auth.require_user()
+    await service.auth.admit(service.auth.require_user)
     return service.status()
 
 
 async def _members(service: StoreService, request: m.MemberListRequest) -> m.MembersResponse:
-    service.auth.require_user()
-    return await service.cluster.list_members(request.linearizable)
+    members = await service.cluster.list_members(request.linearizable)
+    await service.auth.admit(service.auth.require_user)
+    return members
+
+
+def _after_catching_up(handler: Handler) -> Handler:
+    """Make a handler check its caller against current users and roles. Changes of members need this, since they
+    are not commands of the state machine.
+    """
+
+    async def handle(service: StoreService, request: Any) -> Any:
+        await service.linearize()
+        return await handler(service, request)
+
+    return handle
+
+
+_OF_MEMBERS: dict[str, Method] = {
+    "Cluster/MemberAdd": (m.MemberAddRequest, lambda s, r: s.cluster.add(r.peer_urls, r.is_learner)),
+    "Cluster/MemberPromote": (m.MemberIdRequest, lambda s, r: s.cluster.promote(r.id)),
+    "Cluster/MemberUpdate": (m.MemberUpdateRequest, lambda s, r: s.cluster.update(r.id, r.peer_urls)),
+    "Cluster/MemberRemove": (m.MemberIdRequest, lambda s, r: s.cluster.remove(r.id)),
+    "Maintenance/MoveLeader": (m.MoveLeaderRequest, lambda s, r: s.cluster.move_leader(r.target_id)),
+}
 
 
 METHODS: dict[str, Method] = {
@@ -49,16 +71,12 @@ METHODS: dict[str, Method] = {
     "Lease/LeaseTimeToLive": (m.LeaseTimeToLiveRequest, lambda s, r: s.lease_time_to_live(r.id, r.keys)),
     "Lease/LeaseLeases": (m.EmptyRequest, lambda s, r: s.lease_list()),
     "Cluster/MemberList": (m.MemberListRequest, _members),
-    "Cluster/MemberAdd": (m.MemberAddRequest, lambda s, r: s.cluster.add(r.peer_urls, r.is_learner)),
-    "Cluster/MemberPromote": (m.MemberIdRequest, lambda s, r: s.cluster.promote(r.id)),
-    "Cluster/MemberUpdate": (m.MemberUpdateRequest, lambda s, r: s.cluster.update(r.id, r.peer_urls)),
-    "Cluster/MemberRemove": (m.MemberIdRequest, lambda s, r: s.cluster.remove(r.id)),
+    **{name: (kind, _after_catching_up(handler)) for name, (kind, handler) in _OF_MEMBERS.items()},
     "Maintenance/Status": (m.EmptyRequest, _status),
     "Maintenance/Alarm": (m.AlarmRequest, StoreService.alarm),
     "Maintenance/Defragment": (m.EmptyRequest, lambda s, r: s.defragment()),
     "Maintenance/Hash": (m.EmptyRequest, lambda s, r: s.hash_state()),
     "Maintenance/HashKV": (m.HashKvRequest, lambda s, r: s.hash_kv(r.revision)),
-    "Maintenance/MoveLeader": (m.MoveLeaderRequest, lambda s, r: s.cluster.move_leader(r.target_id)),
     "Maintenance/Downgrade": (m.DowngradeRequest, downgrade),
     **{f"Auth/{name}": row for name, row in AUTH.items()},
     **{

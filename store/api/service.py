@@ -10,7 +10,8 @@ A range is read in slices, as of the moment of the first (see `paced`).
 A write with a `name` is applied once (see `sessions`). If the state machine refuses it, the result is a `Refusal`.
 
 While authentication is on, a request has the permissions of its `caller`, which a transport sets with
-`on_behalf_of(user)`. The service itself has an anonymous caller; the member's own work uses `as_member()`.
+`on_behalf_of(user)` or `with_token(token)`; `auth` says when to check them. The service itself has an anonymous
+caller; the member's own work uses `as_member()`.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ import copy
 import secrets
 import time
 import zlib
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -30,7 +31,7 @@ from component_base.program.histogram import Histogram, exponential
 from component_base.program.ticks import POLL_S, tick
 from store.api import commands as c
 from store.api import quota
-from store.api.auth import MAX_PASSWORD_CHECKS, AuthService
+from store.api.auth import MAX_ATTEMPTS, MAX_PASSWORD_CHECKS, AuthService, Token
 from store.api.cluster import ClusterService
 from store.api.errors import (
     BadFeatureForLearner,
@@ -55,6 +56,7 @@ from store.api.messages import (
     StatusResponse,
 )
 from store.auth import authorize
+from store.auth.errors import OldRevision, UserEmpty
 from store.auth.messages import As
 from store.lease.table import MAX_LEASES, MAX_TTL_S
 from store.mvcc import slices
@@ -89,6 +91,7 @@ _LEARNER = Role.LEARNER  # members of an enumeration are slow to look up
 _RANGE_BOUNDS_S = exponential(0.0001, 2, 20)  # etcd's buckets
 
 _T = TypeVar("_T")
+_Check = Callable[[], object]  # raises AuthError if the caller lacks a permission
 
 
 @dataclass(slots=True)
@@ -134,9 +137,9 @@ class StoreService:
         self.leases = leases
         self.limits = limits or Limits()
         self.counters = Counters()
-        self.caller: str | None = ""
+        self.token: Token | None = None
+        self._user: str | None = ""
         self.password_checks = asyncio.Semaphore(MAX_PASSWORD_CHECKS)
-        self.cluster = ClusterService(engine, self.auth.require_admin)
         self._now = now
         self._slice_turn = asyncio.Lock()  # at most one waiter for each call in flight
         self._raft_status: RaftStatus | None = None
@@ -147,9 +150,21 @@ class StoreService:
     def on_behalf_of(self, user: str | None) -> StoreService:
         """Return a view of the service that acts in one user's name, or with None as the member itself."""
         view = copy.copy(self)
-        view.caller = user
-        view.cluster = ClusterService(self.engine, view.auth.require_admin)
+        view._user, view.token = user, None
         return view
+
+    def with_token(self, token: Token) -> StoreService:
+        """Return a view of the service that acts for the token's user, for as long as the token is valid."""
+        view = self.on_behalf_of("")
+        view.token = token
+        return view
+
+    @property
+    def caller(self) -> str | None:
+        """Return the user's name, "" for an anonymous caller, or None for the member. Raises InvalidToken."""
+        if self.token is not None and self.machine.auth.enabled:
+            return self.token.keeper.user(self.token.text)
+        return self._user
 
     def as_member(self) -> StoreService:
         return self.on_behalf_of(None)
@@ -158,10 +173,20 @@ class StoreService:
     def auth(self) -> AuthService:
         return AuthService(self)
 
+    @property
+    def cluster(self) -> ClusterService:
+        return ClusterService(self.engine, self.auth.require_admin)
+
     def _authorize(self, request: authorize.Operation) -> None:
         """Check the caller's permissions. Call this after the read index, so that earlier revocations count."""
-        if self.caller is not None:
-            authorize.check(self.machine.auth, self.caller, request, self.machine.leases.keys_of)
+        if (caller := self.caller) is not None:
+            authorize.check(self.machine.auth, caller, request, self.machine.leases.keys_of)
+
+    async def _authorize_read(self, request: authorize.Operation, is_serializable: bool) -> None:
+        if is_serializable:
+            await self.auth.admit(partial(self._authorize, request))
+        else:
+            self._authorize(request)
 
     def watch_refusal(self, key: bytes, range_end: bytes) -> str:
         """Return why the caller may not watch this key range, or "" if it may.
@@ -218,7 +243,7 @@ class StoreService:
         if not request.serializable:
             await self.linearize()
         if self.machine.auth.enabled:
-            self._authorize(request)
+            await self._authorize_read(request, request.serializable)
         store, began = self.machine.store, time.perf_counter()
         try:
             response = await self.paced(store.reading(request)) if request.range_end else store.range(request)
@@ -248,7 +273,7 @@ class StoreService:
             if not _is_serializable(request):
                 await self.linearize()
             if self.machine.auth.enabled:
-                self._authorize(request)
+                await self._authorize_read(request, _is_serializable(request))
             if self.machine.is_midway or has_ranges:
                 return await self.paced(self.machine.store.reading_txn(request))
             return self.machine.store.txn(request)
@@ -256,8 +281,7 @@ class StoreService:
         return response
 
     async def compact(self, request: CompactionRequest, name: c.Name | None = None) -> CompactionResponse:
-        self.auth.require_admin()
-        response: CompactionResponse = await self.propose(request, name)
+        response: CompactionResponse = await self.propose(request, name, self.auth.require_admin)
         if request.physical:
             await self.release()
         return response
@@ -265,7 +289,8 @@ class StoreService:
     # -- leases --
 
     async def lease_grant(self, id: int, ttl_s: int, name: c.Name | None = None) -> LeaseResult:
-        self.auth.require_user()
+        if self.machine.auth.enabled:
+            await self.auth.admit(self.auth.require_user)
         if ttl_s > MAX_TTL_S:
             raise LeaseTtlTooLarge
         if len(self.machine.leases) >= MAX_LEASES:
@@ -273,25 +298,27 @@ class StoreService:
         ttl_s = max(ttl_s, self.limits.min_lease_ttl_s)
         if id:  # an expiry of an earlier lease with this ID may be on its way into the log
             await self._enable_conditions()
-        result: LeaseResult = await self._write(c.LeaseGrant(id or secrets.randbits(62) + 1, ttl_s), name)
+        command = c.LeaseGrant(id or secrets.randbits(62) + 1, ttl_s)
+        result: LeaseResult = await self._write(command, name, self.auth.require_user)
         self.counters.leases_granted += 1
         return result
 
     async def lease_revoke(self, id: int, name: c.Name | None = None) -> LeaseResult:
-        self.auth.require_user()
-        result: LeaseResult = await self.propose(c.LeaseRevoke(id), name)
+        result: LeaseResult = await self.propose(c.LeaseRevoke(id), name, self.auth.require_user)
         self.counters.leases_revoked += 1
         return result
 
     async def lease_keep_alive(self, id: int) -> LeaseResult:
         """Renew a lease through the log, so that every member knows of it and a new leader cannot have missed
         it."""
-        if self.machine.auth.enabled and self.caller is not None:
-            self.auth.require_user()
-            authorize.check_lease(self.machine.auth, self.caller, self.machine.leases.keys_of(id))
-        result: LeaseResult = await self.propose(c.LeaseRenew(id))
+        result: LeaseResult = await self.propose(c.LeaseRenew(id), None, partial(self._authorize_renewal, id))
         self.counters.leases_renewed += 1
         return result
+
+    def _authorize_renewal(self, id: int) -> None:
+        self.auth.require_user()
+        if (caller := self.caller) is not None:
+            authorize.check_lease(self.machine.auth, caller, self.machine.leases.keys_of(id))
 
     async def lease_time_to_live(self, id: int, keys: bool) -> LeaseTimeToLiveResponse:
         await self.linearize()
@@ -306,17 +333,17 @@ class StoreService:
             await self.paced(slices.mapping(self._authorize_reading, bound))
         return LeaseTimeToLiveResponse(id, remaining_s, lease.ttl_s, bound)
 
-    def _authorize_reading(self, keys: Sequence[bytes]) -> list[None]:
-        for key in keys:
-            self._authorize(RangeRequest(key))
+    def _authorize_reading(self, keys: Iterable[bytes]) -> list[None]:
+        if (caller := self.caller) is not None:
+            for key in keys:
+                self.machine.auth.check_range(caller, key, b"", write=False)
         return []
 
     async def lease_list(self) -> LeasesResponse:
         await self.linearize()
         self.auth.require_user()
         for lease in self.machine.leases if self.machine.auth.enabled else ():
-            for key in lease.keys:
-                self._authorize(RangeRequest(key))
+            self._authorize_reading(lease.keys)
         return LeasesResponse(self.machine.leases.ids())
 
     # -- maintenance --
@@ -349,12 +376,11 @@ class StoreService:
                 if request.alarm in ("NONE", kind) and request.member_id in (0, member)
             ]
         else:
-            self.auth.require_admin()
             if request.member_id >= 2**64:
                 raise BadRequest("etcdserver: the member ID is out of range")
             active = request.action == "ACTIVATE"
             command = c.SetAlarm(request.member_id, request.alarm, active)
-            result: AlarmResult = await self.propose(command)
+            result: AlarmResult = await self.propose(command, None, self.auth.require_admin)
             kinds = result.alarms
         return AlarmResponse([AlarmMember(member, kind) for member, kind in kinds])
 
@@ -374,8 +400,14 @@ class StoreService:
 
     async def defragment(self) -> None:
         """Free compacted history now instead of in the background. The store has no database file to defragment."""
-        self.auth.require_admin()
+        await self.auth.admit(self.auth.require_admin)
         await self.release()
+
+    async def admit_snapshot(self) -> None:
+        """Check that the caller may have the state as it is when this returns. That needs no quorum."""
+        await self.auth.admit(self.auth.require_admin)
+        await self.between_entries()
+        self.auth.require_admin()
 
     async def release(self) -> None:
         """Free the memory of compacted history in steps, letting other tasks run in between."""
@@ -408,18 +440,19 @@ class StoreService:
         while self.machine.is_midway:  # noqa: ASYNC110  # the state machine is pure, and has no event to wait for
             await asyncio.sleep(_MIDWAY_POLL_S)
 
-    def _write(self, command: c.Command, name: c.Name | None) -> Awaitable[Any]:
+    def _write(self, command: c.Command, name: c.Name | None, check: _Check | None = None) -> Awaitable[Any]:
         """Propose a write, or raise the NOSPACE alarm instead if it would reach the quota, as etcd does."""
         cost_bytes = quota.cost_bytes(command)
         if cost_bytes and self.machine.store.size_bytes + cost_bytes >= self.limits.quota_bytes:
-            return self._write_near_quota(command, name, cost_bytes)
-        return self.propose(command, name)
+            return self._write_near_quota(command, name, check)
+        return self.propose(command, name, check)
 
-    async def _write_near_quota(self, command: c.Command, name: c.Name | None, cost_bytes: int) -> Any:
+    async def _write_near_quota(self, command: c.Command, name: c.Name | None, check: _Check | None) -> Any:
         await self._update_size()
-        if self.machine.store.size_bytes + cost_bytes >= self.limits.quota_bytes:
+        self.auth.require_user()
+        if self.machine.store.size_bytes + quota.cost_bytes(command) >= self.limits.quota_bytes:
             await self._raise_no_space()
-        return await self.propose(command, name)
+        return await self.propose(command, name, check)
 
     async def guard_quota(self) -> None:
         """Check the store's size periodically, and raise the NOSPACE alarm when writes through other members have
@@ -456,10 +489,24 @@ class StoreService:
         if can_enable_conditions(self.engine, self.machine.leases):
             await self.as_member().propose(c.EnableConditions())
 
-    async def propose(self, command: c.Command, name: c.Name | None = None) -> Any:
-        if self.machine.auth.enabled and self.caller is not None:
-            command = As(self.caller, self.machine.auth.revision, c.encode(command))
+    async def propose(
+        self,
+        command: c.Command,
+        name: c.Name | None = None,
+        check: _Check | None = None,
+        attempts: int = MAX_ATTEMPTS,
+    ) -> Any:
+        """Replicate a command in the caller's name, and return its result. Raises RequestError.
+
+        `check` authorizes a command that the state machine does not authorize. The command names the revision of
+        the users and roles that it was checked against. If that is outdated, it is checked and proposed again.
+        """
         data = c.encode(command)
+        if self.machine.auth.enabled:
+            await self.auth.admit(check or (lambda: self.caller))
+        auth_revision = self.machine.auth.revision
+        if (check is not None or self.machine.auth.enabled) and (caller := self.caller) is not None:
+            data = c.encode(As(caller, auth_revision, data))
         if len(data) > self.limits.request_bytes:
             raise RequestTooLarge
         if name is not None:
@@ -473,6 +520,11 @@ class StoreService:
         finally:
             self.counters.proposals_pending -= 1
         if isinstance(result, RequestError):
+            is_outdated = (
+                isinstance(result, OldRevision | UserEmpty) and auth_revision != self.machine.auth.revision
+            )
+            if is_outdated and attempts > 1:
+                return await self.propose(command, name, check, attempts - 1)
             raise result.with_traceback(None)
         return result
 

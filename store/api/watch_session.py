@@ -91,6 +91,8 @@ class WatchSession(ABC):
                 self._wake.clear()
                 room = _REQUESTS_AT_ONCE if self._watch.takes_requests else 0
                 if messages := list(islice(iter(self.take, None), room)):
+                    if any(each.create_request is not None for each in messages):
+                        await self._service.auth.catch_up()
                     for message in messages:
                         self._on_message(message)
                 else:

@@ -93,7 +93,7 @@ class LeaseTable:
         return lease is not None and lease.renewals == renewals
 
     def stamp(self, id: int) -> Stamp | None:
-        """Return the lease's stamp, which changes with each grant and renewal, or None if there is no such lease."""
+        """Return the lease's stamp, which each grant and renewal changes, or None if the lease is gone."""
         lease = self._leases.get(id)
         return None if lease is None else (self.serials.get(id, 0), lease.renewals)
 

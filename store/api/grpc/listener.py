@@ -10,11 +10,11 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections.abc import Awaitable, Callable
-from functools import partial
+from functools import lru_cache, partial
 from typing import cast
 
 from component_base.transport.http2_frames import PREFACE
-from store.api.auth import TokenKeeper
+from store.api.auth import Token, TokenKeeper
 from store.api.calls import Calls
 from store.api.grpc import streams
 from store.api.grpc.auth_rows import MAY_BLOCK
@@ -29,6 +29,7 @@ from store.api.service import StoreService
 
 ALPN_PROTOCOLS = ("http/1.1", "h2")
 FIRST_BYTES_TIMEOUT_S = 10.0
+_CACHED_NAMES = 256
 
 
 Stream = Callable[[StoreService, Call], Awaitable[None]]
@@ -58,6 +59,7 @@ class GrpcMethods:
         self._service = service
         self._tokens = tokens
         self._calls = calls
+        self._for_name = lru_cache(_CACHED_NAMES)(service.on_behalf_of)
         methods: dict[bytes, Method] = {path: partial(self._unary, row) for path, row in UNARY.items()}
         for path in MAY_BLOCK:
             methods[path] = partial(self._blocking_unary, UNARY[path])
@@ -89,14 +91,11 @@ class GrpcMethods:
         authentication is on, the token names the user, or else the certificate's common name does, as in etcd.
         """
         self._calls.count_client(kind, head.headers.get(b"client-api-version", b"unknown"))
-        if not self._service.machine.auth.enabled:
-            return self._service
         if head.path == _AUTHENTICATE:  # a client whose token has expired still sends it
-            return self._service.on_behalf_of("")
-        headers = head.headers
-        token = headers.get(b"token") or headers.get(b"authorization")
-        user = self._tokens.user(token.decode("latin-1")) if token else peer_name
-        return self._service.on_behalf_of(user)
+            return self._service
+        if token := head.headers.get(b"token") or head.headers.get(b"authorization"):
+            return self._service.with_token(Token.from_header(self._tokens, token))
+        return self._for_name(peer_name)
 
 
 class ProtocolSelector(asyncio.Protocol):

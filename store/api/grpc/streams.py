@@ -55,8 +55,8 @@ async def range_stream(service: StoreService, call: Call) -> None:
 
 
 async def snapshot(service: StoreService, call: Call) -> None:
-    service.auth.require_admin()
     await call.next()
+    await service.admit_snapshot()
     async for blob, remaining_bytes in blobs(service):
         header = encode.header_field(service.header())
         await call.send(encode.snapshot_blob(header, remaining_bytes, blob, VERSION))

@@ -1,0 +1,193 @@
+"""Calls and streams are authorized by the current users and roles, although their member's may be out of date."""
+
+import asyncio
+
+import pytest
+
+from store.api import commands as c
+from store.api import messages as m
+from store.api.auth import Token, TokenKeeper
+from store.api.leases import LeaseKeeper
+from store.api.machine import StoreMachine
+from store.api.methods import METHODS
+from store.api.service import StoreService
+from store.api.watch_session import WatchSession
+from store.auth import errors as e
+from store.auth import messages as auth
+from store.auth import passwords
+from store.auth.tokens import digest
+from store.mvcc.messages import CompactionRequest, PutRequest, RangeRequest, RequestOp, TxnRequest
+from tests.store.api.doubles import InstantEngine
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
+NEW_PASSWORD = auth.UserChangePassword("root", b"new")
+REQUESTS = {
+    "KV/Range": RangeRequest(b"k"),
+    "KV/Put": PutRequest(b"k"),
+    "KV/Txn": TxnRequest(success=[RequestOp(request_range=RangeRequest(b"k"))]),
+    "KV/Compact": CompactionRequest(1),
+    "Lease/LeaseGrant": m.LeaseGrantRequest(60),
+    "Lease/LeaseRevoke": m.LeaseIdRequest(1),
+    "Lease/LeaseTimeToLive": m.LeaseTimeToLiveRequest(1),
+    "Lease/LeaseLeases": m.EmptyRequest(),
+    "Cluster/MemberAdd": m.MemberAddRequest(["https://127.0.0.1:1"]),
+    "Cluster/MemberList": m.MemberListRequest(linearizable=True),
+    "Cluster/MemberRemove": m.MemberIdRequest(1),
+    "Maintenance/Alarm": m.AlarmRequest("ACTIVATE", 1, "NOSPACE"),
+    "Maintenance/Downgrade": m.DowngradeRequest("ENABLE", "3.5"),
+    "Maintenance/MoveLeader": m.MoveLeaderRequest(1),
+    "Auth/UserList": m.EmptyRequest(),
+    "Auth/AuthDisable": m.EmptyRequest(),
+}
+CALLS = {
+    **{name: lambda s, name=name: METHODS[name][1](s, REQUESTS[name]) for name in REQUESTS},
+    "Lease/LeaseKeepAlive": lambda s: s.lease_keep_alive(1),
+}
+LOCAL_CALLS = {
+    "a serializable read": lambda s: s.range(RangeRequest(b"k", serializable=True)),
+    "the status": lambda s: METHODS["Maintenance/Status"][1](s, m.EmptyRequest()),
+    "a snapshot": lambda s: s.admit_snapshot(),
+}
+
+
+class Follower(InstantEngine):
+    """A member that applies the commands in `missed` only when it next proposes or reads."""
+
+    def __init__(self):
+        self.tokens, leases = TokenKeeper(lambda: 0.0), LeaseKeeper(lambda: 0.0)
+        self.machine = StoreMachine(leases, self.tokens)
+        super().__init__(self.machine)
+        self.anonymous = StoreService(self, self.machine, leases)
+        self.root = self.anonymous.with_token(Token(self.tokens, "token"))
+        self.missed = []
+        self.apply(c.LeaseGrant(1, 60), auth.UserAdd("root", b"old"), auth.UserGrantRole("root", "root"))
+
+    def apply(self, *commands):
+        for each in commands:
+            revision = self.machine.auth.revision
+            command = auth.AssignToken("root", digest("token"), revision) if each == "login" else each
+            self.machine.apply(0, [c.encode(auth.As("root", revision, c.encode(command)))])
+
+    async def propose(self, command, timeout_s=5.0):
+        await self.read_index()
+        return await super().propose(command)
+
+    async def read_index(self, timeout_s=5.0):
+        missed, self.missed = self.missed, []
+        self.apply(*missed)
+        return self.index
+
+
+class Stream(WatchSession):
+    def __init__(self, service):
+        super().__init__(service, asyncio.Event(), wants_leader=False)
+        self._requests, self._responses = [], asyncio.Queue()
+        self.task = asyncio.create_task(self.serve())
+
+    def ended(self):
+        return False
+
+    def take(self):
+        return self._requests.pop() if self._requests else None
+
+    def encode(self, response):
+        self._responses.put_nowait(response)
+        return []
+
+    async def write(self, data): ...
+
+    async def refusal(self):
+        """Create a watch, and return why it was refused."""
+        self._requests.append(m.WatchRequest(m.WatchCreateRequest(b"k")))
+        self._wake.set()
+        return (await self._responses.get()).cancel_reason
+
+
+@pytest.fixture
+def member():
+    return Follower()
+
+
+@pytest.mark.parametrize("name", CALLS)
+async def test_an_anonymous_call_is_refused_by_a_member_that_has_missed_the_enabling(member, name):
+    member.missed = [auth.Enable()]
+    with pytest.raises(e.UserEmpty):
+        await CALLS[name](member.anonymous)
+
+
+@pytest.mark.parametrize("name", CALLS)
+async def test_a_token_is_refused_by_a_member_that_has_missed_its_revocation(member, name):
+    member.apply(auth.Enable(), "login")
+    member.missed = [NEW_PASSWORD]
+    with pytest.raises(e.InvalidToken):
+        await CALLS[name](member.root)
+
+
+@pytest.mark.parametrize("name", [*CALLS, *LOCAL_CALLS])
+@pytest.mark.parametrize("known", [0, 1], ids=["nor the enabling", "only the enabling"])
+async def test_a_token_is_accepted_by_a_member_that_has_not_applied_its_login(member, name, known):
+    changes = [auth.Enable(), "login", auth.RoleAdd("unrelated")]
+    member.apply(*changes[:known])
+    member.missed = changes[known:]
+    await (CALLS | LOCAL_CALLS)[name](member.root)
+
+
+async def test_a_member_without_a_leader_refuses_an_unknown_token_at_once(member):
+    member.apply(auth.Enable())
+    member.missed, member.has_leader = ["login"], False
+    with pytest.raises(e.InvalidToken):
+        await member.root.admit_snapshot()
+
+
+async def test_a_snapshot_is_refused_if_its_token_is_revoked_while_it_waits_for_a_long_entry(member):
+    member.apply(auth.Enable(), "login")
+    member.machine.is_midway = True
+    admission = asyncio.create_task(member.root.admit_snapshot())
+    await asyncio.sleep(1)
+    member.apply(NEW_PASSWORD)
+    member.machine.is_midway = False
+    with pytest.raises(e.InvalidToken):
+        await admission
+
+
+async def test_an_open_stream_creates_no_watch_with_a_revoked_token(member):
+    member.apply(auth.Enable(), "login")
+    stream = Stream(member.root)
+    assert await stream.refusal() == ""
+    member.missed = [NEW_PASSWORD]
+    assert "invalid auth token" in await stream.refusal()
+    stream.task.cancel()
+
+
+async def test_an_anonymous_stream_creates_no_watch_once_authentication_is_on(member):
+    stream = Stream(member.anonymous)
+    member.missed = [auth.Enable()]
+    assert "user name is empty" in await stream.refusal()
+    stream.task.cancel()
+
+
+@pytest.mark.parametrize("missed", [[NEW_PASSWORD], [auth.Disable(), auth.Enable()], []], ids=repr)
+def test_a_snapshot_with_other_users_or_roles_ends_the_tokens(member, missed):
+    (leader := Follower()).apply(auth.Enable(), *missed)
+    member.apply(auth.Enable(), "login")
+    member.machine.restore(leader.machine.snapshot().chunks())
+    assert bool(member.root.watch_refusal(b"k", b"")) is bool(missed)
+
+
+@pytest.mark.parametrize(("change", "succeeds"), [(auth.RoleAdd("unrelated"), True), (NEW_PASSWORD, False)])
+async def test_a_login_that_a_change_overtakes_checks_its_password_again(
+    member, monkeypatch, change, succeeds
+):
+    def matches(password, password_hash):
+        member.missed += changes
+        changes.clear()
+        return password.encode() == password_hash
+
+    changes = [change]
+    monkeypatch.setattr(passwords, "matches", matches)
+    member.apply(auth.Enable())
+    [outcome] = await asyncio.gather(
+        member.anonymous.auth.authenticate("root", "old"), return_exceptions=True
+    )
+    assert isinstance(outcome, str if succeeds else e.AuthFailed)
