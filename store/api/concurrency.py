@@ -4,18 +4,26 @@
 
 Every contender but the oldest waits for the deletion of the key just before its own; so a release wakes one. The
 protocol is the one of etcd's client library, so both may be used on the same name at the same time.
+
+All calls with one lease share one key, and a call that its client has given up may still be running at a member
+that was cut off. So no clean-up deletes the oldest key: a retry may have been told that it has the lock. That key
+stays until its client unlocks it or its lease ends, just as when the answer to a call is lost.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections import deque
+from collections.abc import AsyncGenerator
+from contextlib import ExitStack, closing, suppress
 
 import msgspec
 
 from store.api.errors import TextError
+from store.api.leader_check import checking_leader
 from store.api.service import StoreService
-from store.mvcc.errors import Code, EmptyKey, RequestError
+from store.auth.errors import PermissionDenied
+from store.mvcc.errors import Code, RequestError
 from store.mvcc.messages import (
     Compare,
     DeleteRangeRequest,
@@ -25,6 +33,7 @@ from store.mvcc.messages import (
     Record,
     RequestOp,
     TxnRequest,
+    TxnResponse,
 )
 from store.watch.stream import Spec
 
@@ -59,12 +68,21 @@ class Concurrency:
     # -- locks --
 
     async def lock(self, name: bytes, lease: int) -> bytes:
-        """Wait for the lock, and return the key that holds it. If the call is cancelled, the key is deleted."""
-        leader = await self._contend(name, lease, b"")
+        """Wait for the lock, and return the key that holds it. A call that is cancelled leaves the queue."""
+        leader = await self._contend(name, lease, None)
         return leader.key
 
     async def unlock(self, key: bytes) -> None:
-        await self._service.delete_range(DeleteRangeRequest(key))
+        """Delete a lock's key. A call that is delayed and then cancelled spares a key that was created later."""
+        known = Compare("LESS", "CREATE", key, create_revision=self._service.machine.store.revision + 1)
+        delete, read = _deletion(key), RequestOp(request_range=RangeRequest(key))
+        try:
+            answer = await self._service.txn(TxnRequest([known], [delete], [read]))
+        except PermissionDenied:  # the condition needs the permission to read, but unlocking does not
+            await self._service.delete_range(DeleteRangeRequest(key))
+            return
+        if not answer.succeeded:  # this member was behind, and the client is still waiting
+            await self._while_held(LeaderKey(key=key, rev=_record_read(answer).create_revision), delete)
 
     # -- elections --
 
@@ -72,56 +90,66 @@ class Concurrency:
         return await self._contend(name, lease, value)
 
     async def proclaim(self, leader: LeaderKey, value: bytes) -> None:
-        if not await self._while_held(
-            leader, RequestOp(request_put=PutRequest(leader.key, value, leader.lease))
-        ):
+        put = PutRequest(leader.key, value, await self._lease_or_new(leader.lease))
+        if not await self._while_held(leader, RequestOp(request_put=put)):
             raise NotElected("election: not leader")
 
     async def resign(self, leader: LeaderKey) -> None:
-        await self._while_held(leader, RequestOp(request_delete_range=DeleteRangeRequest(leader.key)))
+        await self._while_held(leader, _deletion(leader.key))
 
     async def leader(self, name: bytes) -> Record:
         found = await self._oldest(name + b"/")
-        if found is None:
+        if not found.kvs:
             raise NoElectionLeader("election: no leader")
-        return found
+        return found.kvs[0]
 
-    async def observe(self, name: bytes) -> AsyncIterator[Record]:
+    async def observe(self, name: bytes, wants_leader: bool = False) -> AsyncGenerator[Record, None]:
         """Yield an election's current leader key, then each new leader and each value that it proclaims."""
-        prefix, last = name + b"/", 0
+        prefix, last = name + b"/", None
         while True:
-            changed = self._changes(prefix)
-            try:
-                current = await self._oldest(prefix)
-                if current is not None and current.mod_revision > last:
-                    last = current.mod_revision
-                    yield current
-                    continue
-                await changed.wait()
-            finally:
-                changed.close()
+            found = await self._oldest(prefix)
+            leader = found.kvs[0] if found.kvs else None
+            if leader is not None and leader != last:
+                yield (last := leader)
+            spec = Spec(prefix, _end(prefix))
+            with closing(Changes(self._service, spec, found.revision + 1, wants_leader)) as changes:
+                while (record := await changes.next()) is not None:
+                    if leader is not None and record.key != leader.key:
+                        continue
+                    if record.version == 0:
+                        break
+                    self._service.authorize_watch(spec.key, spec.range_end)
+                    yield (last := (leader := record))
 
     # -- the queue --
 
-    async def _contend(self, name: bytes, lease: int, value: bytes) -> LeaderKey:
-        if not name:
-            raise EmptyKey
+    async def _contend(self, name: bytes, lease: int, value: bytes | None) -> LeaderKey:
         prefix = name + b"/"
-        own_lease = lease or (await self._service.lease_grant(0, DEFAULT_TTL_S)).id
+        own_lease = await self._lease_or_new(lease)
         key = prefix + b"%x" % own_lease
-        revision = await self._enter(key, own_lease, value)
+        await self._service.auth.admit(lambda: self._service.caller)
+        cleaner = self._service.on_behalf_of(self._service.caller)  # it can act after the token is revoked
+        entry = asyncio.ensure_future(self._enter(key, own_lease, value or b""))
         try:
-            await self._wait_for_older(prefix, revision)
-            if not await self._is_held(key, revision):
-                raise SessionExpired("etcdserver: session expired")
+            record = await asyncio.shield(entry)
+            contender = LeaderKey(name, key, record.create_revision, own_lease)
+            if value is not None and value != record.value:
+                await self.proclaim(contender, value)
+            await self._wait_for_older(prefix, contender.rev)
+            if not await self._is_held(key, contender.rev):
+                raise SessionExpired("mutex: session is expired")
         except BaseException:
-            await self._withdraw(key, revision)
+            with suppress(asyncio.CancelledError):
+                await asyncio.shield(_withdraw(cleaner, prefix, entry))
             raise
-        return LeaderKey(name, key, revision, own_lease)
+        return contender
 
-    async def _enter(self, key: bytes, lease: int, value: bytes) -> int:
-        """Put a contender's key for a lock or an election, or update its value if this session has it already.
-        Return its create revision, which is its place in the queue.
+    async def _lease_or_new(self, lease: int) -> int:
+        return lease or (await self._service.lease_grant(0, DEFAULT_TTL_S)).id
+
+    async def _enter(self, key: bytes, lease: int, value: bytes) -> Record:
+        """Put a contender's key for a lock or an election, unless this session has it already, and return it.
+        Its create revision is its place in the queue.
         """
         answer = await self._service.txn(
             TxnRequest(
@@ -131,24 +159,16 @@ class Concurrency:
             )
         )
         if answer.succeeded:
-            return answer.revision
-        read = answer.responses[0]
-        assert isinstance(read, RangeResponse)
-        record = read.kvs[0]
-        if record.value != value:
-            await self.proclaim(LeaderKey(b"", key, record.create_revision, lease), value)
-        return record.create_revision
+            return Record(key, value, answer.revision, answer.revision, 1, lease)
+        return _record_read(answer)
 
     async def _wait_for_older(self, prefix: bytes, revision: int) -> None:
-        while (older := await self._newest_before(prefix, revision)) is not None:
-            changed = self._changes(older.key, single=True)
-            try:
-                if await self._is_held(older.key, older.create_revision):
-                    await changed.wait()
-            finally:
-                changed.close()
+        while (older := await self._newest_before(prefix, revision)).kvs:
+            deletion = Spec(older.kvs[0].key, no_put=True)
+            with closing(Changes(self._service, deletion, older.revision + 1)) as changes:
+                await changes.wait()
 
-    async def _newest_before(self, prefix: bytes, revision: int) -> Record | None:
+    async def _newest_before(self, prefix: bytes, revision: int) -> RangeResponse:
         request = RangeRequest(
             prefix,
             _end(prefix),
@@ -157,13 +177,11 @@ class Concurrency:
             sort_target="CREATE",
             max_create_revision=revision - 1,
         )
-        found = (await self._service.range(request)).kvs
-        return found[0] if found else None
+        return await self._service.range(request)
 
-    async def _oldest(self, prefix: bytes) -> Record | None:
+    async def _oldest(self, prefix: bytes) -> RangeResponse:
         request = RangeRequest(prefix, _end(prefix), limit=1, sort_order="ASCEND", sort_target="CREATE")
-        found = (await self._service.range(request)).kvs
-        return found[0] if found else None
+        return await self._service.range(request)
 
     async def _is_held(self, key: bytes, revision: int) -> bool:
         found = (await self._service.range(RangeRequest(key))).kvs
@@ -173,34 +191,81 @@ class Concurrency:
         held = Compare("EQUAL", "CREATE", leader.key, create_revision=leader.rev)
         return (await self._service.txn(TxnRequest([held], [op]))).succeeded
 
-    async def _withdraw(self, key: bytes, revision: int) -> None:
-        """Delete a contender's key during clean-up. If that fails, the lease's expiry removes the key."""
-        try:
-            op = RequestOp(request_delete_range=DeleteRangeRequest(key))
-            await asyncio.shield(self._while_held(LeaderKey(b"", key, revision), op))
-        except (RequestError, asyncio.CancelledError):
-            pass
 
-    def _changes(self, key: bytes, single: bool = False) -> Changes:
-        return Changes(self._service, Spec(key, b"" if single else _end(key)))
+async def _withdraw(service: StoreService, prefix: bytes, entry: asyncio.Future[Record]) -> None:
+    """Delete the key that `entry` returns, if it is still waiting behind an older one when the deletion is
+    applied. If that fails, the lease's expiry removes the key.
+    """
+    with suppress(RequestError):
+        record = await entry
+        is_same = Compare("EQUAL", "CREATE", record.key, create_revision=record.create_revision)
+        is_oldest = Compare(
+            "GREATER", "CREATE", prefix, create_revision=record.create_revision - 1, range_end=_end(prefix)
+        )
+        delete = RequestOp(request_txn=TxnRequest([is_same], [_deletion(record.key)]))
+        await service.txn(TxnRequest([is_oldest], [], [delete]))
 
 
 class Changes:
-    """A watch that signals the first change in a key range after its creation."""
+    """A watch on a key range, for a call that waits inside the member."""
 
-    def __init__(self, service: StoreService, spec: Spec) -> None:
+    def __init__(
+        self, service: StoreService, spec: Spec, start_revision: int = 0, wants_leader: bool = False
+    ) -> None:
+        self._service = service
         self._hub = service.machine.hub
         self._happened = asyncio.Event()
+        self._records: deque[Record] = deque()
+        self._cleanup = ExitStack()
+        self._check_leader = self._cleanup.enter_context(
+            checking_leader(service, self._happened, wants_leader)
+        )
         self._stream = self._hub.open_stream(self._happened.set)
-        self._hub.create(self._stream, spec, 0, progress_notify=False)
-        self._stream.take()  # discard the `created` response
-        self._happened.clear()
+        self._cleanup.callback(self._hub.close_stream, self._stream)
+        self._hub.create(self._stream, spec, start_revision, progress_notify=False)
+
+    async def next(self) -> Record | None:
+        """Wait for the next change and return it, or None if it has been compacted. Raises RequestError."""
+        while not self._records:
+            self._check_leader()
+            self._happened.clear()
+            for response in self._stream.take():
+                if response.batch is not None:
+                    self._records.extend(each.record for each in response.batch.events)
+            if self._records:
+                break
+            if not self._stream.watchers:
+                return None
+            if self._hub.sync(self._stream):
+                await asyncio.sleep(0)
+            else:
+                await self._wait_using_token()
+        return self._records.popleft()
 
     async def wait(self) -> None:
-        await self._happened.wait()
+        await self.next()
 
     def close(self) -> None:
-        self._hub.close_stream(self._stream)
+        self._cleanup.close()
+
+    async def _wait_using_token(self) -> None:
+        """Wait for news, but use the caller's token before it expires. Raises InvalidToken if it was revoked."""
+        token = self._service.token
+        try:
+            async with asyncio.timeout(None if token is None else token.keeper.ttl_s / 2):
+                await self._happened.wait()
+        except TimeoutError:
+            self._service.auth.require_user()
+
+
+def _deletion(key: bytes) -> RequestOp:
+    return RequestOp(request_delete_range=DeleteRangeRequest(key))
+
+
+def _record_read(answer: TxnResponse) -> Record:
+    read = answer.responses[0]
+    assert isinstance(read, RangeResponse)
+    return read.kvs[0]
 
 
 def _end(prefix: bytes) -> bytes:

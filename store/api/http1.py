@@ -56,6 +56,7 @@ class Application(Protocol):
     """What a connection serves. Neither method raises."""
 
     streams: frozenset[bytes]
+    cancellable: frozenset[bytes]  # the paths whose requests end with their connection
 
     async def handle(self, request: Request) -> Response: ...
 
@@ -126,6 +127,7 @@ class HttpConnection(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._task: asyncio.Task[None] | None = None
         self._stream: Stream | None = None
+        self._path = b""  # of the request that `_task` serves
         self._last_active = 0.0
         self._reading = True
         self._can_write = asyncio.Event()
@@ -149,7 +151,9 @@ class HttpConnection(asyncio.Protocol):
         self._can_write.set()
         if self._stream is not None:
             self._stream.on_lost()
-        # A request goes on without its connection, since a proposal under way has an outcome anyway.
+        elif self._task is not None and self._path in self._server.application.cancellable:
+            self._task.cancel()
+        # Any other request goes on without its connection, since a proposal under way has an outcome anyway.
 
     def pause_writing(self) -> None:
         self._can_write.clear()
@@ -194,6 +198,7 @@ class HttpConnection(asyncio.Protocol):
             case Request() if event.headers.get(b"upgrade") in self._server.upgrades:
                 self._upgrade(event.headers[b"upgrade"])
             case Request():
+                self._path = event.path
                 self._task = self._loop.create_task(self._run(event))
             case Body() if self._stream is not None:
                 self._stream.body(event.data)

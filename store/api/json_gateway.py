@@ -2,7 +2,7 @@
 encoded.
 
     POST /v3/…            one row of `UNARY`: (request type, handler, encoder)
-    POST /v3/watch, /v3/maintenance/snapshot, /v3/lease/keepalive    streams (`json_streams`)
+    POST /v3/watch, /v3/maintenance/snapshot, /v3/lease/keepalive, /v3/election/observe    streams (`json_streams`)
     GET /version /health /livez /readyz /metrics
     POST /balsa/1/raft    this member's Raft state (`store.raft.view`); it needs no leader
 
@@ -25,7 +25,7 @@ from store.api.errors import TooManyRequests
 from store.api.http1 import Response, Stream
 from store.api.http1_parser import Request as HttpRequest
 from store.api.json_names import decode
-from store.api.methods import METHODS, Encoder, Row, full_name
+from store.api.methods import CANCELLABLE, METHODS, Encoder, Row, full_name
 from store.api.probes import Probes
 from store.api.service import StoreService
 from store.client.channel_frames import RAFT_PATH, SESSION_PATH, WRITE_PATH
@@ -84,6 +84,7 @@ NAMES: dict[bytes, str] = {
     b"/v3/watch": full_name("Watch/Watch"),
     b"/v3/lease/keepalive": full_name("Lease/LeaseKeepAlive"),
     b"/v3/kv/lease/keepalive": full_name("Lease/LeaseKeepAlive"),
+    b"/v3/election/observe": full_name("Election/Observe"),
     b"/v3/maintenance/snapshot": full_name("Maintenance/Snapshot"),
 }
 """The gRPC method of each path, under whose name its calls are counted."""
@@ -117,6 +118,7 @@ class JsonGateway:
         self._probes = probes
         self._stream_handlers = stream_handlers
         self.streams = frozenset(stream_handlers)
+        self.cancellable = frozenset(f"/v3/{ROUTES[name][0]}".encode() for name in CANCELLABLE)
         self._calls = calls
         self._in_flight = 0
 

@@ -1,4 +1,4 @@
-"""The gateway's streams: watch, lease keep-alive and snapshot; JSON objects in, lines `{"result": …}` out.
+"""The gateway's streams: watch, keep-alive, observe and snapshot; JSON objects in, lines `{"result": …}` out.
 
 A watch's request messages may come at any time while responses flow.
 """
@@ -10,11 +10,14 @@ from binascii import b2a_base64
 from collections import deque
 from collections.abc import Callable, Iterable
 from contextlib import aclosing
+from functools import partial
 
 from store.api import json_encode as encode
 from store.api import messages as m
 from store.api import packed_watch
 from store.api.auth import TokenKeeper
+from store.api.auth_messages import LeaderRequest
+from store.api.concurrency import Concurrency
 from store.api.errors import BadRequest, TooManyRequests
 from store.api.http1 import Stream
 from store.api.http1_parser import Request as HttpRequest
@@ -98,6 +101,7 @@ class JsonStreams:
             b"/v3/watch": self.watch,
             b"/v3/lease/keepalive": self.keep_alive,
             b"/v3/kv/lease/keepalive": self.keep_alive,
+            b"/v3/election/observe": self.observe,
             b"/v3/maintenance/snapshot": self.snapshot,
         }
 
@@ -130,8 +134,23 @@ class JsonStreams:
             return encode.encode_keep_alive(header, result)
         return b'{"result":{"header":%b,"ID":"%d"}}\n' % (header, result.id)
 
+    async def observe(self, request: HttpRequest, stream: Stream) -> None:
+        incoming = Messages(stream)
+        task = asyncio.current_task()
+        assert task is not None
+        stream.on_lost_callback = partial(_cancel, task)
+        name = decode(LeaderRequest, await incoming.next() or b"{}").name
+        observed = Concurrency(self._for_caller(request)).observe(name, _wants_leader(request))
+        try:
+            async with aclosing(observed):
+                async for record in observed:
+                    fields = encode.encode_header(self._service.header()), encode.encode_record(record)
+                    await stream.write(b'{"result":{"header":%b,"kv":%b}}\n' % fields)
+        except RequestError as error:
+            await stream.write(error_line(error))
+
     async def snapshot(self, request: HttpRequest, stream: Stream) -> None:
-        await self._for_caller(request).admit_snapshot()
+        await self._for_caller(request).admit_maintenance()
         async for blob, remaining in blobs(self._service):
             await stream.write(self._blob(blob, remaining))
 
@@ -139,6 +158,10 @@ class JsonStreams:
         header = encode.encode_header(self._service.header())
         blob = b2a_base64(data, newline=False)
         return b'{"result":{"header":%b,"remaining_bytes":"%d","blob":"%b"}}\n' % (header, remaining, blob)
+
+
+def _cancel(task: asyncio.Task[object]) -> None:
+    task.cancel()
 
 
 def _wants_leader(request: HttpRequest) -> bool:

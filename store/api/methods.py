@@ -20,6 +20,7 @@ Method = tuple[type[kv.Request], Handler]
 Row = tuple[type[kv.Request], Handler, Encoder]
 
 PACKAGES = {"Lock": "v3lockpb", "Election": "v3electionpb"}
+CANCELLABLE = ("Lock/Lock", "Lock/Unlock", "Election/Campaign")  # these calls end when their client has gone
 YIELD_RECORDS = 500  # a long list is encoded in pieces of this many keys, others are served in between
 
 

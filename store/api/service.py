@@ -188,15 +188,18 @@ class StoreService:
         else:
             self._authorize(request)
 
+    def authorize_watch(self, key: bytes, range_end: bytes) -> None:
+        """Raise AuthError unless the caller may watch this key range, as far as this member knows."""
+        if self.machine.auth.enabled:
+            self._authorize(RangeRequest(key, range_end))
+
     def watch_refusal(self, key: bytes, range_end: bytes) -> str:
         """Return why the caller may not watch this key range, or "" if it may.
 
         The text includes the gRPC code as Go prints it, by which etcd's clients tell cancel reasons apart.
         """
-        if not self.machine.auth.enabled:
-            return ""
         try:
-            self._authorize(RangeRequest(key, range_end))
+            self.authorize_watch(key, range_end)
         except RequestError as error:
             name = error.code.name.title().replace("_", "")
             return f"rpc error: code = {name} desc = {error}"
@@ -400,12 +403,16 @@ class StoreService:
 
     async def defragment(self) -> None:
         """Free compacted history now instead of in the background. The store has no database file to defragment."""
-        await self.auth.admit(self.auth.require_admin)
+        await self.admit_maintenance()
         await self.release()
 
-    async def admit_snapshot(self) -> None:
-        """Check that the caller may have the state as it is when this returns. That needs no quorum."""
-        await self.auth.admit(self.auth.require_admin)
+    async def admit_maintenance(self) -> None:
+        """Check that the caller is an administrator in the state as it is when this returns. The member catches up
+        first if it can: a backup must also be possible without a quorum.
+        """
+        if self.has_leader:
+            with suppress(RequestError):
+                await self.auth.catch_up()
         await self.between_entries()
         self.auth.require_admin()
 
@@ -520,10 +527,8 @@ class StoreService:
         finally:
             self.counters.proposals_pending -= 1
         if isinstance(result, RequestError):
-            is_outdated = (
-                isinstance(result, OldRevision | UserEmpty) and auth_revision != self.machine.auth.revision
-            )
-            if is_outdated and attempts > 1:
+            may_retry = attempts > 1 and auth_revision != self.machine.auth.revision
+            if may_retry and isinstance(result, OldRevision | UserEmpty):
                 return await self.propose(command, name, check, attempts - 1)
             raise result.with_traceback(None)
         return result

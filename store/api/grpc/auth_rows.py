@@ -13,6 +13,7 @@ from store.api.auth_messages import (
 )
 from store.api.concurrency import LeaderKey
 from store.api.grpc import responses as encode
+from store.api.methods import CANCELLABLE, full_name
 from store.mvcc.messages import Record
 
 PERMISSION_TYPES = {"READ": 0, "WRITE": 1, "READWRITE": 2}
@@ -59,4 +60,4 @@ def _leader_key(leader: LeaderKey) -> bytes:
     )
 
 
-MAY_BLOCK = frozenset((b"/v3lockpb.Lock/Lock", b"/v3electionpb.Election/Campaign"))
+MAY_BLOCK = frozenset(f"/{full_name(name)}".encode() for name in CANCELLABLE)

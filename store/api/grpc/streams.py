@@ -56,7 +56,7 @@ async def range_stream(service: StoreService, call: Call) -> None:
 
 async def snapshot(service: StoreService, call: Call) -> None:
     await call.next()
-    await service.admit_snapshot()
+    await service.admit_maintenance()
     async for blob, remaining_bytes in blobs(service):
         header = encode.header_field(service.header())
         await call.send(encode.snapshot_blob(header, remaining_bytes, blob, VERSION))
@@ -66,8 +66,9 @@ async def snapshot(service: StoreService, call: Call) -> None:
 async def observe(service: StoreService, call: Call) -> None:
     message = await call.next()
     request = read_message(LeaderRequest, message or b"")
-    async for record in Concurrency(service).observe(request.name):
-        await call.send(leader(encode.header_field(service.header()), record))
+    async with aclosing(Concurrency(service).observe(request.name, call.wants_leader)) as records:
+        async for record in records:
+            await call.send(leader(encode.header_field(service.header()), record))
 
 
 async def watch_health(service: StoreService, call: Call) -> None:

@@ -6,12 +6,18 @@ import asyncio
 
 import pytest
 
+from store.api.auth import Token, TokenKeeper
 from store.api.concurrency import Concurrency, LeaderKey, NoElectionLeader, NotElected
+from store.api.errors import NoLeader
 from store.api.leases import LeaseKeeper
 from store.api.machine import StoreMachine
 from store.api.service import StoreService
-from store.mvcc.errors import EmptyKey, LeaseNotFound
-from store.mvcc.messages import RangeRequest
+from store.auth import messages as auth
+from store.auth.errors import InvalidToken
+from store.auth.tokens import TOKEN_TTL_S, digest
+from store.mvcc.errors import LeaseNotFound
+from store.mvcc.messages import CompactionRequest, RangeRequest
+from tests.virtual_time import now
 
 from .doubles import InstantEngine
 
@@ -20,7 +26,9 @@ from .doubles import InstantEngine
 def service() -> StoreService:
     leases = LeaseKeeper(lambda: 0.0)
     machine = StoreMachine(leases)
-    return StoreService(InstantEngine(machine), machine, leases)
+    return StoreService(
+        InstantEngine(machine), machine, leases, now=lambda: asyncio.get_running_loop().time()
+    )
 
 
 @pytest.fixture
@@ -78,8 +86,6 @@ async def test_the_same_lease_locks_twice_as_once(service: StoreService, concurr
 
 
 async def test_refusals(service: StoreService, concurrency: Concurrency) -> None:
-    with pytest.raises(EmptyKey):
-        await concurrency.lock(b"", 0)
     with pytest.raises(LeaseNotFound):
         await concurrency.lock(b"l", 4711)
     with pytest.raises(NoElectionLeader):
@@ -124,3 +130,125 @@ async def test_observing_sees_each_leader_and_proclamation(
     await asyncio.gather(task, return_exceptions=True)
     assert seen == [b"one", b"two", b"three"]
     assert service.machine.hub.streams == 0
+
+
+class CutOff(InstantEngine):
+    """Another member of the same store, whose proposals wait while `is_connected` is clear."""
+
+    def __init__(self, service: StoreService) -> None:
+        super().__init__(service.machine)
+        self.is_connected = asyncio.Event()
+        self.is_connected.set()
+        self.concurrency = Concurrency(StoreService(self, service.machine, service.leases))
+
+    async def propose(self, command: bytes, timeout_s: float = 5.0) -> object:
+        return await asyncio.shield(self._forward(command))
+
+    async def _forward(self, command: bytes) -> object:
+        await self.is_connected.wait()
+        return await super().propose(command)
+
+
+async def queue(service: StoreService) -> list[bytes]:
+    await settle()
+    return [each.key for each in (await service.range(RangeRequest(b"l/", b"l0"))).kvs]
+
+
+@pytest.mark.parametrize("call", [("lock",), ("campaign", b"value")], ids=lambda each: each[0])
+async def test_a_cancelled_call_leaves_the_key_that_its_retry_holds(service, concurrency, call) -> None:
+    earlier, own = await concurrency.lock(b"l", await lease(service)), await lease(service)
+    member = CutOff(service)
+    first = asyncio.create_task(getattr(member.concurrency, call[0])(b"l", own, *call[1:]))
+    await settle()
+    member.is_connected.clear()
+    first.cancel()
+    await concurrency.unlock(earlier)
+    await getattr(concurrency, call[0])(b"l", own, *call[1:])
+    member.is_connected.set()
+    assert await queue(service) == [b"l/%x" % own]
+
+
+async def test_a_call_that_is_cancelled_before_its_key_is_written_leaves_the_queue(
+    service, concurrency
+) -> None:
+    held = await concurrency.lock(b"l", await lease(service))
+    (member := CutOff(service)).is_connected.clear()
+    hasty = asyncio.create_task(member.concurrency.lock(b"l", await lease(service)))
+    await settle()
+    hasty.cancel()
+    member.is_connected.set()
+    assert await queue(service) == [held]
+
+
+@pytest.mark.parametrize("is_cancelled", [True, False])
+async def test_a_late_unlock_deletes_a_newer_key_only_if_its_client_still_waits(
+    service, concurrency, is_cancelled
+) -> None:
+    key = await concurrency.lock(b"l", own := await lease(service))
+    (member := CutOff(service)).is_connected.clear()
+    late = asyncio.create_task(member.concurrency.unlock(key))
+    await settle()
+    if is_cancelled:
+        late.cancel()
+    await concurrency.unlock(key)
+    await concurrency.lock(b"l", own)
+    member.is_connected.set()
+    assert await queue(service) == ([key] if is_cancelled else [])
+
+
+async def test_a_proclamation_without_a_lease_does_not_make_its_key_permanent(service, concurrency) -> None:
+    leader = await concurrency.campaign(b"", await lease(service), b"one")
+    await concurrency.proclaim(LeaderKey(key=leader.key, rev=leader.rev), b"two")
+    assert service.machine.leases.exists((await concurrency.leader(b"")).lease)
+
+
+async def test_a_slow_observer_gets_every_value_and_a_successor_that_campaigned_earlier(
+    service, concurrency
+) -> None:
+    leader = await concurrency.campaign(b"e", await lease(service), b"one")
+    successor = asyncio.create_task(concurrency.campaign(b"e", await lease(service), b"next"))
+    observed = concurrency.observe(b"e")
+    assert (await anext(observed)).value == b"one"
+    await settle()
+    for value in (b"two", b"three"):
+        await concurrency.proclaim(leader, value)
+    await concurrency.resign(leader)
+    assert [(await anext(observed)).value for _ in range(3)] == [b"two", b"three", b"next"]
+    await asyncio.gather(successor, observed.aclose())
+
+
+async def test_an_observer_continues_after_a_compaction(service, concurrency) -> None:
+    leader = await concurrency.campaign(b"e", await lease(service), b"one")
+    await anext(observed := concurrency.observe(b"e"))
+    for value in (b"two", b"three"):
+        await concurrency.proclaim(leader, value)
+    await service.compact(CompactionRequest(service.machine.store.revision))
+    assert (await anext(observed)).value == b"three"
+    await observed.aclose()
+
+
+async def test_an_observer_that_wants_a_leader_ends_without_one(virtual_time, service, concurrency) -> None:
+    waiting = asyncio.ensure_future(anext(concurrency.observe(b"e", wants_leader=True)))
+    await settle()
+    service.engine.has_leader = False
+    with pytest.raises(NoLeader):
+        await waiting
+    assert service.machine.hub.streams == 0
+
+
+async def test_waiting_calls_outlast_their_tokens_ttl_but_not_its_revocation(virtual_time, service) -> None:
+    for command in (auth.UserAdd("root", b""), auth.UserGrantRole("root", "root"), auth.Enable()):
+        await service.propose(command)
+    (tokens := TokenKeeper(now)).assigned("root", digest("token"))
+    root, user = service.on_behalf_of("root"), Concurrency(service.with_token(Token(tokens, "token")))
+    leader = await Concurrency(root).campaign(b"l", await lease(root), b"one")
+    await anext(observed := user.observe(b"l"))
+    waiting = asyncio.create_task(user.lock(b"l", await lease(root)))
+    await asyncio.sleep(3 * TOKEN_TTL_S)
+    assert len(await queue(root)) == 2
+    tokens.revoked("root")
+    await Concurrency(root).proclaim(leader, b"secret")
+    for call in (anext(observed), waiting):
+        with pytest.raises(InvalidToken):
+            await call
+    assert await queue(root) == [leader.key]

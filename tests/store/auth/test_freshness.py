@@ -17,6 +17,7 @@ from store.auth import messages as auth
 from store.auth import passwords
 from store.auth.tokens import digest
 from store.mvcc.messages import CompactionRequest, PutRequest, RangeRequest, RequestOp, TxnRequest
+from store.raft import ReadTimeout
 from tests.store.api.doubles import InstantEngine
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
@@ -35,6 +36,7 @@ REQUESTS = {
     "Cluster/MemberList": m.MemberListRequest(linearizable=True),
     "Cluster/MemberRemove": m.MemberIdRequest(1),
     "Maintenance/Alarm": m.AlarmRequest("ACTIVATE", 1, "NOSPACE"),
+    "Maintenance/Defragment": m.EmptyRequest(),
     "Maintenance/Downgrade": m.DowngradeRequest("ENABLE", "3.5"),
     "Maintenance/MoveLeader": m.MoveLeaderRequest(1),
     "Auth/UserList": m.EmptyRequest(),
@@ -47,7 +49,6 @@ CALLS = {
 LOCAL_CALLS = {
     "a serializable read": lambda s: s.range(RangeRequest(b"k", serializable=True)),
     "the status": lambda s: METHODS["Maintenance/Status"][1](s, m.EmptyRequest()),
-    "a snapshot": lambda s: s.admit_snapshot(),
 }
 
 
@@ -137,13 +138,24 @@ async def test_a_member_without_a_leader_refuses_an_unknown_token_at_once(member
     member.apply(auth.Enable())
     member.missed, member.has_leader = ["login"], False
     with pytest.raises(e.InvalidToken):
-        await member.root.admit_snapshot()
+        await LOCAL_CALLS["the status"](member.root)
+
+
+async def test_a_snapshot_needs_no_quorum(member):
+    async def time_out(timeout_s):
+        raise ReadTimeout
+
+    member.apply(auth.Enable(), "login")
+    member.read_index = time_out
+    await member.root.admit_maintenance()
+    with pytest.raises(e.UserEmpty):
+        await member.anonymous.admit_maintenance()
 
 
 async def test_a_snapshot_is_refused_if_its_token_is_revoked_while_it_waits_for_a_long_entry(member):
     member.apply(auth.Enable(), "login")
     member.machine.is_midway = True
-    admission = asyncio.create_task(member.root.admit_snapshot())
+    admission = asyncio.create_task(member.root.admit_maintenance())
     await asyncio.sleep(1)
     member.apply(NEW_PASSWORD)
     member.machine.is_midway = False

@@ -1,0 +1,58 @@
+"""Calls of the JSON gateway that may wait for ever end when their connection is lost."""
+
+import asyncio
+from base64 import b64encode
+
+import orjson
+import pytest
+
+from tests.store.members import running_cluster
+
+pytestmark = pytest.mark.usefixtures("in_process")
+
+NAME = b64encode(b"name").decode()
+
+
+@pytest.fixture
+async def cluster(in_process, tmp_path, tls):
+    async with running_cluster(tmp_path, tls) as made:
+        yield made
+
+
+async def begin(cluster, path, message, is_whole=True):
+    """Send a request, and return its connection once the member has had time to serve it."""
+    context = cluster.tls.client_context()
+    reader, writer = await asyncio.open_connection("127.0.0.1", cluster.members[0].port, ssl=context)
+    body = orjson.dumps(message) + b"\n"
+    writer.write(f"POST /v3/{path} HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n".encode())
+    writer.write(b"%x\r\n%b\r\n" % (len(body), body) + (b"0\r\n\r\n" if is_whole else b""))
+    await asyncio.sleep(1)
+    return reader, writer
+
+
+@pytest.mark.parametrize("path", ["lock/lock", "election/campaign"])
+async def test_a_contender_leaves_the_queue(cluster, path):
+    async with cluster.client() as client:
+        await client.put(b"name/holder", b"")
+        _, writer = await begin(cluster, path, {"name": NAME})
+        assert (await client.range(b"name/", b"name0")).count == 2
+        writer.close()
+        await asyncio.sleep(1)
+        assert (await client.range(b"name/", b"name0")).count == 1
+
+
+@pytest.mark.parametrize(
+    ("path", "message", "field"),
+    [("lease/keepalive", {"ID": "7"}, "ID"), ("election/observe", {"name": NAME}, "kv")],
+)
+async def test_a_stream_leaves_no_task_behind(cluster, path, message, field):
+    async with cluster.client() as client:
+        await client.put(b"name/leader", b"")
+        tasks = asyncio.all_tasks()
+        reader, writer = await begin(cluster, path, message, is_whole=False)
+        await reader.readuntil(b"\r\n\r\n")
+        await reader.readline()  # the chunk's size
+        assert field in orjson.loads(await reader.readline())["result"]
+        writer.close()
+        await asyncio.sleep(1)
+        assert asyncio.all_tasks() <= tasks
