@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import secrets
 import signal
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -137,10 +138,9 @@ def _found_store(home: Home, spec: ClusterSpec, revision: int) -> None:
     peers = {name: [f"https://127.0.0.1:{spec.ports[f'{name}/peer']}"] for name in spec.store_names()}
     if spec.role.is_server:
         peers[SHARED_MEMBER] = [spec.url_of(spec.own_server(), STORE_PEERS)]
+    members, seed = Membership.initial(peers, spec.store_token()), secrets.token_bytes()
     for name in peers:
-        snapshot_command.write_member(
-            home.stores / name, machine, Membership.initial(peers, spec.store_token())
-        )
+        snapshot_command.write_member(home.stores / name, machine, members, seed)
         store_members.mark_as_spare(home.stores / name)  # until the move is done
 
 

@@ -11,6 +11,7 @@ The revision is raised and the history dropped, so that every client lists again
 from __future__ import annotations
 
 import os
+import secrets
 import shutil
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
@@ -133,8 +134,9 @@ def _build(home: Home, spec: ClusterSpec, machine: StoreMachine) -> None:
     peers = {name: [url] for name, url in membership.peer_urls(spec).items()}
     ready = store_members.reset_directory(home)
     shutil.rmtree(draft := ready.with_suffix(".part"), ignore_errors=True)
+    members, seed = Membership.initial(peers, spec.store_token()), secrets.token_bytes()
     for name in peers:
-        snapshot_command.write_member(draft / name, machine, Membership.initial(peers, spec.store_token()))
+        snapshot_command.write_member(draft / name, machine, members, seed)
     durability.sync_directory(draft)
     draft.rename(ready)
     durability.sync_directory(home.stores)

@@ -130,6 +130,8 @@ async def _check_vacant(there: MemberInfo | None, name: str, tls: ssl.SSLContext
         return
     if there.name != name:
         raise FatalError(f"the member at {', '.join(there.peer_urls)} is {there.name!r}, not {name!r}")
+    if not there.client_urls:  # it was restored, but has never run
+        return
     async with StoreClient(there.client_urls, tls) as client:
         with suppress(StoreError):
             if (await client.status()).member_id == there.id:

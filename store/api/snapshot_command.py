@@ -2,7 +2,7 @@
 
 The file has etcd's format: `etcdctl snapshot restore` accepts Balsa's snapshots, and this command accepts etcd's.
 `restore` makes the data directory of one member of a new cluster; with the same file and the same --initial-cluster
-it is run once for each member.
+it is run once for each member. The new cluster's ID depends on the file too, so it differs from the old one's.
 """
 
 from __future__ import annotations
@@ -29,6 +29,7 @@ from store.api.etcd_buckets import EtcdView
 from store.api.machine import StoreMachine
 from store.api.snapshot_file import BadSnapshot
 from store.mvcc.snapshot import Damaged
+from store.raft import origin
 from store.raft.disk import OsDisk
 from store.raft.errors import StorageError
 from store.raft.membership import Membership
@@ -190,7 +191,7 @@ def _status(args: argparse.Namespace) -> None:
 def _restore(args: argparse.Namespace) -> None:
     if not 0 <= args.bump_revision <= _MAX_BUMP or bool(args.bump_revision) != args.mark_compacted:
         raise FatalError(f"give --mark-compacted together with a --bump-revision from 1 to {_MAX_BUMP}")
-    snapshot_file.check(args.file)
+    checksum = snapshot_file.check(args.file)
     machine = snapshot_file.load(args.file)
     if args.bump_revision:
         etcd_restore.bump_revision(machine, args.bump_revision)
@@ -202,16 +203,24 @@ def _restore(args: argparse.Namespace) -> None:
     # A member would take a directory that is half written for an empty one, and begin an empty store.
     draft = directory.with_name(f".{directory.name}.part")
     shutil.rmtree(draft, ignore_errors=True)
-    write_member(draft, machine, membership)
+    write_member(draft, machine, membership, f"{checksum} {args.bump_revision}".encode())
     draft.rename(directory)
     OsDisk().sync_dir(directory.parent)
     print(f"Restored member {args.name} to {directory}")
 
 
-def write_member(directory: Path, machine: StoreMachine, membership: Membership) -> None:
-    """Create the data directory of one member of a new cluster that begins with this state."""
-    snapshots = SnapshotStore(OsDisk(), directory / "member" / "snap")
-    writer = snapshots.write(SnapshotMeta(RESTORED_INDEX, RESTORED_TERM, membership))
-    for chunk in machine.snapshot().chunks():
-        writer.write(chunk)
-    writer.finish()
+def write_member(directory: Path, machine: StoreMachine, membership: Membership, seed: bytes = b"") -> None:
+    """Create the data directory of one member of a new cluster that begins with this state.
+
+    If an earlier cluster had the same members and token, give all members the same new `seed` for the cluster's ID.
+    """
+    disk, member = OsDisk(), directory / "member"
+    snapshots = SnapshotStore(disk, member / "snap")
+    if seed:
+        origin.write(disk, member, seed)
+    meta = SnapshotMeta(RESTORED_INDEX, RESTORED_TERM, membership)
+    with closing(machine.snapshot()) as view, snapshots.write(meta) as writer:
+        writer.write_all(view.chunks())
+        writer.finish()
+    disk.sync_dir(member)
+    disk.sync_dir(directory)

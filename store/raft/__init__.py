@@ -8,7 +8,7 @@ the engine     interface, config, errors, engine, turns (the event loop's side),
 pysyncobj      adapter, stock, safety (corrections of its defects)
 elections      election, prevote, leadership, stretch (longer timeouts under load)
 requests       requests, proposals, read_index, replication, applier
-membership     membership, pending_changes, discovery, identity, greeting, history_check
+membership     membership, pending_changes, discovery, identity, origin, greeting, history_check
 the log        log, entry, packed_entries; on disk: wal, record, segment_file, watermark
 snapshots      snapshot, install, compaction, background
 the directory  storage, ownership, disk, power_loss, small_file, offline (reading a stopped member's), repair/

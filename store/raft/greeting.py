@@ -13,6 +13,9 @@ one that has lost its votes and acknowledged entries:
 
 A member that is told FORGOTTEN or REMOVED ends. A member that has not yet applied the entry as of which the other
 claims to be a member cannot decide, and answers LATER.
+
+A member that has data worth keeping does not end on the word of one stranger, that is, of a peer whose data it does
+not know. That may be a member of an earlier cluster with the same ID (see `origin` for when the IDs differ).
 """
 
 from __future__ import annotations
@@ -21,6 +24,7 @@ from collections.abc import Callable
 from enum import IntEnum
 
 from component_base.program import logs
+from store.raft import origin
 from store.raft.codec import PROTOCOL_VERSION, Message
 from store.raft.errors import Forgotten, Removed, StorageError
 from store.raft.identity import Identity
@@ -62,7 +66,8 @@ class Greeter:
         self._log = log
         self._applied = applied
         self._membership = Membership({})
-        self._confirmed: set[int] = set()
+        self._confirmed: set[int] = set()  # the peers whose last verdict was KNOWN
+        self._refusing: set[int] = set()  # the voters whose last verdict was FORGOTTEN or REMOVED
 
     def hello(self) -> Message:
         own = self._identity
@@ -128,7 +133,7 @@ class Greeter:
         member = self._membership.members.get(peer)
         if member is None:
             return Verdict.REMOVED if self._applied() >= hello["since"] else Verdict.LATER
-        known = member.data_id or self._identity.met.get(peer, 0)
+        known = self._data_id_of(peer)
         if data_id == known:
             return Verdict.KNOWN
         has_lost_nothing = founded or not member.started
@@ -141,10 +146,14 @@ class Greeter:
             return Verdict.LATER  # the founding members may know the peer from before this one joined
         return Verdict.FORGOTTEN
 
-    def told(self, peer: int, verdict: Verdict) -> None:
+    def told(self, peer: int, verdict: Verdict, data_id: int | None = None) -> None:
         """Act on a peer's verdict on this member's hello: stop if it says that this member was removed or has lost
-        its data, and take part in the cluster once all other initial members have accepted it.
+        its data, and take part in the cluster once all other initial members have accepted it. `data_id` is that of
+        the peer's own hello; without it the peer is believed.
         """
+        self._note(peer, verdict)
+        if data_id is not None and self._doubts(peer, verdict, data_id):
+            return
         if verdict is Verdict.FORGOTTEN:
             self.on_expelled(self._lost_data_error())
         elif verdict is Verdict.REMOVED and not self.takes_part:
@@ -152,10 +161,40 @@ class Greeter:
         elif verdict is Verdict.REMOVED:
             self.parted.add(peer)
             self.on_expelled(self.removed())
-        elif verdict is Verdict.KNOWN and not self.takes_part:
+        elif not self.takes_part and self._confirmed >= self._other_member_ids:
+            self._mark_founded()
+
+    def met_other_cluster(self, hello: Message) -> None:
+        """Act on a hello with another cluster ID. If this member waits to begin a cluster, and a restored one runs
+        with the same flags, then this member belongs to that one and has lost its data."""
+        is_restored = hello["founded"] and origin.have_same_flags(hello["cluster_id"], self._cluster_id)
+        if is_restored and not self.takes_part:
+            self.on_expelled(self._lost_data_error())
+
+    def _note(self, peer: int, verdict: Verdict) -> None:
+        self._confirmed.discard(peer)
+        self._refusing.discard(peer)
+        if verdict is Verdict.KNOWN and peer in self._membership.members:
             self._confirmed.add(peer)
-            if self._confirmed >= self._other_member_ids:
-                self._mark_founded()
+        elif verdict is not Verdict.LATER and peer in self._membership.voters:
+            self._refusing.add(peer)
+
+    def _doubts(self, peer: int, verdict: Verdict, data_id: int) -> bool:
+        """Tell whether a verdict is a stranger's, and the other voters may still be a quorum with this member."""
+        is_stranger = data_id != self._data_id_of(peer)
+        is_listed = self._member_id in self._membership.members
+        if not (is_stranger and is_listed and self._identity.founded):
+            return False
+        voters = self._membership.voters
+        # A member that was removed while it was away may find only members that have joined since.
+        may_be_successor = verdict is Verdict.REMOVED and peer not in self._membership.members
+        accepting = self._confirmed | {self._member_id} if may_be_successor else voters - self._refusing
+        return len(accepting & voters) > len(voters) // 2
+
+    def _data_id_of(self, peer: int) -> int:
+        """Return the data ID by which a peer is known here, or 0."""
+        member = self._membership.members.get(peer)
+        return (member.data_id if member else 0) or self._identity.met.get(peer, 0)
 
     @property
     def has_parted(self) -> bool:

@@ -2,6 +2,7 @@
 
     data-dir/lock             held while a process uses the directory
     data-dir/member/identity  see `identity`
+    data-dir/member/origin    see `origin`
     data-dir/member/wal/      see `wal`
     data-dir/member/snap/     see `snapshot`
     data-dir/member/spare/    see `small_file`
@@ -25,7 +26,7 @@ from typing import Any
 import msgpack
 
 from store.raft import identity as identities
-from store.raft import ownership, small_file
+from store.raft import origin, ownership, small_file
 from store.raft.config import RaftConfig
 from store.raft.disk import Disk
 from store.raft.entry import after_changes
@@ -79,7 +80,7 @@ def open_storage(
     else:
         if snapshots.latest() is None:  # otherwise the directory was restored, and has its identity
             copies[:] = [_new_identity(config, disk, directory, data_id)]
-        check(state := WalState(_bootstrap_metadata(config), entries=[FIRST]))
+        check(state := WalState(_bootstrap_metadata(config, disk), entries=[FIRST]))
         wal = Wal.create(disk, directory / "wal", state.metadata, FIRST, segment_bytes)
     try:
         return _opened(config, disk, next(iter(copies), None), data_id, snapshots, wal, state)
@@ -126,7 +127,7 @@ def _opened(
     directory, newest = config.data_dir / "member", snapshots.latest()
     cluster, member, _, members = _unpack_metadata(state.metadata)
     log, membership = RaftLog(wal, state), Membership.unpack(members)
-    is_first = membership.cluster_id == cluster
+    is_first = origin.have_same_flags(membership.cluster_id, cluster)
     index = 0
     if newest is not None:
         meta = snapshots.read_meta(newest)
@@ -193,10 +194,10 @@ def _identity_of_older_log(
     return made
 
 
-def _bootstrap_metadata(config: RaftConfig) -> bytes:
+def _bootstrap_metadata(config: RaftConfig, disk: Disk) -> bytes:
     membership = Membership.initial(config.initial_members, config.cluster_token)
     cluster, identifier = (
-        membership.cluster_id,
+        origin.cluster_id(disk, config.data_dir / "member", membership.cluster_id),
         member_id(config.initial_members[config.name], config.cluster_token),
     )
     if config.join is not None:

@@ -406,7 +406,7 @@ class PeerTransport:
                 self._log_refusal_and_close(link)
         elif message["type"] == "verdict" and link.hello is not None and message["verdict"] in set(Verdict):
             link.peer_verdict = Verdict(message["verdict"])
-            self._receiver.greeter.told(link.hello["member_id"], link.peer_verdict)
+            self._receiver.greeter.told(link.hello["member_id"], link.peer_verdict, link.hello["data_id"])
             self._settle(link)
         else:
             raise ProtocolError(f"{message['type']} instead of a greeting")
@@ -417,6 +417,8 @@ class PeerTransport:
                 f"version {hello['version']} of the protocol; this is version {LATEST_VERSION}"
             )
         if hello["cluster_id"] != self._cluster_id:
+            assert self._receiver is not None
+            self._receiver.greeter.met_other_cluster(hello)
             raise ProtocolError(f"a member of cluster {hello['cluster_id']:x}; this is {self._cluster_id:x}")
         name, member = link.common_name(), self._members.get(hello["member_id"])
         if hello["member_id"] == self._member_id:

@@ -14,6 +14,8 @@ from cluster.lifecycle.store_reset import REVISION_BUMP
 from cluster.state import spec_file
 from cluster.supervisor import store_members
 from store.api import etcd_restore, recovery, snapshot_command
+from store.raft import origin
+from store.raft.disk import OsDisk
 from store.raft.interface import Member
 from store.raft.membership import Membership
 from tests.store.stopped import put, write_log
@@ -70,6 +72,17 @@ def test_a_copy_from_before_an_earlier_reset_does_not_win_by_its_term(tmp_path):
     store = Stopped(tmp_path, REVISION_BUMP)
     write_log(store.home.stores / "store-2", [(put(b"old"), 9)], commit=2)
     assert "the data of store-1" in store.reset()
+
+
+def test_each_reset_makes_a_cluster_with_an_id_of_its_own(tmp_path):
+    ids = set()
+    for store in (Stopped(tmp_path / "a", 7), Stopped(tmp_path / "b", 7)):
+        store.reset()
+        (common,) = {
+            origin.cluster_id(OsDisk(), each, 0) for each in store.home.stores.glob("store-?/member")
+        }
+        ids.add(common)
+    assert len(ids) == 2
 
 
 def test_data_that_was_saved_from_a_running_member_counts(tmp_path):

@@ -14,7 +14,7 @@ def introduce(one: Replica, other: Replica) -> bool:
     for _ in range(ROUNDS):
         for speaker, listener in ((one, other), (other, one)):
             verdict = listener.greeter.verdict_on(speaker.greeter.hello())
-            speaker.greeter.told(listener.status().member_id, verdict)
+            speaker.greeter.told(listener.status().member_id, verdict, listener.greeter.hello()["data_id"])
             if verdict is not Verdict.KNOWN:
                 return False
     return one.greeter.takes_part and other.greeter.takes_part

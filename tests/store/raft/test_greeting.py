@@ -113,3 +113,55 @@ def test_a_removed_member_stays_until_most_of_the_others_know(ids, informed, has
     for each in informed:
         own.greeter.told(each, REMOVED)
     assert own.greeter.has_parted is has_parted
+
+
+STRANGE = 99  # a data id that member 1 does not know
+REFUSALS = {
+    "one stranger": ({}, [(2, FORGOTTEN, STRANGE)], False),
+    "one stranger that has removed it": ({}, [(2, REMOVED, STRANGE)], False),
+    "a peer that it knows": ({}, [(2, FORGOTTEN, THEIRS)], True),
+    "a peer that it knows has removed it": ({}, [(2, REMOVED, THEIRS)], True),
+    "so many that no quorum is left": ({}, [(2, FORGOTTEN, STRANGE), (3, FORGOTTEN, STRANGE)], True),
+    "a refusal that was taken back": (
+        {},
+        [(2, FORGOTTEN, STRANGE), (2, LATER, THEIRS), (3, REMOVED, STRANGE)],
+        False,
+    ),
+    "one stranger, before its data counts": (
+        {"founded": False, "joined": True},
+        [(2, FORGOTTEN, STRANGE)],
+        True,
+    ),
+    "a successor of its peers": ({}, [(4, REMOVED, STRANGE)], True),
+    "an outsider, while a quorum accepts it": ({}, [(2, KNOWN, THEIRS), (4, REMOVED, STRANGE)], False),
+    "an outsider that knows other data": ({}, [(4, FORGOTTEN, STRANGE)], False),
+}
+
+
+@pytest.mark.parametrize(("state", "verdicts", "ends"), REFUSALS.values(), ids=REFUSALS)
+def test_whose_refusal_ends_a_member(state, verdicts, ends):
+    own = Own(members(1, 2, 3, theirs=THEIRS), **state)
+    for each in verdicts:
+        own.greeter.told(*each)
+    assert bool(own.expelled) is ends
+
+
+def test_a_member_that_knows_of_its_removal_believes_a_stranger():
+    own = Own(members(2, 3))
+    own.greeter.told(3, REMOVED, STRANGE)
+    assert own.greeter.parted == {3}
+
+
+@pytest.mark.parametrize(
+    ("is_founded", "hello", "ends"),
+    [
+        pytest.param(False, {"cluster_id": 8, "founded": True}, True, id="restored with its flags"),
+        pytest.param(False, {"cluster_id": 7 + 2**32, "founded": True}, False, id="other flags"),
+        pytest.param(False, {"cluster_id": 8, "founded": False}, False, id="the peer has no data"),
+        pytest.param(True, {"cluster_id": 8, "founded": True}, False, id="it has data itself"),
+    ],
+)
+def test_a_member_of_another_cluster_ends_only_an_empty_one_with_the_same_flags(is_founded, hello, ends):
+    own = Own(members(1, 2), founded=is_founded)
+    own.greeter.met_other_cluster(hello)
+    assert bool(own.expelled) is ends

@@ -1,0 +1,87 @@
+"""A cluster that was restored with the flags of the old one, when members of the old one come back."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+from collections.abc import AsyncIterator
+
+import pytest
+
+from component_base.program.exits import EXIT_FORGOTTEN
+from store.api import snapshot_command
+from tests.store.members import Cluster, Member, ready, running_cluster
+from tests.waiting import eventually
+
+pytestmark = pytest.mark.usefixtures("in_process")
+
+OBSERVED_S = 5  # of virtual time, in which the members dial each other dozens of times
+
+
+@pytest.fixture
+async def stopped(tmp_path, tls) -> AsyncIterator[Cluster]:
+    """Three stopped members, and a backup of the first."""
+    async with running_cluster(tmp_path, tls, 3) as cluster:
+        async with cluster.client() as client:
+            await client.put(b"key", b"old")
+        for member in cluster.members:
+            await member.engine.read_index()
+        for member in cluster.members:
+            await member.kill()
+        assert snapshot_command.main(["save", f"{tmp_path}/backup", f"--data-dir={tmp_path}/m1"]) == 0
+        yield cluster
+
+
+def restore(cluster: Cluster, *members: Member) -> None:
+    for member in members:
+        shutil.rmtree(member.data_dir)
+        flags = [
+            f"--name={member.name}",
+            f"--data-dir={member.data_dir}",
+            f"--initial-cluster={cluster.initial_cluster}",
+        ]
+        assert snapshot_command.main(["restore", str(member.data_dir.parent / "backup"), *flags]) == 0
+
+
+async def start_and_write(cluster: Cluster, *members: Member) -> None:
+    for member in members:
+        await member.start()
+    async with cluster.client(members[0].url) as client:
+        await ready(client)
+        await client.put(b"key", b"new")
+
+
+async def test_neither_cluster_ends_a_member_of_the_other(stopped: Cluster) -> None:
+    m1, m2, old = stopped.members
+    restore(stopped, m1, m2)
+    await old.start()
+    await start_and_write(stopped, m1, m2)
+    await asyncio.sleep(OBSERVED_S)
+    assert [each.is_running for each in stopped.members] == [True, True, True]
+    assert m1.engine.status().cluster_id == m2.engine.status().cluster_id != old.engine.status().cluster_id
+    assert old.engine.status().leader_id == 0
+
+
+async def test_one_old_member_ends_nobody_after_a_restore_that_kept_the_id(stopped: Cluster) -> None:
+    m1, m2, old = stopped.members
+    restore(stopped, m1, m2)
+    for member in (m1, m2):
+        (member.data_dir / "member" / "origin").unlink()  # 0.6.0 did not write it
+    await old.start()
+    await start_and_write(stopped, m1, m2)
+    await asyncio.sleep(OBSERVED_S)
+    assert m1.engine.status().cluster_id == old.engine.status().cluster_id
+    assert [m1.is_running, m2.is_running] == [True, True]
+
+
+async def test_a_member_that_loses_its_data_afterwards_is_told_so_and_can_rejoin(stopped: Cluster) -> None:
+    m1, m2, emptied = stopped.members
+    restore(stopped, m1, m2)
+    await start_and_write(stopped, m1, m2)
+    shutil.rmtree(emptied.data_dir)
+    await emptied.start()
+    assert (await emptied.ended())[0] == EXIT_FORGOTTEN
+    emptied.flags = ["--rejoin"]
+    await emptied.start()
+    await eventually(lambda: sum(bool(each.data_id) for each in m1.engine.status().members) == 3)
+    assert emptied.engine.status().cluster_id == m1.engine.status().cluster_id
