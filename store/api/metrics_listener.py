@@ -57,6 +57,7 @@ class _OnlyProbes:
     """The `Application` of these listeners."""
 
     streams = frozenset[bytes]()
+    cancellable = frozenset[bytes]()
 
     def __init__(self, probes: Probes) -> None:
         self._probes = probes
