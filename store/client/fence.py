@@ -11,10 +11,13 @@ So each also compares the mod revision of one more key, the fence. When an answe
 2. The key's history up to the fence tells whether it was. If so, its revision is the answer, without `responses`.
 3. If not, the transaction is sent again.
 
+The search begins at a revision that is read before the first attempt, so it finds no earlier write.
+
 All clients share the fence. A transaction that fails because another has moved it is sent again too. The fence must
 exist, and keeps its value.
 
-The history does not tell who made a change. If another client made exactly the same one at that time, both succeed.
+The history does not tell who made a change. If another client made exactly the same one during the call, both
+succeed.
 """
 
 from __future__ import annotations
@@ -43,6 +46,7 @@ class Fence:
         self._moved_at = -1  # the fence's mod revision, as last seen; the first write fails and learns it
         self._revision = 0  # the store's revision, as last seen
         self._moving = asyncio.Lock()
+        self._next_read: asyncio.Task[Any] | None = None  # a read of the revision that has not been sent yet
 
     def covers(self, operation: t.Operation) -> TypeGuard[t.TxnOp]:
         """Tell whether an operation is a guarded transaction, whose outcome the key's history can show."""
@@ -66,7 +70,7 @@ class Fence:
         is, the less history has to be searched for a write whose outcome is unknown.
         """
         response = await call
-        self._revision = response.revision
+        self._revision = max(self._revision, response.revision)
         return response
 
     async def write(self, txn: t.TxnOp, timeout_s: float) -> t.TxnResponse:
@@ -77,6 +81,7 @@ class Fence:
         """
         clock = asyncio.get_running_loop().time
         deadline = clock() + 2 * timeout_s
+        await self._catch_up()
         while clock() < deadline:
             moved_at, since = self._moved_at, self._revision
             try:
@@ -86,6 +91,18 @@ class Fence:
             if response is not None:
                 return response
         raise Unavailable("no member has applied the write in time")
+
+    async def _catch_up(self) -> None:
+        """Learn the store's current revision. Writes that begin together share one read."""
+        if self._next_read is None:
+            self._next_read = asyncio.create_task(self._read_revision())
+            # If all callers are cancelled, nobody else retrieves the error.
+            self._next_read.add_done_callback(lambda read: read.cancelled() or read.exception())
+        await asyncio.shield(self._next_read)
+
+    async def _read_revision(self) -> None:
+        self._next_read = None
+        await self.noted(self._repeat(t.RangeOp(self._key, keys_only=True)))
 
     def _fenced(self, txn: t.TxnOp, moved_at: int) -> t.TxnOp:
         compares = [*txn.compares, t.Compare.mod_revision(self._key, "=", moved_at)]

@@ -189,3 +189,20 @@ async def test_a_lost_write_is_not_sent_again_blindly_while_the_fence_is_missing
     assert (await store.fence.write(DELETE, 5)).succeeded
     store.instead = [lambda txn: (store.apply(txn), store.apply(t.DeleteOp(b"new")))]
     assert ((await store.fence.write(CREATE, 5)).succeeded, store.value(b"new")) == (True, None)
+
+
+@pytest.mark.parametrize("txn", [DELETE, guarded(t.PutOp(b"old", b"2"), 900)], ids=["delete", "update"])
+async def test_the_same_change_made_before_the_call_is_a_conflict(store: Store, txn: t.TxnOp) -> None:
+    store.apply(txn)
+    store.instead = [lambda _: None]
+    assert not (await store.fence.write(txn, 5)).succeeded
+
+
+async def test_a_create_that_another_client_made_and_undid_before_the_call_is_sent_again(
+    store: Store,
+) -> None:
+    store.apply(CREATE)
+    store.apply(t.DeleteOp(b"new"))
+    store.instead = [lambda _: None]
+    assert (await store.fence.write(CREATE, 5)).succeeded
+    assert store.value(b"new") == b"mine"
