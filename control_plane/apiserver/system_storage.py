@@ -76,13 +76,14 @@ class SystemStorage:
         metadata["resourceVersion"] = str(revision)
         return obj
 
-    async def delete(self, group: str, resource: str, namespace: str, name: str) -> None:
+    async def delete(self, group: str, resource: str, namespace: str, name: str, version: str = "") -> None:
+        """Delete an object. `version` is the resourceVersion that the decision was based on, and a precondition."""
         described = self._stored_resource(group, resource)
         stored = await self._core.objects.read(described, namespace, name)
         if stored is None:
             raise errors.not_found(group, resource, name)
         try:
-            await self._core.objects.remove(described, namespace, name, stored.revision)
+            await self._core.objects.remove(described, namespace, name, int(version or stored.revision))
         except Changed as error:
             await self._core.freshness.caught_up()
             raise errors.conflict(group, resource, name) from error

@@ -135,8 +135,9 @@ class Controller:
             name = meta.name_of(service)
             is_unwanted = registration.is_continuous(service) and name not in wanted
             if is_unwanted or registration.is_leftover(service):
+                version = meta.resource_version_of(service)
                 try:
-                    await storage.delete(registration.GROUP, registration.RESOURCE, "", name)
+                    await storage.delete(registration.GROUP, registration.RESOURCE, "", name, version)
                 except errors.StatusError as error:
                     if not (errors.is_not_found(error) or errors.is_conflict(error)):  # we lost a race
                         raise
@@ -189,7 +190,10 @@ class Controller:
         state = self._states.setdefault(remote.name, _State())
         service = self._cache("", "services").object(f"{remote.namespace}/{remote.service}")
         slices = self._endpoint_slices_of(remote)
-        seen = orjson.dumps([repr((remote.base_url, remote.ca_bundle, remote.insecure)), service, slices])
+        uid = meta.uid_of(self._cache(registration.GROUP, registration.RESOURCE).object(remote.name) or {})
+        seen = orjson.dumps(
+            [uid, repr((remote.base_url, remote.ca_bundle, remote.insecure)), service, slices]
+        )
         if seen == state.seen and self.core.monotonic() < state.due_s:
             return
         async with gate:

@@ -26,7 +26,9 @@ class Storage(Protocol):
 
     async def update(self, group: str, resource: str, obj: Object) -> Object: ...
 
-    async def delete(self, group: str, resource: str, namespace: str, name: str) -> None: ...
+    async def delete(
+        self, group: str, resource: str, namespace: str, name: str, version: str = ""
+    ) -> None: ...
 
 
 async def maintain(storage: Storage, levels: Sequence[Object], schemas: Sequence[Object]) -> None:
@@ -47,7 +49,7 @@ async def maintain(storage: Storage, levels: Sequence[Object], schemas: Sequence
         names = {each["metadata"]["name"] for each in [*mandatory, *suggested]}
         for obj in present[resource]:
             if meta.name_of(obj) not in names and meta.annotations(obj).get(AUTO_UPDATE) == "true":
-                await _remove(storage, resource, meta.name_of(obj))
+                await _remove(storage, resource, obj)
 
 
 async def _ensure(storage: Storage, resource: str, wanted: Object, *, mandatory: bool) -> None:
@@ -64,9 +66,9 @@ async def _ensure(storage: Storage, resource: str, wanted: Object, *, mandatory:
             raise
 
 
-async def _remove(storage: Storage, resource: str, name: str) -> None:
+async def _remove(storage: Storage, resource: str, obj: Object) -> None:
     try:
-        await storage.delete(GROUP, resource, "", name)
+        await storage.delete(GROUP, resource, "", meta.name_of(obj), meta.resource_version_of(obj))
     except errors.StatusError as error:
         if not (errors.is_conflict(error) or errors.is_not_found(error)):
             raise

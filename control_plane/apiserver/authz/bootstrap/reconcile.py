@@ -31,7 +31,9 @@ class Storage(Protocol):
     async def update(self, group: str, resource: str, obj: Object) -> Object:
         """Write an object if its resourceVersion is still current. Raises StatusError Conflict."""
 
-    async def delete(self, group: str, resource: str, namespace: str, name: str) -> None: ...
+    async def delete(
+        self, group: str, resource: str, namespace: str, name: str, version: str = ""
+    ) -> None: ...
 
 
 async def ensure_default_policy(storage: Storage) -> None:
@@ -74,7 +76,7 @@ async def _ensure_once(storage: Storage, resource: str, wanted: Object) -> None:
     if meta.annotations(existing).get(policy.AUTO_UPDATE) == "false":
         return
     if "roleRef" in wanted and existing.get("roleRef") != wanted["roleRef"]:
-        await storage.delete(GROUP, resource, namespace, name)
+        await storage.delete(GROUP, resource, namespace, name, meta.resource_version_of(existing))
         await storage.create(GROUP, resource, wanted)
         return
     changed = extended(existing, wanted)
