@@ -40,6 +40,7 @@ class Resource:
     storage_version: str = ""
     custom: bool = False
     custom_kind: CustomKind | None = field(default=None, compare=False, repr=False)
+    definition_uid: str = field(default="", compare=False)  # of a custom resource's CustomResourceDefinition
 
     @cached_property
     def api_version(self) -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -22,6 +22,7 @@ from control_plane.apiserver.routes import RequestInfo
 from control_plane.apiserver.services.allocator import ServiceAllocator
 from control_plane.apiserver.storage.compactor import Horizon
 from control_plane.apiserver.storage.objects import Objects
+from control_plane.apiserver.storage.parents import Parent
 from control_plane.apiserver.tunnels import Tunnels
 from control_plane.apiserver.watch_cache.cache import ResourceCache
 from control_plane.apiserver.watch_cache.feed import Feed
@@ -48,6 +49,9 @@ class RulesOf(Protocol):
 class CustomResources(Protocol):
     async def refresh(self) -> None:
         """Start serving all CustomResourceDefinitions that were written before the call. Raises StoreError."""
+
+    def parent_of(self, resource: Resource) -> Parent:
+        """Return the condition that a custom resource's definition exists and still takes new objects."""
 
 
 class TokenIssuer(Protocol):
@@ -100,6 +104,7 @@ class Context:
     user: UserInfo
     resource: Resource
     warnings: list[str] = field(default_factory=list)
+    parents: Sequence[Parent] = ()  # An update or a deletion is applied only while these pass their checks.
 
     @property
     def namespace(self) -> str:

@@ -85,7 +85,8 @@ class Documents:
         parts = [part for part in request.path.split("/") if part]
         # A client refuses a kind that discovery lacks, so here the stale answer is the refusal.
         if self._refresh is not None and _may_list_custom_resources(parts):
-            await briefly(self._refresh())
+            must_be_current = request.headers.get("Cache-Control") == "no-cache"
+            await (self._refresh() if must_be_current else briefly(self._refresh()))
         match parts:
             case ["api" | "apis" as root]:
                 return self._serve_discovery(request, core=root == "api")

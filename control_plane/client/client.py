@@ -87,6 +87,7 @@ class Client:
         self.clock = clock or SystemClock()
         self.random = rng
         self._reads_answers = True
+        self._headers: Mapping[str, str] = {}
         self.under_way = 0  # requests that have no answer yet, not counting watches
         self._bucket = TokenBucket(qps, burst or max(1, int(qps * 2)), self.clock) if qps > 0 else None
 
@@ -99,7 +100,7 @@ class Client:
             clock=self.clock,
             rng=self.random,
         )
-        other._bucket = self._bucket
+        other._bucket, other._headers = self._bucket, self._headers
         other.accept, other.accept_list = self.accept, self.accept_list
         return other
 
@@ -125,6 +126,12 @@ class Client:
         """
         other = self.named(self.user_agent, self.field_manager)
         other.accept, other.accept_list = METADATA, METADATA_LIST
+        return other
+
+    def with_headers(self, headers: Mapping[str, str]) -> Client:
+        """Return a copy of this client that adds these headers to its requests, except to watches."""
+        other = self.named(self.user_agent)
+        other._headers = {**self._headers, **headers}
         return other
 
     def without_answers(self) -> Client:
@@ -318,7 +325,7 @@ class Client:
         """
         if self._bucket is not None and (wait_s := self._bucket.take_s()) > 0:
             await self.clock.sleep(wait_s)
-        sent = {"User-Agent": self.user_agent, "Accept": self.accept, **(headers or {})}
+        sent = {"User-Agent": self.user_agent, "Accept": self.accept, **self._headers, **(headers or {})}
         if method != "GET":
             sent |= causes.headers()
         self.under_way += 1

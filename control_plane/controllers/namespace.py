@@ -4,6 +4,9 @@ Its pods are deleted first, and then the other kinds. While any remain, the name
 what blocks them. When none remain, the finalizer `kubernetes` is removed through the finalize subresource, which
 removes the namespace. It stays while an aggregated API is unavailable, because that may hold some of its objects.
 
+Kubernetes waits 5 s before it begins, for late creates and for the caches of other API servers. Here a create is
+conditional on its namespace, discovery must be current, and each deletion names the namespace's UID.
+
 Namespaces with many pods take turns to delete them. Together they would mark pods much faster than the nodes remove
 them, each request would time out, and each pod would cause writes of endpoints and statuses of its own.
 """
@@ -15,9 +18,10 @@ from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, field
 
 from component_base.program.tasks import gather_all
-from control_plane.api import meta
+from control_plane.api import meta, namespace_precondition
 from control_plane.api.errors import StatusError, missing_is_fine
 from control_plane.api.meta import Object
+from control_plane.client.client import Client
 from control_plane.client.errors import ConnectionFailed
 from control_plane.client.gvr import NAMESPACES, PODS
 from control_plane.client.workers import RequeueAfter
@@ -31,6 +35,7 @@ RECHECK_S = 0.5
 PODS_RECHECK_S = 1.0
 _APIS_RECHECK_S = 5.0
 _NOT_SERVED = (404, 405)
+_CURRENT = {"Cache-Control": "no-cache"}  # An API server whose cache lags would leave out new kinds.
 # A reconcile may list all that is left, so a large namespace is reconciled less often.
 _LISTED_A_SECOND = 5000
 # A namespace that a finalizer holds for long is also reconciled less often. The longest pause is Kubernetes'.
@@ -74,7 +79,7 @@ class NamespaceController(Controller):
         if namespace is None:
             self._counted.pop(key, None)
             return None
-        remaining = await self._delete_all_content(meta.name_of(namespace))
+        remaining = await self._delete_all_content(meta.name_of(namespace), meta.uid_of(namespace))
         if remaining.empty:
             self._counted.pop(key, None)
             if meta.finalizers(namespace) or set(meta.nested(namespace, "spec", "finalizers", default=())) - {
@@ -110,29 +115,36 @@ class NamespaceController(Controller):
         is_due = live is not None and meta.is_deleting(live) and meta.nested(live, "spec", "finalizers")
         return live if is_due else None
 
-    async def _delete_all_content(self, namespace: str) -> Remaining:
+    async def _delete_all_content(self, namespace: str, uid: str) -> Remaining:
         remaining = Remaining()
+        writer = self.client.with_headers({namespace_precondition.HEADER: uid}).without_answers()
         try:
-            resources, remaining.stale_apis = await served_and_stale(self.client)
+            resources, remaining.stale_apis = await served_and_stale(self.client.with_headers(_CURRENT))
         except (StatusError, ConnectionFailed) as error:
             remaining.discovery_failure = str(error)
             return remaining
         kinds = in_order(resources)
-        await self._empty_of_each(namespace, (each for each in kinds if each.gvr == PODS), remaining)
+        await self._empty_of_each(writer, namespace, (each for each in kinds if each.gvr == PODS), remaining)
         if remaining.counts or remaining.deletion_failures:
             return remaining  # what pods still use (their network policies, their secrets) outlives them
         others = (each for each in kinds if each.gvr != PODS)
-        await gather_all(*(self._empty_of_each(namespace, others, remaining) for _ in range(_KINDS_AT_ONCE)))
+        await gather_all(
+            *(self._empty_of_each(writer, namespace, others, remaining) for _ in range(_KINDS_AT_ONCE))
+        )
         return remaining
 
-    async def _empty_of_each(self, namespace: str, kinds: Iterator[Served], remaining: Remaining) -> None:
+    async def _empty_of_each(
+        self, writer: Client, namespace: str, kinds: Iterator[Served], remaining: Remaining
+    ) -> None:
         for served in kinds:
             try:
-                await self._delete_content_of_kind(namespace, served, remaining)
+                await self._delete_content_of_kind(writer, namespace, served, remaining)
             except (StatusError, ConnectionFailed) as error:
                 remaining.deletion_failures.append(str(error))
 
-    async def _delete_content_of_kind(self, namespace: str, served: Served, remaining: Remaining) -> None:
+    async def _delete_content_of_kind(
+        self, writer: Client, namespace: str, served: Served, remaining: Remaining
+    ) -> None:
         client = self.client.metadata_only()
         in_one_request = "deletecollection" in served.verbs
         try:
@@ -161,8 +173,8 @@ class NamespaceController(Controller):
                 remaining.counts[_name_of(served)] = count
                 return
             with self._turn() if takes_turn else nullcontext():
-                if not (in_one_request and await self._delete_collection(namespace, served)):
-                    await self._delete_each(namespace, served, present)
+                if not (in_one_request and await self._delete_collection(writer, namespace, served)):
+                    await self._delete_each(writer, namespace, served, present)
             objects = self._cached_pods(namespace, served) if first.continue_token else []
             objects = objects or (await client.list(served.gvr, namespace)).items
         count_left(remaining, served, objects)
@@ -186,20 +198,22 @@ class NamespaceController(Controller):
             for key in waiting:
                 self.queue.add(key)
 
-    async def _delete_each(self, namespace: str, served: Served, objects: list[Object]) -> None:
+    async def _delete_each(
+        self, writer: Client, namespace: str, served: Served, objects: list[Object]
+    ) -> None:
         async def delete(number: int) -> None:
             with missing_is_fine():
-                name = meta.name_of(objects[number])
-                await self.writer.delete(served.gvr, name, namespace, propagation="Background")
+                name, uid = meta.name_of(objects[number]), meta.uid_of(objects[number]) or None
+                await writer.delete(served.gvr, name, namespace, uid, propagation="Background")
 
         _, error = await batch.slow_start(len(objects), delete)
         if error is not None:
             raise error
 
-    async def _delete_collection(self, namespace: str, served: Served) -> bool:
+    async def _delete_collection(self, writer: Client, namespace: str, served: Served) -> bool:
         """Delete a namespace's objects of one kind by deletecollection. Return False if that is unsupported."""
         try:
-            await self.writer.delete_in_pages(served.gvr, namespace, _PAGE, propagation="Background")
+            await writer.delete_in_pages(served.gvr, namespace, _PAGE, propagation="Background")
         except StatusError as error:
             if error.code not in _NOT_SERVED:
                 raise

@@ -15,6 +15,7 @@ import orjson
 
 from control_plane.api.meta import Object
 from control_plane.apiserver.authn.user import UserInfo
+from control_plane.apiserver.storage.parents import Parent
 
 Kind = tuple[str, str]  # group and resource
 
@@ -69,6 +70,8 @@ class AdmissionRequest:
     warnings: list[str] = field(default_factory=list)
     annotations: dict[str, str] = field(default_factory=dict)  # for the audit log
     reinvocation: Reinvocation = field(default_factory=Reinvocation)
+    # For a CREATE, the namespace that admitted it. The object is stored only if that still passes its check.
+    namespace_parent: Parent | None = None
 
     def snapshot(self) -> bytes:
         """Encode the object with sorted keys, so that a comparison shows whether it has changed."""

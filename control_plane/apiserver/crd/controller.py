@@ -3,6 +3,9 @@
 It runs in every replica. Each decides by the same rules from the same cache, in the order in which definitions were
 created, and writes by compare-and-swap: the second replica finds nothing left to do. Only changed definitions and
 those that wait for a name are examined, so a definition costs the same however many there are.
+
+A clean-up belongs to one UID. It ends when that definition is gone, and each of its deletions is conditional on it,
+because a user may remove the finalizer and install the definition again while this server's cache lags.
 """
 
 from __future__ import annotations
@@ -12,7 +15,7 @@ from collections.abc import Awaitable, Callable
 from copy import deepcopy
 
 from component_base.program import logs
-from control_plane.api import field_order, meta
+from control_plane.api import errors, field_order, meta
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
 from control_plane.api.registry import Resource
@@ -23,6 +26,7 @@ from control_plane.apiserver.crd.follower import GROUP, RESOURCE, Follower
 from control_plane.apiserver.crd.served import NAMES_ACCEPTED, is_served, storage_resource
 from control_plane.apiserver.patch.apply import track
 from control_plane.apiserver.storage.objects import Changed
+from control_plane.apiserver.storage.parents import Parent
 from control_plane.apiserver.system_storage import MANAGER
 from control_plane.apiserver.turns import Turns
 from control_plane.apiserver.watch_cache.cache import ResourceCache
@@ -32,7 +36,7 @@ from store.client.errors import StoreError
 RETRY_DELAY_S = 1.0
 MAX_SILENCE_S = 60.0
 
-DeleteInstance = Callable[[Resource, str, str], Awaitable[None]]
+DeleteInstance = Callable[[Resource, str, str, Parent], Awaitable[None]]
 
 log = logs.get("apiserver.crd")
 
@@ -40,14 +44,15 @@ log = logs.get("apiserver.crd")
 class Controller:
     """The controller of CustomResourceDefinitions.
 
-    Await `run` for the life of the process. `delete_instance` takes a resource, a namespace and a name.
+    Await `run` for the life of the process. `delete_instance` takes a resource, a namespace, a name, and the
+    definition on which the deletion depends.
     """
 
     def __init__(self, core: Core, follower: Follower, delete_instance: DeleteInstance) -> None:
         self._core = core
         self._follower = follower
         self._delete_instance = delete_instance
-        self._cleaning: dict[str, asyncio.Task[None]] = {}
+        self._cleaning: dict[str, asyncio.Task[None]] = {}  # the running clean-ups, by the CRD's UID
         self._seen: dict[str, int] = {}  # by CRD: the revision that was last processed
         # The definitions that are unprocessed or lack some of their names, stored without schemas.
         self._waiting: dict[str, Object] = {}
@@ -67,9 +72,10 @@ class Controller:
                 if self._cache.changed_at == seen:
                     await self._cache.wait(MAX_SILENCE_S if settled else RETRY_DELAY_S)
         finally:
-            for task in self._cleaning.values():
+            tasks = list(self._cleaning.values())
+            for task in tasks:
                 task.cancel()
-            await asyncio.gather(*self._cleaning.values(), return_exceptions=True)
+            await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _settle(self) -> bool:
         """Update the status of each new or changed CustomResourceDefinition, and return whether
@@ -88,7 +94,7 @@ class Controller:
         if status != (definition.get("status") or {}):
             return await self._write_status(definition, status)
         if cleanup.is_due(definition):
-            self._start_cleanup(name)
+            self._start_cleanup(name, meta.uid_of(definition))
         if meta.condition_is_true(definition, NAMES_ACCEPTED):
             self._waiting.pop(name, None)
         return True
@@ -140,58 +146,62 @@ class Controller:
             return False
         return True
 
-    def _start_cleanup(self, name: str) -> None:
-        running = self._cleaning.get(name)
-        if running is None or running.done():
-            self._cleaning[name] = asyncio.create_task(self._clean_until_done(name))
+    def _start_cleanup(self, name: str, uid: str) -> None:
+        if uid not in self._cleaning:
+            task = self._cleaning[uid] = asyncio.create_task(self._clean_until_done(name, uid))
+            task.add_done_callback(lambda _: self._cleaning.pop(uid))
 
-    async def _clean_until_done(self, name: str) -> None:
-        while (definition := self._current(name)) is not None and cleanup.is_due(definition):
+    async def _clean_until_done(self, name: str, uid: str) -> None:
+        while (definition := self._current(name)) is not None and _is_due(definition, uid):
             try:
                 await self._delete_instances(definition)
                 return
             except (StatusError, StoreError) as error:
                 log.warning("cannot delete all instances, trying again", name=name, reason=error)
-                await self._report_cleanup_failure(name, str(error))
+                await self._report_cleanup_failure(definition, str(error))
             await asyncio.sleep(RETRY_DELAY_S)
 
     async def _delete_instances(self, definition: Object) -> None:
-        name, established = meta.name_of(definition), is_served(definition)
+        established = is_served(definition)
         if established:
-            await self._say(name, lambda held: cleanup.in_progress(held, self._now()))
-            await self._delete_all(storage_resource(definition))
-        await self._say(name, lambda held: cleanup.finish(held, established, self._now()))
+            await self._say(definition, lambda held: cleanup.in_progress(held, self._now()))
+            await self._delete_all(definition)
+        await self._say(definition, lambda held: cleanup.finish(held, established, self._now()))
 
-    async def _delete_all(self, resource: Resource) -> None:
-        """Delete all objects of a custom resource, and wait until they are gone, which their
-        finalizers may delay."""
+    async def _delete_all(self, definition: Object) -> None:
+        """Delete all objects of a definition, and wait until they are gone, which their finalizers may delay.
+
+        Return early if the definition no longer awaits its clean-up.
+        """
         await self._core.freshness.caught_up()
+        resource, parent = storage_resource(definition), _while_due(definition)
         cache = self._core.cache(resource)
         asked: dict[str, int] = {}
-        while len(cache):
+        while len(cache) and _is_due(self._current(parent.name), resource.definition_uid):
             seen = cache.end
             for item, entry in list(cache.entries()):
                 if asked.get(item) != entry.revision:
                     asked[item] = entry.revision
                     namespace, _, name = item.rpartition("/")
-                    await self._delete_instance(resource, namespace, name)
+                    await self._delete_instance(resource, namespace, name, parent)
             if cache.end == seen:
                 await cache.wait(MAX_SILENCE_S)
 
-    async def _report_cleanup_failure(self, name: str, why: str) -> None:
+    async def _report_cleanup_failure(self, definition: Object, why: str) -> None:
         try:
-            await self._say(name, lambda held: cleanup.failed(held, why, self._now()))
+            await self._say(definition, lambda held: cleanup.failed(held, why, self._now()))
         except StoreError as error:
-            log.warning("cannot write a definition", name=name, reason=error)
+            log.warning("cannot write a definition", name=meta.name_of(definition), reason=error)
 
-    async def _say(self, name: str, change: Callable[[Object], None]) -> None:
+    async def _say(self, definition: Object, change: Callable[[Object], None]) -> None:
         """Apply `change` to a stored CustomResourceDefinition that awaits clean-up, retrying on conflicts.
 
         The definition is removed if no finalizer is left. Raises StoreError.
         """
+        name, uid = meta.name_of(definition), meta.uid_of(definition)
         while True:
             stored = await self._core.objects.read(self._crd_resource(), "", name)
-            if stored is None or not cleanup.is_due(stored.object):
+            if stored is None or not _is_due(stored.object, uid):
                 return
             changed = deepcopy(stored.object)
             change(changed)
@@ -217,6 +227,21 @@ class Controller:
 
     def _now(self) -> str:
         return meta.rfc3339(self._core.clock())
+
+
+def _is_due(definition: Object | None, uid: str) -> bool:
+    return definition is not None and meta.uid_of(definition) == uid and cleanup.is_due(definition)
+
+
+def _while_due(definition: Object) -> Parent:
+    """Return the condition that this definition, and not a later one of its name, still awaits its clean-up."""
+    name, uid = meta.name_of(definition), meta.uid_of(definition)
+
+    def check(current: Object | None) -> None:
+        if not _is_due(current, uid):
+            raise errors.conflict(GROUP, RESOURCE, name, "its objects are no longer to be deleted")
+
+    return Parent(GROUP, RESOURCE, name, check, int(meta.resource_version_of(definition)))
 
 
 def _without_schemas(definition: Object) -> Object:

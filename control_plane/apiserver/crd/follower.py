@@ -14,12 +14,16 @@ from collections.abc import Callable
 import orjson
 
 from component_base.program import logs
+from control_plane.api import errors, meta
 from control_plane.api.meta import Object
+from control_plane.api.registry import Resource
 from control_plane.apiserver.core import Core
 from control_plane.apiserver.crd.conversion import WebhookFor
-from control_plane.apiserver.crd.served import Served, is_served, served
+from control_plane.apiserver.crd.served import Served, is_served, is_terminating, served, with_creation
+from control_plane.apiserver.storage.parents import Parent
 from control_plane.apiserver.turns import Turns
 from control_plane.apiserver.watch_cache.cache import ResourceCache
+from store.client.errors import Unavailable
 
 GROUP, RESOURCE = "apiextensions.k8s.io", "customresourcedefinitions"
 MAX_SILENCE_S = 60.0
@@ -56,8 +60,28 @@ class Follower:
 
     async def refresh(self) -> None:
         """Start serving all CustomResourceDefinitions that were written before the call. Raises StoreError."""
-        await self._core.freshness.caught_up()
+        is_current = await self._core.freshness.caught_up() or await self._has_all_definitions()
         await self.sync()
+        if not is_current:  # a 404 would tell the caller that the resource has no objects
+            raise Unavailable("this server's cache of CustomResourceDefinitions is behind")
+
+    async def _has_all_definitions(self) -> bool:
+        return await self._core.objects.last_written(GROUP, RESOURCE) <= self._core.feed.revision
+
+    def parent_of(self, resource: Resource) -> Parent:
+        """Return the condition that a custom resource's definition exists and still takes new objects."""
+
+        def check(definition: Object | None) -> None:
+            if definition is None:
+                raise errors.path_not_found()
+            if meta.uid_of(definition) != resource.definition_uid or is_terminating(definition):
+                raise errors.method_not_allowed()
+
+        parent = Parent(GROUP, RESOURCE, resource.group_resource, check)
+        now = self._served.get(parent.name)
+        if now and now.storage.definition_uid == resource.definition_uid and "create" in now.storage.verbs:
+            parent.revision = self._seen[parent.name]
+        return parent
 
     def find(self, name: str) -> Served | None:
         return self._served.get(name)
@@ -88,6 +112,10 @@ class Follower:
         before, digest = self._served.get(name), serves(definition)
         if before is not None and before.serves == digest:
             before.source.raw = raw  # the bytes that the cache holds, so that there is one copy
+            if (after := with_creation(before, not is_terminating(definition))) is not before:
+                self._served[name] = after
+                self._core.registry.add(*after.resources)
+                self._on_change(before, after)
         else:
             self._replace_served(name, served(definition, raw, digest, self._webhook_for))
 
@@ -113,10 +141,9 @@ class Follower:
 
 
 def serves(definition: Object) -> str:
-    """Return a hash of the fields that decide how a CRD is served: its UID, spec, accepted names and conditions."""
+    """Return a hash of the fields that decide how a CRD is served: its UID, spec and accepted names."""
     status = definition.get("status") or {}
-    conditions = {each.get("type"): each.get("status") for each in status.get("conditions") or ()}
-    decides = [definition["metadata"]["uid"], definition["spec"], status.get("acceptedNames"), conditions]
+    decides = [definition["metadata"]["uid"], definition["spec"], status.get("acceptedNames")]
     return hashlib.sha256(orjson.dumps(decides)).hexdigest()
 
 

@@ -14,13 +14,17 @@ from control_plane.apiserver.handlers.delete import delete_object
 from control_plane.apiserver.handlers.options import DeleteOptions
 from control_plane.apiserver.messages import Connection, Request
 from control_plane.apiserver.routes import RequestInfo
+from control_plane.apiserver.storage.parents import Parent
 
 _SELF = UserInfo("system:apiserver", groups=(PRIVILEGED_GROUP,))
 
 
 def deleter(core: Core) -> DeleteInstance:
-    async def delete(resource: Resource, namespace: str, name: str) -> None:
-        """Delete a custom resource, ignoring one that does not exist. Raises StatusError or StoreError."""
+    async def delete(resource: Resource, namespace: str, name: str, definition: Parent | None = None) -> None:
+        """Delete a custom resource while `definition` passes its check, ignoring one that does not exist.
+
+        Raises StatusError or StoreError.
+        """
         scope = f"/namespaces/{namespace}" if namespace else ""
         path = f"{resource.path}{scope}/{resource.resource}/{name}"
         info = RequestInfo(
@@ -35,7 +39,9 @@ def deleter(core: Core) -> DeleteInstance:
         )
         request = Request("DELETE", path, "", {}, Connection(), _no_body)
         try:
-            context = Context(core, request, info, _SELF, resource)
+            context = Context(
+                core, request, info, _SELF, resource, parents=[definition] if definition else ()
+            )
             await delete_object(context, DeleteOptions(), admitted=True)
         except StatusError as error:
             if not errors.is_not_found(error):

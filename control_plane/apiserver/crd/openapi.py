@@ -60,7 +60,9 @@ class CustomDocuments:
         for resource in after.resources if after else ():
             assert after is not None
             name = _name(resource)
-            digest = documents.digest(f"{build.stamp()} {after.serves} {resource.version}".encode())
+            digest = documents.digest(
+                f"{build.stamp()} {after.serves} {resource.version} {resource.verbs}".encode()
+            )
             self._resources[name] = resource
             self._v2[name] = Piece(digest, partial(_added, resource, True))
             known = pieces.setdefault(_document_key(resource), dict(self._pieces(_document_key(resource))))

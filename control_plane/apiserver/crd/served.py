@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 import orjson
@@ -24,11 +24,24 @@ class Served:
     """The resources of one definition: a Resource for each served version, and the one for the storage version."""
 
     name: str
-    serves: str  # a digest of everything that determined these resources
+    serves: str  # a digest of everything that determined these resources, except their verbs
     source: Source
     resources: tuple[Resource, ...]
     storage: Resource
     versions: Mapping[str, CustomVersion]
+
+
+def is_terminating(definition: Mapping[str, Any]) -> bool:
+    return meta.condition_is_true(definition, TERMINATING)
+
+
+def with_creation(before: Served, allowed: bool) -> Served:
+    """Return the same resources with or without the verb create. Their schemas and open watches stay valid."""
+    verbs = ALL_VERBS if allowed else WITHOUT_CREATE
+    if before.storage.verbs == verbs:
+        return before
+    resources = tuple(replace(each, verbs=verbs) for each in before.resources)
+    return replace(before, resources=resources, storage=replace(before.storage, verbs=verbs))
 
 
 def is_served(definition: Mapping[str, Any]) -> bool:
@@ -48,7 +61,7 @@ def served(definition: Mapping[str, Any], raw: bytes, serves: str, webhook_for: 
         each["name"]: CustomVersion(each, source, converter, group, kind) for each in spec["versions"]
     }
     converter.versions.update(versions)
-    terminating = meta.condition_is_true(definition, TERMINATING)
+    terminating = is_terminating(definition)
     resources = {
         each["name"]: _resource_for_version(definition, each, storage, versions[each["name"]], terminating)
         for each in spec["versions"]
@@ -85,6 +98,7 @@ def _resource_for_version(
         storage_version=storage,
         custom=True,
         custom_kind=version,
+        definition_uid=meta.uid_of(definition),
     )
 
 

@@ -1,4 +1,8 @@
-"""Handles POST: admits, names and validates a new object, and stores it if its key is free."""
+"""Handles POST: admits, names and validates a new object, and stores it if its key is free.
+
+The same transaction checks that the object's namespace, and the definition of a custom object, are not being
+deleted. So whoever empties them afterwards finds every object.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +15,8 @@ from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers import body, lifecycle, managers, respond, write
 from control_plane.apiserver.handlers.options import WriteOptions, write_options
 from control_plane.apiserver.messages import Response
-from control_plane.apiserver.storage.objects import AlsoFailed, Changed
+from control_plane.apiserver.storage.objects import AlsoFailed, Changed, with_parents
+from control_plane.apiserver.storage.parents import Parent
 
 MAX_NAME_ATTEMPTS = 8
 MAX_ALSO_ATTEMPTS = 16
@@ -58,10 +63,13 @@ async def create_object(ctx: Context, obj: Object, options: WriteOptions) -> Obj
     # Upstream refuses this in its storage layer, which a dry run does not reach.
     if has_version and not options.dry_run:
         raise errors.bad_request("resourceVersion should not be set on objects to be created")
-    return await _insert(ctx, obj, base, options.dry_run)
+    parents = [request.namespace_parent] if request.namespace_parent else []
+    if ctx.resource.custom and ctx.core.custom is not None:
+        parents.append(ctx.core.custom.parent_of(ctx.resource))
+    return await _insert(ctx, obj, base, options.dry_run, parents)
 
 
-async def _insert(ctx: Context, obj: Object, base: str, dry_run: bool) -> Object:
+async def _insert(ctx: Context, obj: Object, base: str, dry_run: bool, parents: list[Parent]) -> Object:
     """Write a new object to the store, and return it with its resourceVersion.
 
     Retry with another generated name, or another allocated address, if the first is taken.
@@ -71,7 +79,7 @@ async def _insert(ctx: Context, obj: Object, base: str, dry_run: bool) -> Object
     names = 1
     for _ in range(MAX_ALSO_ATTEMPTS):
         attempt = copied(obj) if prepare else obj  # each try chooses again
-        also = await prepare(core, attempt) if prepare else None
+        also = with_parents(await prepare(core, attempt) if prepare else None, parents)
         try:
             if dry_run:
                 await _check_absent(ctx, metadata["name"])
@@ -89,7 +97,8 @@ async def _insert(ctx: Context, obj: Object, base: str, dry_run: bool) -> Object
             names += 1
             metadata["name"] = lifecycle.generated_name(base)
         except AlsoFailed:
-            await core.freshness.caught_up()
+            if not await core.objects.recheck(parents):
+                await core.freshness.caught_up()
         else:
             attempt["metadata"]["resourceVersion"] = str(revision)
             return attempt

@@ -12,7 +12,7 @@ from contextlib import ExitStack
 from dataclasses import replace
 
 from component_base.program.tasks import gather_all
-from control_plane.api import errors, meta
+from control_plane.api import errors, meta, namespace_precondition
 from control_plane.api.copying import copied
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
@@ -30,6 +30,7 @@ from control_plane.apiserver.handlers.options import (
 from control_plane.apiserver.messages import Response
 from control_plane.apiserver.negotiation import negotiate
 from control_plane.apiserver.storage.objects import Stored
+from control_plane.apiserver.storage.parents import Parent
 
 COLLECTION_WORKERS = 32
 
@@ -66,6 +67,7 @@ _RETURNED = frozenset(
 async def delete(ctx: Context) -> Response:
     respond.target_of(ctx)
     options = await read_options(ctx)
+    _require_namespace(ctx)
     if ctx.resource.group_resource == "jobs.batch" and not options.propagation:
         ctx.warn(_PODS_STAY)
     outcome = await delete_object(ctx, options)
@@ -82,6 +84,25 @@ async def read_options(ctx: Context) -> DeleteOptions:
     if not raw.strip():
         return delete_options(ctx.request, None)
     return delete_options(ctx.request, body.parse_delete_options(ctx, raw))
+
+
+def _require_namespace(ctx: Context) -> None:
+    """Make a request's deletions conditional on the UID of their namespace, if a header names one."""
+    name, uid = ctx.namespace, ctx.request.headers.get(namespace_precondition.HEADER)
+    if not (name and uid):
+        return
+
+    def check(namespace: Object | None) -> None:
+        if namespace is None or meta.uid_of(namespace) != uid:
+            raise errors.conflict(
+                "", "namespaces", name, f"the namespace with the UID {uid} no longer exists"
+            )
+
+    parent = Parent("", "namespaces", name, check)
+    cached = ctx.core.feed.cache("", "namespaces").object(name)
+    if cached is not None and meta.uid_of(cached) == uid:
+        parent.revision = int(meta.resource_version_of(cached))
+    ctx.parents = [parent]
 
 
 async def delete_object(
@@ -180,6 +201,7 @@ async def delete_collection(ctx: Context) -> Response:
     With a `limit`, that is one page of them. One that is already gone is ignored; any other failure ends it."""
     respond.target_of(ctx)
     options = await read_options(ctx)
+    _require_namespace(ctx)
     listing = list_options(ctx.request)
     check_list(listing, watch=False)
     page = await page_of(ctx, listing, selection_of(ctx, listing))

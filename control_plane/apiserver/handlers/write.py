@@ -20,7 +20,7 @@ from control_plane.apiserver import conversion
 from control_plane.apiserver.admission.interface import AdmissionRequest, Operation
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.storage import codec, keys
-from control_plane.apiserver.storage.objects import Also, AlsoFailed, Changed, Stored
+from control_plane.apiserver.storage.objects import Also, AlsoFailed, Changed, Stored, with_parents
 
 MAX_RETRIES = 30
 _REPEATED_OWNERS = (
@@ -179,8 +179,8 @@ async def guaranteed_update(
             current = await conversion.working(ctx.resource, winner) if winner is not None else None
             certain = True
         except AlsoFailed:
-            certain = True
-            await ctx.core.freshness.caught_up()
+            if not await ctx.core.objects.recheck(ctx.parents):
+                await ctx.core.freshness.caught_up()
             current, certain = await current_object(ctx, name, live=True)
         else:
             return Outcome(_set_revision(plan.new, revision), removed=plan.remove)
@@ -188,11 +188,11 @@ async def guaranteed_update(
 
 
 async def _commit_plan(ctx: Context, name: str, plan: Plan, expected_revision: int) -> int:
-    objects = ctx.core.objects
+    objects, also = ctx.core.objects, with_parents(plan.also, ctx.parents)
     if plan.remove:
-        return await objects.remove(ctx.resource, ctx.namespace, name, expected_revision, plan.also)
+        return await objects.remove(ctx.resource, ctx.namespace, name, expected_revision, also)
     stored = await conversion.storable(ctx.resource, plan.new)
-    return await objects.swap(ctx.resource, ctx.namespace, name, expected_revision, stored, plan.also)
+    return await objects.swap(ctx.resource, ctx.namespace, name, expected_revision, stored, also)
 
 
 def _unchanged(new: Object, current: Stored) -> bool:

@@ -33,8 +33,7 @@ class Fencing:
     ) -> TxnResponse:
         """Run a transaction within the term of the request's token. Raises StatusError, Conflict if it is over."""
         token = TOKEN.get()
-        namespace, name = fencing_token.lease_of(token)
-        key = keys.collection(*_LEASES) + keys.item(namespace, name).encode()
+        name, key = _lease_of(token)
         revision = self._revisions.get(token, _UNKNOWN)
         for _ in range(_MAX_TRIES):
             in_term = Compare.mod_revision(key, "=", revision)
@@ -44,17 +43,37 @@ class Fencing:
             *responses, lease = response.responses
             assert isinstance(lease, RangeResponse)
             if _token_in(lease) != token:
-                raise errors.conflict(*_LEASES, name, "the sender of this write no longer holds the lease")
+                raise _term_is_over(name)
             if lease.kvs[0].mod_revision == revision:
                 return TxnResponse(response.revision, False, responses)
             revision = lease.kvs[0].mod_revision
             self._remember(token, revision)
         raise errors.too_many_requests(f"the lease {name} changes too often, please try again later")
 
+    async def check(self) -> None:
+        """Check the term of the request's token, if it has one, for a write that another server will apply.
+
+        The term may still end before that server does so. Raises StatusError, Conflict if it is over.
+        """
+        if token := TOKEN.get():
+            name, key = _lease_of(token)
+            if _token_in(await self._client.range(key)) != token:
+                raise _term_is_over(name)
+
     def _remember(self, token: str, revision: int) -> None:
         if len(self._revisions) >= _MAX_TOKENS:
             self._revisions.clear()
         self._revisions[token] = revision
+
+
+def _lease_of(token: str) -> tuple[str, bytes]:
+    """Return the name and the key of a token's Lease."""
+    namespace, name = fencing_token.lease_of(token)
+    return name, keys.collection(*_LEASES) + keys.item(namespace, name).encode()
+
+
+def _term_is_over(name: str) -> errors.StatusError:
+    return errors.conflict(*_LEASES, name, "the sender of this write no longer holds the lease")
 
 
 def _token_in(read: RangeResponse) -> str:

@@ -16,8 +16,9 @@ from control_plane.api.registry import Resource
 from control_plane.apiserver.storage import codec, fencing, keys
 from control_plane.apiserver.storage.leases import EventLeases
 from control_plane.apiserver.storage.measuring import measured
+from control_plane.apiserver.storage.parents import Parent, unchanged
 from store.client.client import StoreClient
-from store.client.types import Compare, KeyValue, Op, Operation, RangeResponse, TxnResponse
+from store.client.types import Compare, KeyValue, Op, Operation, RangeResponse, TxnResponse, prefix_end
 
 
 class Also(msgspec.Struct, frozen=True):
@@ -25,6 +26,15 @@ class Also(msgspec.Struct, frozen=True):
 
     compares: Sequence[Compare] = ()
     operations: Sequence[Operation] = ()
+
+
+def with_parents(also: Also | None, parents: Sequence[Parent]) -> Also | None:
+    """Add to a transaction the condition that the parents are unchanged. After AlsoFailed, call `recheck`."""
+    if not parents:
+        return also
+    if also is None:
+        return Also(unchanged(parents))
+    return Also([*also.compares, *unchanged(parents)], also.operations)
 
 
 class Stored(msgspec.Struct, frozen=True):
@@ -70,6 +80,32 @@ class Objects:
         key = self.key(resource, namespace, name)
         found = await measured("get", key, self._client.range(key))
         return self._decode_first(found.kvs)
+
+    async def recheck(self, parents: Sequence[Parent]) -> bool:
+        """Read a write's parents from the store and check them again. Return whether one of them has changed.
+
+        Raises StatusError if the write is no longer allowed.
+        """
+        before = [each.revision for each in parents]
+        for parent in parents:
+            stored = self._decode_first(
+                (await measured("get", parent.key, self._client.range(parent.key))).kvs
+            )
+            parent.check(stored.object if stored else None)
+            parent.revision = stored.revision if stored else 0
+        return before != [each.revision for each in parents]
+
+    async def last_written(self, group: str, resource: str) -> int:
+        """Return the highest revision among a resource's objects in the store, or 0 if it has none."""
+        prefix = keys.collection(group, resource)
+        last = await self._client.range(
+            prefix, prefix_end(prefix), limit=1, sort_order="DESCEND", sort_target="MOD", keys_only=True
+        )
+        return last.kvs[0].mod_revision if last.kvs else 0
+
+    async def check_term(self) -> None:
+        """Raise StatusError Conflict if the request has the fencing token of a term that is over."""
+        await self._fencing.check()
 
     async def is_stale(self, resource: Resource, namespace: str, name: str) -> bool:
         """Tell whether an object should be rewritten even if unchanged, because it was encrypted with

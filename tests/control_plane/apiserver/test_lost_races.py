@@ -44,7 +44,7 @@ class Second:
             raise errors.conflict(group, resource, meta.name_of(obj))
         self.stored = obj
 
-    async def delete(self, group: str, resource: str, _: str, name: str) -> None:
+    async def delete(self, group: str, resource: str, _: str, name: str, version: str = "") -> None:
         raise errors.conflict(group, resource, name)
 
 
@@ -178,6 +178,7 @@ async def test_the_second_write_of_a_deletion_removes_only_the_pod_that_the_firs
         resource=SimpleNamespace(group="", resource="pods", custom_kind=None),
         namespace="default",
         info=SimpleNamespace(name="web"),
+        parents=(),
     )
     await delete._remove_marked(
         ctx, {"metadata": {"uid": "1", "deletionTimestamp": "now", "resourceVersion": "7"}}

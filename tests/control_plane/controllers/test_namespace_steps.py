@@ -6,7 +6,7 @@ import base64
 
 import pytest
 
-from control_plane.api import meta
+from control_plane.api import meta, namespace_precondition
 from control_plane.api.meta import Object
 from control_plane.client.gvr import (
     CERTIFICATE_SIGNING_REQUESTS,
@@ -390,3 +390,20 @@ async def test_many_pods_are_counted_in_the_cache_that_other_controllers_keep() 
         loop.add(PODS, pod("z"))
         await loop.step("default")
         assert loop.writes[0] == "DELETE pods z"
+
+
+async def test_the_sweep_names_the_namespace_and_the_objects_that_it_has_seen() -> None:
+    async with Stepper(NamespaceController) as loop:
+        ending(loop)
+        loop.add(SECRETS, object_named("web", "default"))
+        handle, sent = loop.handle, {}
+
+        def record(method: str, target: str, headers: dict[str, str], body: bytes | None) -> object:
+            sent[method, target] = headers
+            return handle(method, target, headers, body)
+
+        loop.handle = record
+        await loop.step("default")
+        assert sent["GET", "/apis"]["Cache-Control"] == "no-cache"
+        assert sent["DELETE", SECRETS.path("default", "web")][namespace_precondition.HEADER] == "uid-default"
+        assert loop.requests("DELETE")[0].body["preconditions"] == {"uid": "uid-web"}

@@ -4,10 +4,13 @@ three system namespaces from deletion.
 
 from __future__ import annotations
 
-from control_plane.api import errors
+from functools import partial
+
+from control_plane.api import errors, meta
 from control_plane.api.meta import Object
 from control_plane.apiserver.admission.interface import AdmissionRequest, Operation
 from control_plane.apiserver.admission.plugin import Dependencies, Plugin, forbidden
+from control_plane.apiserver.storage.parents import UNCHECKED, Parent
 
 IMMORTAL = frozenset({"default", "kube-system", "kube-public"})
 TERMINATING_CAUSE = "NamespaceTerminating"
@@ -31,15 +34,17 @@ class NamespaceLifecycle(Plugin):
         namespace = await self._namespace(request.namespace)
         if request.operation is Operation.UPDATE:
             return  # Only new objects need a living namespace.
-        if (namespace.get("status") or {}).get("phase") == "Terminating" or (
-            namespace["metadata"].get("deletionTimestamp")
-        ):
+        if _is_terminating(namespace):
             raise _terminating_error(request)
+        if request.namespace_parent is None:  # a reinvocation keeps the namespace that the first run saw
+            check = partial(_check_still_active, request.group, request.resource, request.name, namespace)
+            revision = int(meta.resource_version_of(namespace) or UNCHECKED)
+            request.namespace_parent = Parent("", "namespaces", request.namespace, check, revision)
 
     async def _namespace(self, name: str) -> Object:
         """Get a namespace from the cache, or from the store if it is too new to be cached.
 
-        One that has just begun to terminate may still look active; the namespace controller deletes what slips in.
+        One that has just begun to terminate may still look active, so the transaction checks it again.
         """
         namespace = self._reader.get("", "namespaces", "", name)
         if namespace is None:
@@ -49,11 +54,28 @@ class NamespaceLifecycle(Plugin):
         return namespace
 
 
+def _is_terminating(namespace: Object) -> bool:
+    return (namespace.get("status") or {}).get("phase") == "Terminating" or meta.is_deleting(namespace)
+
+
+def _check_still_active(group: str, resource: str, name: str, admitted: Object, now: Object | None) -> None:
+    """Refuse a new object unless the namespace that admitted it still exists and is not terminating."""
+    namespace = meta.name_of(admitted)
+    if now is None:
+        raise errors.not_found("", "namespaces", namespace)
+    if meta.uid_of(now) != meta.uid_of(admitted) or _is_terminating(now):
+        raise _with_cause(errors.forbidden(group, resource, name, _refusal(namespace)), namespace)
+
+
+def _refusal(namespace: str) -> str:
+    return f"unable to create new content in namespace {namespace} because it is being terminated"
+
+
 def _terminating_error(request: AdmissionRequest) -> errors.StatusError:
-    namespace = request.namespace
-    error = forbidden(
-        request, f"unable to create new content in namespace {namespace} because it is being terminated"
-    )
+    return _with_cause(forbidden(request, _refusal(request.namespace)), request.namespace)
+
+
+def _with_cause(error: errors.StatusError, namespace: str) -> errors.StatusError:
     cause = {
         "reason": TERMINATING_CAUSE,
         "message": f"namespace {namespace} is being terminated",
