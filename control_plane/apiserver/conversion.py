@@ -89,24 +89,21 @@ async def working_entries(resource: Resource, entries: Sequence[Entry]) -> Seque
     known = {id(entry): entry for entry in entries if not entry.raw.startswith(head)}
     if not known:
         return entries
-    foreign = [entry for entry in known.values() if _cached_conversion(entry, resource.api_version) is None]
-    made: dict[int, Entry] = {}
+    made = {key: cached for key, entry in known.items() if (cached := _cached_conversion(entry, resource))}
+    foreign = [entry for key, entry in known.items() if key not in made]
     for start in range(0, len(foreign), CONVERTED_AT_ONCE):
         batch = foreign[start : start + CONVERTED_AT_ONCE]
         for entry, obj in zip(batch, await custom.convert([each.object() for each in batch]), strict=True):
             made[id(entry)] = converted = Entry(orjson.dumps(obj), entry.revision)
             if isinstance(entry, NormalizedEntry):
-                entry.keep(resource.api_version, converted)
-    return [
-        made.get(id(entry)) or _cached_conversion(entry, resource.api_version) or entry
-        if id(entry) in known
-        else entry
-        for entry in entries
-    ]
+                entry.keep(resource.api_version, converted, custom)
+    return [made.get(id(entry), entry) for entry in entries]
 
 
-def _cached_conversion(entry: Entry, api_version: str) -> Entry | None:
-    return entry.in_version(api_version) if isinstance(entry, NormalizedEntry) else None
+def _cached_conversion(entry: Entry, resource: Resource) -> Entry | None:
+    if not isinstance(entry, NormalizedEntry):
+        return None
+    return entry.in_version(resource.api_version, resource.custom_kind)
 
 
 async def working_changes(resource: Resource, changes: Sequence[Change]) -> Sequence[Change]:

@@ -162,6 +162,7 @@ class Session:
         self._topic = _topic(ctx, chosen)
         self._alike = (
             ctx.resource.gvr,
+            ctx.resource.custom_kind,
             encoder.content_type,
             ctx.namespace,
             ctx.info.name,
@@ -183,6 +184,9 @@ class Session:
                 if self._must_leave() and not stops:
                     stops = True
                     ends_at = min(ends_at, clock() + random.random() * self._ctx.core.watch_grace_s)  # noqa: S311
+                if self._is_outdated():
+                    await self._send_rest(write)
+                    return
                 sent, now = await self._send_changes(write), clock()
                 until = ends_at if self._ctx.core.has_store else min(ends_at, began + WITHOUT_STORE_S)
                 if renewal := faults.now.token_renewal:
@@ -191,7 +195,11 @@ class Session:
                     if stops and not sent and self._options.allow_bookmarks:
                         await self._send_bookmark(write)  # the client resumes from here on another server
                     return
-                if self._position != self._cache.end or (not stops and self._must_leave()):
+                if (
+                    self._position != self._cache.end
+                    or (not stops and self._must_leave())
+                    or self._is_outdated()
+                ):
                     continue
                 if now >= bookmark_at:
                     await self._send_bookmark(write)
@@ -209,6 +217,20 @@ class Session:
         a preference for bookmarks and resume by themselves."""
         core = self._ctx.core
         return core.stopping.is_set() or (core.is_retiring and _preferred_interval_s(self._ctx) > 0)
+
+    def _is_outdated(self) -> bool:
+        """Tell whether the definition of the watched custom resource was changed or removed."""
+        resource = self._ctx.resource
+        if not resource.custom:
+            return False
+        current = self._ctx.core.registry.get(*resource.gvr)
+        return current is None or current.custom_kind is not resource.custom_kind
+
+    async def _send_rest(self, write: Write) -> None:
+        """Send all changes up to now. After a definition's removal, no later watch could deliver them."""
+        end = self._cache.end
+        while self._position < end:
+            await self._send_changes(write)
 
     def _choose_timeout_s(self) -> float:
         asked_s = self._options.timeout_s

@@ -11,6 +11,7 @@ import time
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Coroutine, Hashable, Iterator
+from functools import cache, partial
 from typing import Any
 
 from sortedcontainers import SortedDict
@@ -251,18 +252,24 @@ class ResourceCache:
         self._forget_old()
 
     def wrap(self, normal: Normal) -> None:
-        """Pass every cached custom object through `normal`, which prunes and defaults it, whenever
-        it is served from now on."""
+        """Pass every cached custom object, also those of the history, through `normal`, which prunes and
+        defaults it, whenever it is served from now on."""
+        wrapped = cache(partial(NormalizedEntry.of, normal=normal))  # an object and its changes share entries
         for item, entry in self._entries.items():
-            self._entries[item] = NormalizedEntry.of(entry, normal)
+            self._entries[item] = wrapped(entry)
+        for change in self._history:
+            change.entry = change.entry and wrapped(change.entry)
+            change.previous = change.previous and wrapped(change.previous)
         self.last_batch = (None, 0, b"")
         self._decoded = {}
         self._decoded_bytes = 0
         self._all = None
 
     def cut(self) -> None:
-        """End every watch of this resource and clear its history, so that clients list it again."""
-        self.reset(dict(self._entries), self.changed_at)
+        """Refuse new watches from before now, so that their clients list again, since the resource's definition
+        has changed. Open watches are woken, and can still read the changes that they have not sent."""
+        self.floor = self.changed_at
+        self.wake_all()
 
     def _forget_copies(self) -> None:
         """Drop the uncompressed and protobuf copies of objects, unless lists still use them."""
@@ -297,7 +304,7 @@ class ResourceCache:
             drop += 1
         if drop <= 0:
             return
-        self.floor = self._history[drop - 1].revision
+        self.floor = max(self.floor, self._history[drop - 1].revision)
         self._history_bytes -= sum(change.size_bytes() for change in self._history[:drop])
         del self._history[:drop]
         self._first += drop

@@ -106,7 +106,7 @@ class NormalizedEntry(Entry):
 
     def __init__(self, stored: bytes, revision: int, normal: Normal) -> None:
         super().__init__(stored, revision)
-        self._versions: dict[str, Entry] = {}
+        self._versions: dict[tuple[str, object], Entry] = {}
         self._stored = stored
         self._shown = stored
         self._normal = normal
@@ -132,13 +132,13 @@ class NormalizedEntry(Entry):
     def stored(self) -> bytes:
         return self._stored
 
-    def in_version(self, api_version: str) -> Entry | None:
+    def in_version(self, api_version: str, converter: object = None) -> Entry | None:
         """Return this custom object's cached conversion to `api_version`, or None if there is none
-        for the current CRD."""
-        return self._versions.get(api_version) if self._by is self._normal.normalize else None
+        for the current CRD. A request that began under an earlier CRD has another `converter`."""
+        return self._versions.get((api_version, converter)) if self._by is self._normal.normalize else None
 
-    def keep(self, api_version: str, converted: Entry) -> None:
-        self._versions[api_version] = converted
+    def keep(self, api_version: str, converted: Entry, converter: object = None) -> None:
+        self._versions[api_version, converter] = converted
 
 
 class Change:
