@@ -17,6 +17,7 @@ from component_base.program import logs
 from control_plane.api import meta
 from control_plane.api.errors import StatusError, is_already_exists, is_not_found
 from control_plane.api.meta import Object
+from control_plane.client import fence
 from control_plane.client.backoff import Backoff
 from control_plane.client.client import Client
 from control_plane.client.errors import ConnectionFailed
@@ -119,8 +120,10 @@ class EventRecorder:
             if self.dropped & (self.dropped - 1) == 0:  # at 1, 2, 4, 8 …
                 log.warning("too many queued events, dropped", dropped=self.dropped)
         if len(self._writers) < _MAX_WRITERS:
-            # A writer must not inherit the cause of the reconcile that happens to start it.
-            self._writers.add(asyncio.create_task(self._write(), name="events", context=Context()))
+            # A writer must not inherit the cause of the reconcile that happens to start it, only its term.
+            context = Context()
+            context.run(fence.LEADING.set, fence.LEADING.get())
+            self._writers.add(asyncio.create_task(self._write(), name="events", context=context))
 
     async def _write(self) -> None:
         while taken := self._backlog.take():

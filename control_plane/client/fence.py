@@ -12,7 +12,9 @@ from contextlib import AbstractAsyncContextManager
 from contextvars import ContextVar
 
 from control_plane.api import fencing_token
+from control_plane.client.client import Client
 from control_plane.client.errors import NotLeading
+from control_plane.client.gvr import LEASES
 from control_plane.client.transport import Stream, Transport
 from control_plane.client.types import Response
 
@@ -20,6 +22,18 @@ _READS = frozenset({"GET", "HEAD"})
 
 # In the tasks of a leader's work, this has the function that returns its fencing token.
 LEADING: ContextVar[Callable[[], str] | None] = ContextVar("leading", default=None)
+
+
+async def confirm_term(client: Client) -> None:
+    """Ask the API whether the running task's term of leadership, if it has one, still lasts.
+
+    This is for changes outside the API, which no token protects. Raises NotLeading, or the read's error.
+    """
+    if token := LEADING.get():
+        namespace, name = fencing_token.lease_of(token())
+        lease = await client.find(LEASES, name, namespace)
+        if lease is None or fencing_token.of(lease) != token():
+            raise NotLeading(f"this process no longer holds the lease {name}")
 
 
 class FencedTransport:

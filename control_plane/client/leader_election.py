@@ -14,8 +14,10 @@ Where the API is so slow that no renewal would come within the deadline, the hol
 the record, and stretches its deadline in proportion. Candidates go by the record's duration, client-go's too.
 
 `run` returns after a cancelled or finished work has ended and the lease has been given back; waiting
-candidates watch the Lease, so a clean release is taken up at once. It raises LeadershipLost when another holds the
-lease. A record with this process's identity that it has not written is that of a dead predecessor: see `Restart`.
+candidates watch the Lease, so a clean release is taken up at once. It raises LeadershipLost when its term is
+over: another process holds the lease, even under the same identity, or the Lease was deleted, which hides who held
+it meanwhile. To a candidate, a record with its identity that it has not written is that of a dead predecessor: see
+`Restart`.
 
     renew_deadline_s < lease_duration_s, retry_period_s * 1.2 < renew_deadline_s
 """
@@ -94,6 +96,10 @@ class Record:
             spec.get("leaseTransitions") or 0,
         )
 
+    @property
+    def term(self) -> tuple[str, str]:
+        return self.holder, self.acquired
+
     def spec(self) -> Object:
         return {
             "holderIdentity": self.holder,
@@ -102,6 +108,9 @@ class Record:
             "renewTime": self.renewed,
             "leaseTransitions": self.transitions,
         }
+
+
+_NO_RECORD = Record("", 0, "", "", 0)
 
 
 class LeaderElector:
@@ -129,7 +138,7 @@ class LeaderElector:
         self._retry_period_s = retry_period_s
         self._renew_period_s = max(renew_period_s, retry_period_s)
         self._lease: Object | None = None  # as last read or written
-        self._observed = Record("", 0, "", "", 0)
+        self._observed = _NO_RECORD
         self._looked_at_s = 0.0
         self._unchanged_s = 0.0  # for how long the record has been seen unchanged
         self._renewed_at_s = float("-inf")
@@ -137,7 +146,7 @@ class LeaderElector:
         self._granted_s = self._duration_s  # the shortest duration that the stored record may have by now
         self._holding = False  # from taking the lease until the work has ended
         self._restart = restart
-        self._acquired: str | None = None  # the acquireTime of this process's last claim
+        self._term = _NO_RECORD  # this process's last claim of a new term
         self._token = ""  # the fencing token of its last term
         self._head_start_ends_s: float | None = None
 
@@ -176,7 +185,7 @@ class LeaderElector:
             await asyncio.wait([work, renewal], return_when=asyncio.FIRST_COMPLETED)
             held = not renewal.done()
             if not work.done():
-                raise LeadershipLost(f"lease {self._name} is held by {self._observed.holder}")
+                raise LeadershipLost(f"lease {self._name} is held by {self._observed.holder or 'nobody'}")
             work.result()
         finally:
             await _ended(work)
@@ -187,7 +196,8 @@ class LeaderElector:
                 await self._release()
 
     async def _lead(self, on_started: OnStarted) -> None:
-        fence.LEADING.set(lambda: self._token)
+        token = self._token  # A task that outlasts this term must not get the token of a later one.
+        fence.LEADING.set(lambda: token)
         await on_started()
 
     # ---- waiting
@@ -256,14 +266,16 @@ class LeaderElector:
     # ---- holding
 
     async def _renew_until_taken(self) -> None:
-        """Renew the lease until somebody else holds it."""
+        """Renew the lease until this term is over."""
         failures = 0
         while True:
             await self._clock.sleep(self._until_renewal_s(failures))
             could_write = self.may_write()
             failures = 0 if await self._try_acquire_or_renew() else failures + 1
-            if failures and self._observed.holder != self.identity:
+            if failures and not self._is_ours():
                 log.error("lease lost", lease=self._name, holder=self._observed.holder)
+                if self._observed.holder == self.identity:
+                    self._restart = Restart.WAIT  # The other process of this identity is alive.
                 return
             if could_write and not self.may_write():
                 log.warning("lease not renewed in time: nothing is written until it is", lease=self._name)
@@ -302,6 +314,9 @@ class LeaderElector:
         except StatusError as error:
             if not is_not_found(error):
                 raise
+            if self._holding:  # Another leader may have come and gone before the deletion.
+                self._observed = _NO_RECORD
+                return False
             await self._create()
             return True
         self._saw(lease)
@@ -316,9 +331,18 @@ class LeaderElector:
         return await self._write(lease, self._claim(self._observed))
 
     def _is_ours(self) -> bool:
-        """Tell whether the last record seen is this process's own, and not that of a predecessor of its name."""
-        is_own_term = self._holding or self._observed.acquired == self._acquired
-        return self._observed.holder == self.identity and is_own_term
+        """Tell whether the last record seen is this process's own, and not that of another one of its name."""
+        if self._holding:
+            return self._continues_term(self._observed)
+        return bool(self._term.holder) and self._observed.term == self._term.term
+
+    def _continues_term(self, record: Record) -> bool:
+        """Tell whether a record leaves this leader in its term.
+
+        An earlier term of its identity does too: that comes from a restored backup, and not from a successor.
+        """
+        is_not_later = record.acquired <= self._term.acquired and record.transitions <= self._term.transitions
+        return record.holder == self.identity and is_not_later
 
     def _yields_to_standby(self, lease: Object) -> bool:
         """Tell whether the lease was last held by this process's predecessor, and the standby still has a head
@@ -357,9 +381,9 @@ class LeaderElector:
         self._granted_s = min(self._granted_s, duration_s)
         claim = Record(self.identity, duration_s, now, now, 0)
         if old is not None and self._is_ours():
-            return replace(claim, acquired=old.acquired, transitions=old.transitions)
-        self._acquired = now
-        return claim if old is None else replace(claim, transitions=old.transitions + 1)
+            return replace(claim, acquired=self._term.acquired, transitions=self._term.transitions)
+        self._term = claim if old is None else replace(claim, transitions=old.transitions + 1)
+        return self._term
 
     async def _write(self, lease: Object, record: Record, dead_holder: str = "") -> bool:
         started_s, lease = self._clock.monotonic(), _with_dead_holder(lease, dead_holder)
@@ -395,9 +419,7 @@ class LeaderElector:
 
         A pause of this process counts as time without renewal.
         """
-        return (
-            self._observed.holder == self.identity and self._renewed_at_s + seconds > self._clock.monotonic()
-        )
+        return self._is_ours() and self._renewed_at_s + seconds > self._clock.monotonic()
 
     # ---- giving it back
 
@@ -429,7 +451,7 @@ class LeaderElector:
     async def _try_release(self, is_dead: bool = False) -> bool:
         lease = await self._client.get(LEASES, self._name, self._namespace)
         record = Record.of(lease)
-        if record.holder != self.identity:
+        if record.holder != self.identity or not (is_dead or self._continues_term(record)):
             return True
         now = meta.rfc3339_micro(self._clock.wall())
         try:

@@ -117,5 +117,7 @@ class _LocalCloud:
     def _driver_client(self, context: Context) -> DriverClient:
         nodes = context.informers.informer(NODES)
         return DriverClient(
-            self._disks, lambda: [meta.name_of(each) for each in nodes.list() if self._instances.owns(each)]
+            self._disks,
+            lambda: [meta.name_of(each) for each in nodes.list() if self._instances.owns(each)],
+            context.confirm_leadership,
         )

@@ -94,6 +94,7 @@ class RouteController(Controller):
         return self._period_s
 
     async def _create(self, node: Object, route: Route) -> bool:
+        await self.context.confirm_leadership()
         try:
             await self._routes.create(route)
         except CloudError as error:
@@ -112,6 +113,7 @@ class RouteController(Controller):
         self._stray_since = {each: self._stray_since.get(each, now_s) for each in strays}
         for route, since_s in self._stray_since.items():
             if now_s - since_s >= STRAY_S:
+                await self.context.confirm_leadership()
                 await self._routes.delete(route)
 
     def _is_ours(self, route: Route) -> bool:

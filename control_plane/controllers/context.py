@@ -9,6 +9,7 @@ from typing import Literal, Protocol
 from certs.ca import CertificateAuthority
 from certs.serviceaccount import PrivateKey
 from control_plane.api.meta import Object
+from control_plane.client import fence
 from control_plane.client.attention import Attention
 from control_plane.client.client import Client
 from control_plane.client.informer import InformerFactory
@@ -62,3 +63,11 @@ class Context:
     options: Options = field(default_factory=Options)
     # As `client_for`, with connections on which no other controller's requests wait.
     client_apart_for: Callable[[str], Client] | None = None
+
+    async def confirm_leadership(self) -> None:
+        """Check that this process still leads. Call this right before each change outside the API, as to a disk.
+
+        Raises NotLeading, StatusError or ConnectionFailed.
+        """
+        await fence.confirm_term(self.client)
+        await self.attention.on_duty()  # the process may have been paused since the answer was sent

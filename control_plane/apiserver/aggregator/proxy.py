@@ -40,6 +40,7 @@ async def serve(
         return await _upgraded(core, client, remote, request, user)
     body = await request.read(MAX_PROXIED_BODY_BYTES)
     headers = request_headers(request, user)
+    await core.objects.check_term()
     try:
         answer = await client.open(remote, request.method, target_of(request), headers, body)
     except (aiohttp.ClientError, OSError, Unusable) as error:

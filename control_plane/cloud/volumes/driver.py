@@ -4,7 +4,7 @@ driver.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
 from typing import Protocol
 
@@ -35,8 +35,17 @@ class Driver(Protocol):
 
 
 class DriverClient:
-    def __init__(self, driver: Driver, nodes: Callable[[], Iterable[str]]) -> None:
-        """Create a client for an in-process CSI driver. `nodes` returns the names of the nodes to serve."""
+    def __init__(
+        self,
+        driver: Driver,
+        nodes: Callable[[], Iterable[str]],
+        confirm_leadership: Callable[[], Awaitable[None]] | None = None,
+    ) -> None:
+        """Create a client for an in-process CSI driver. `nodes` returns the names of the nodes to serve.
+
+        `confirm_leadership` is awaited before each call, and raises if this process may no longer make it.
+        """
+        self._confirm_leadership = confirm_leadership
         self.name = driver.name
         self.objects = driver.objects
         self._driver = driver
@@ -54,6 +63,8 @@ class DriverClient:
     async def call(self, method: str, request: Fields, answer: str = "Nothing") -> Fields:
         """Call a method of the CSI controller service, starting the driver if needed. Raises CallFailed."""
         connection = await self.start()
+        if self._confirm_leadership is not None:
+            await self._confirm_leadership()
         asked = f"{method}Request", request
         return await connection.call(f"csi.v1.Controller/{method}", asked, answer, TIMEOUT_S, wait=True)
 

@@ -7,6 +7,8 @@ import asyncio
 import pytest
 
 from control_plane.api import fencing_token
+from control_plane.client.errors import LeadershipLost
+from control_plane.client.events import EventRecorder
 from control_plane.client.fence import FencedTransport
 from control_plane.client.gvr import CONFIGMAPS, LEASES
 from control_plane.client.leader_flags import elector_from, release_for_dead
@@ -163,3 +165,31 @@ async def test_a_new_scheduler_places_nothing_before_a_consistent_list(world, is
     await scheduler.informers.stop()
     assert scheduler.is_syncing
     assert {"resourceVersion" in target for target, _ in world.sent if "/pods" in target} == {False}
+
+
+async def test_a_leader_stops_when_a_namesake_begins_a_term_and_leaves_it_the_lease(world):
+    await world.start("a")
+    await world.start("a")
+    token = fencing_token.of(world.lease)
+    with pytest.raises(LeadershipLost):
+        await asyncio.wait_for(world.tasks[0], 30)
+    assert fencing_token.of(world.lease) == token
+
+
+async def test_a_leader_that_steps_down_does_not_release_the_term_of_a_namesake(world):
+    await world.start("a")
+    await world.start("a")
+    world.tasks[0].cancel()
+    await asyncio.wait(world.tasks[:1])
+    assert world.lease["spec"]["holderIdentity"] == "a"
+
+
+async def test_an_event_of_a_leader_carries_its_token(world):
+    async def record():
+        recorder = EventRecorder(world.client.through(FencedTransport(world, lambda: True)), "controller")
+        recorder.event(world.lease, "Normal", "Done", "done")
+        await recorder.close()
+
+    await world.start("a", work=record)
+    tokens = [headers.get(fencing_token.HEADER) for target, headers in world.sent if "/events" in target]
+    assert tokens == [fencing_token.of(world.lease)]

@@ -209,11 +209,12 @@ async def test_a_holder_goes_on_renewing_an_older_record_of_its_name_that_was_re
     assert a.elector.may_write()
 
 
-async def test_a_holder_makes_its_deleted_lease_again(a):
+async def test_a_holder_stops_when_its_lease_is_deleted(a):
     await a.lead()
     a.api.delete(LEASES, "lock", "ns")
-    await asyncio.sleep(1.1)
-    assert a.record["holderIdentity"] == "a"
+    with pytest.raises(LeadershipLost, match="held by nobody"):
+        await asyncio.wait_for(a.task, 30)
+    assert not a.elector.may_write()
 
 
 async def test_who_has_lost_the_lease_may_not_write_and_sends_no_more(a):

@@ -6,12 +6,15 @@ import asyncio
 import json
 
 import pytest
+from aiohttp import web
 
+from certs import tls
 from control_plane.api import fencing_token
 from control_plane.apiserver.storage import fencing
 from store.client.types import KeyValue, RangeResponse, TxnResponse
 from tests import builders
 from tests.control_plane.apiserver.local import Local
+from tests.ports import free_port
 
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/default/leases"
 MAPS = "/api/v1/namespaces/default/configmaps"
@@ -95,3 +98,31 @@ async def test_a_known_term_costs_one_transaction_and_only_so_many_are_remembere
     monkeypatch.setattr(fencing, "_MAX_TOKENS", 2)
     fenced = fencing.Fencing(store := Leases())
     assert [await asyncio.create_task(cost(name)) for name in "ababca"] == [2, 2, 1, 1, 2, 2]
+
+
+def test_a_late_write_does_not_reach_an_aggregated_server(api):
+    reached, port = [], free_port()
+
+    async def handle(request):
+        reached.append(request.method)
+        return web.json_response({"kind": "APIResourceList", "groupVersion": "example.test/v1"})
+
+    api.serve(port, handle, tls.server_context(api.pki / "apiserver.crt", api.pki / "apiserver.key"))
+    service = {"metadata": {"name": "other"}, "spec": {"ports": [{"port": 443}]}}
+    api.create("/api/v1/namespaces/default/services", service)
+    endpoints = {
+        "metadata": {"name": "other", "labels": {"kubernetes.io/service-name": "other"}},
+        "addressType": "IPv4",
+        "endpoints": [{"addresses": ["127.0.0.1"]}],
+        "ports": [{"name": "", "port": port}],
+    }
+    api.create("/apis/discovery.k8s.io/v1/namespaces/default/endpointslices", endpoints)
+    spec = {"group": "example.test", "version": "v1", "groupPriorityMinimum": 1, "versionPriority": 1}
+    spec |= {"service": {"namespace": "default", "name": "other"}, "insecureSkipTLSVerify": True}
+    registered = {"metadata": {"name": "v1.example.test"}, "spec": spec}
+    api.create("/apis/apiregistration.k8s.io/v1/apiservices", registered)
+    path, headers = "/apis/example.test/v1/things/t", lead(api, "aggregated")
+    api.until(lambda: api.request("DELETE", path, None, headers).status == 200)
+    api.patch(f"{LEASES}/aggregated", {"spec": {"holderIdentity": "b"}})
+    assert api.request("DELETE", path, None, headers).status == 409
+    assert reached.count("DELETE") == 1
