@@ -88,7 +88,7 @@ class CloudNodeLifecycleController(Controller):
                     return self._period_s
             except CloudError:
                 return self._period_s
-            await self._end_pods_on_node(name)
+            await self._end_pods_on_node(node)
         self._departed.pop(name, None)
         return None
 
@@ -99,10 +99,14 @@ class CloudNodeLifecycleController(Controller):
             self.record(node, NORMAL, "DeletingNode", text)
             with missing_is_fine():
                 await self.client.delete(NODES, name, uid=meta.uid_of(node))
-        await self._end_pods_on_node(name)  # after the Node, or a DaemonSet would replace its own
+        await self._end_pods_on_node(node)  # after the Node, or a DaemonSet would replace its own
 
-    async def _end_pods_on_node(self, name: str) -> None:
+    async def _end_pods_on_node(self, node: Object) -> None:
+        """Delete the pods of a node whose machine is gone, unless a new Node has taken its name."""
+        name = meta.name_of(node)
         left = await self.client.list(PODS, field_selector=f"spec.nodeName={name}")
+        if left.items and meta.uid_of(await self.client.find(NODES, name) or node) != meta.uid_of(node):
+            return
         for pod in left.items:
             with missing_is_fine():
                 await self._end(pod, name)

@@ -112,15 +112,14 @@ class ServiceController(Controller):
         self.record(service, NORMAL, "DeletingLoadBalancer", "Deleting load balancer")
         await self._balancers.delete(service)
         if load_balancers.ingress(service) and not meta.is_deleting(service):
-            await self._write_ingress(service, None)
-            service = await self.client.get(SERVICES, meta.name_of(service), meta.namespace_of(service))
+            service = await self._write_ingress(service, None)
         await write_finalizer(self.client, SERVICES, service, FINALIZER, False)
         self.record(service, NORMAL, "DeletedLoadBalancer", "Deleted load balancer")
 
-    async def _write_ingress(self, service: Object, ingress: list[Object] | None) -> None:
-        patch = {"status": {"loadBalancer": {"ingress": ingress}}}
+    async def _write_ingress(self, service: Object, ingress: list[Object] | None) -> Object:
+        patch = {"metadata": {"uid": meta.uid_of(service)}, "status": {"loadBalancer": {"ingress": ingress}}}
         name, namespace = meta.name_of(service), meta.namespace_of(service)
-        await self.client.patch(SERVICES, name, patch, namespace, subresource="status")
+        return await self.client.patch(SERVICES, name, patch, namespace, subresource="status")
 
 
 def _desired_state(service: Object) -> tuple[Any, ...]:

@@ -51,7 +51,8 @@ class TTLController(Controller):
         wanted = str(STEPS[self._step][2])
         if node is None or meta.is_deleting(node) or meta.annotations(node).get(ANNOTATION) == wanted:
             return None
-        await self.client.patch(NODES, key, {"metadata": {"annotations": {ANNOTATION: wanted}}})
+        metadata = {"uid": meta.uid_of(node), "annotations": {ANNOTATION: wanted}}
+        await self.client.patch(NODES, key, {"metadata": metadata})
         return None
 
     def _adjust_to_node_count(self, node: Object) -> None:

@@ -44,7 +44,7 @@ class ValidatingAdmissionPolicyStatusController(Controller):
         applied = {
             "apiVersion": "admissionregistration.k8s.io/v1",
             "kind": "ValidatingAdmissionPolicy",
-            "metadata": {"name": meta.name_of(policy)},
+            "metadata": {"name": meta.name_of(policy), "uid": meta.uid_of(policy)},
             "status": status,
         }
         with missing_is_fine():

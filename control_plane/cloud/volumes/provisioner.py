@@ -175,7 +175,9 @@ class VolumeController(Controller):
                 return RETRY_S
             with missing_is_fine():
                 await self.client.delete(PERSISTENT_VOLUMES, name, uid=meta.uid_of(volume))
-                await self._remove_finalizers(await self.client.get(PERSISTENT_VOLUMES, name))
+                marked = await self.client.get(PERSISTENT_VOLUMES, name)
+                if meta.uid_of(marked) == meta.uid_of(volume):
+                    await self._remove_finalizers(marked)
         elif meta.is_deleting(volume) and meta.nested(volume, "status", "phase") != "Bound":
             await self._remove_finalizers(volume)
         return None

@@ -156,3 +156,17 @@ async def test_a_deleted_volume_that_is_not_bound_is_let_go_with_its_data_kept(
         loop.add(VOLUMES, volume(status={"phase": phase}, metadata={"deletionTimestamp": deleted_at}))
         await loop.step("v")
         assert (loop.names(VOLUMES), bool(loop.writes), driver.calls) == (left, not left, [])
+
+
+async def test_the_next_volume_of_a_deleted_ones_name_keeps_its_finalizer() -> None:
+    async with stepper(Driver()) as loop:
+        loop.add(VOLUMES, volume(status={"phase": "Released"}))
+
+        async def delete_and_replace(*_: object, **__: object) -> None:
+            loop.edit(VOLUMES, "v", metadata={"finalizers": None})
+            loop.drop(VOLUMES, "v")
+            loop.add(VOLUMES, volume(metadata={"uid": "new", "finalizers": [plan.PROVISIONED]}))
+
+        loop.controller.client.delete = delete_and_replace
+        await loop.step("v")
+        assert loop.one(VOLUMES, "v")["metadata"]["finalizers"] == [plan.PROVISIONED]
