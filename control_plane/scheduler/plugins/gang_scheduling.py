@@ -86,7 +86,7 @@ class GangScheduling(PreEnqueuePlugin, PostFilterPlugin, ReservePlugin, PermitPl
         members = self._live_members(group)
         bound = {meta.uid_of(each) for each in members if each["spec"].get("nodeName")}
         placed = self._placed[_group_key(group)]
-        placed -= bound
+        placed &= {pod.uid, *map(meta.uid_of, members)} - bound  # an earlier group may have had this name
         if len(placed | bound) < group.min_member:
             there = placed | bound
             self.handle.activate([uid for uid in map(meta.uid_of, members) if uid not in there])

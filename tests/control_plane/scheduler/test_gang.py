@@ -87,3 +87,14 @@ async def test_a_group_larger_than_the_number_of_bindings_at_once(cluster: Clust
     await cluster.clock.advance(10)
     await settle()
     assert len(placed(cluster)) == 200
+
+
+async def test_the_deleted_pods_of_a_group_do_not_count_for_the_next_of_its_name(cluster: Cluster) -> None:
+    cluster.add(node("n1", cpu="3"), *(member(name) for name in "abc"))
+    await cluster.clock.advance(2)
+    for name in "abc":
+        cluster.api.delete(PODS, name, "default")
+    await cluster.clock.advance(2)
+    cluster.add(*(member(name, cpu="2") for name in "xyz"))
+    await cluster.clock.advance(2)
+    assert placed(cluster) == set()
