@@ -386,10 +386,16 @@ class GarbageCollector(Controller):
         try:
             obj = await self.client.get(gvr, identity.name, namespace)
         except StatusError as error:
-            if is_not_found(error):
-                return None
-            raise
+            if not is_not_found(error):
+                raise
+            is_about_object = bool((error.details or {}).get("name"))
+            return None if is_about_object else await self._live_in_other_version(identity, gvr)
         return obj if meta.uid_of(obj) == identity.uid else None
+
+    async def _live_in_other_version(self, identity: Identity, unserved: GVR) -> Object | None:
+        """Fetch an object whose resource was not found. Its kind may be served in another version by now."""
+        await self._sync_monitors()
+        return None if self._gvr(identity)[0] == unserved else await self._live(identity)
 
     async def _resolve_resource(self, identity: Identity) -> tuple[GVR, str]:
         try:

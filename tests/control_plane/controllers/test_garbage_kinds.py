@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from control_plane.api import errors
 from control_plane.client.gvr import EVENTS, GVR, JOBS, PODS, SECRETS
 from control_plane.controllers.garbage_collector.loop import MAX_STARTING, GarbageCollector
 from tests import builders
@@ -115,3 +116,19 @@ async def test_the_watch_of_a_kind_ends_when_it_is_no_longer_served() -> None:
             watches.append(loop.watch_count)
         await loop.controller.monitors.stop()
         assert watches == [2, 1]
+
+
+async def test_an_owner_is_not_taken_for_gone_when_its_version_is_no_longer_served() -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        unseen = builders.owner_reference(job()) | {"apiVersion": "example.com/v1", "kind": "Thing"}
+        things = GVR("example.com", "v1", "things")
+        await discovered(loop, POD, (replace(things, version="v2"), "Thing", VERBS))
+        loop.add(things, job() | {"apiVersion": "example.com/v1", "kind": "Thing"})
+        loop.add(
+            PODS, builders.pod("p", namespace="default", metadata={"uid": "p", "ownerReferences": [unseen]})
+        )
+        loop.serve(POD, (things, "Thing", VERBS))
+        loop.fail_next(lambda _, target: "example.com/v2" in target, errors.path_not_found, times=10)
+        await loop.step("p")
+        assert loop.names(PODS) == ["p"]
