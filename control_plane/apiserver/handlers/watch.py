@@ -16,6 +16,7 @@ import random
 import re
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
+from typing import Any
 
 from component_base.program import faults
 from component_base.program.ticks import until_tick
@@ -160,7 +161,7 @@ class Session:
         self._sent_revision = start.revision
         self._cache = ctx.cache
         self._topic = _topic(ctx, chosen)
-        self._alike = (
+        self._alike: tuple[Any, ...] = (
             ctx.resource.gvr,
             ctx.resource.custom_kind,
             encoder.content_type,

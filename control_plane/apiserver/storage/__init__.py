@@ -2,6 +2,7 @@
 
 objects       reads and writes one object
 fencing       refuses the late writes of a leader that has lost its Lease
+parents       makes a write conditional on its namespace or definition
 keys, prefix  the key of an object, and `--etcd-prefix`
 codec         the stored bytes
 encryption/   encryption at rest
