@@ -26,7 +26,7 @@ import pytest
 
 from tests import leftovers
 from tests.compatibility import release
-from tests.compatibility.release import FIFTH, FIRST, FOURTH, LAST, RELEASES, SIXTH
+from tests.compatibility.release import FIFTH, FIRST, FOURTH, LAST, RELEASES, SEVENTH, SIXTH
 
 HERE = Path(__file__).parent
 
@@ -74,7 +74,7 @@ def test_every_name_imports_and_takes_its_arguments(sources: dict[str, Path], co
     offered = run("offers.py", sources[commit], "list")
     assert len(offered) > 700
     # Constants count too.
-    assert "DEFAULT_PORT" in offered["node.agent.main"] or commit in (FOURTH, FIFTH, SIXTH, LAST)
+    assert "DEFAULT_PORT" in offered["node.agent.main"] or commit in (FOURTH, FIFTH, SIXTH, SEVENTH, LAST)
     given = {"offered": offered, "by_name_from": BY_NAME_FROM if commit == FIRST else {}}
     assert run("offers.py", release.ROOT, "check", given=given) == {}
 
