@@ -280,7 +280,7 @@ class Session:
                 self._cache.last_batch = (batch, events, sent)
         self._sent_revision = max(self._sent_revision, changes[-1].revision)
         if events:
-            metrics.observe_events(*self._alike[0], events, len(sent))
+            metrics.observe_events(*self._ctx.resource.gvr, events, len(sent))
             await write(sent)
         return True
 
