@@ -2,9 +2,10 @@
 
 the world     process (owners and clocks), loop, network, disk, determinism
 the cluster   programs and nodes (entry points and patches), pki, cluster (starts and kills)
-a seed        plan draws the steps; user, with workloads, and faults take them; tidying follows
+a seed        plan draws the steps; user and tenant, with workloads and webhooks, and faults take them; tidying
+              follows
 the truth     history (every revision), facts (what rules remember), insight (a look into the programs)
-the checks    invariants, *_rules, ledgers, caches, probes, convergence; journal keeps the verdict
+the checks    invariants, *_rules, ledgers, caches, probes, watchers, convergence, upkeep; journal keeps the verdict
 the reach     situations
 runs          simulation and store_alone play a plan, runner forks and shrinks, commands has the flags
 defects       what it has to find

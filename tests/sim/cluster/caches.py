@@ -38,6 +38,11 @@ class Caches:
         own = (each for each, process in self._running.items() if process is now.process and each.gvr == kind)
         return [obj for each in own for obj in each.list()]
 
+    def loaded_at(self, server: str) -> int | None:
+        """Return the revision at which a running API server has last read all objects."""
+        feed = self._feeds.living().get(server)
+        return feed and feed.loaded_at
+
     def differences(self, revision: int) -> Iterator[str]:
         """Yield where a cache differs from a store in which only heartbeats have followed a revision."""
         for informer, process in self._running.items():

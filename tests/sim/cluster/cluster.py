@@ -17,6 +17,7 @@ from tests.sim.cluster.process import USER, Process, now
 from tests.sim.store.disk import PowerLoss
 
 _RESTART_S = 1.0
+FOR_GOOD_S = 1e6
 CLOCK_DRIFT = 0.005
 _CLOCK_RATES = (1 - CLOCK_DRIFT, 1.0, 1.0, 1 + CLOCK_DRIFT)
 _CATCH_UP_ENTRIES = 10
@@ -41,6 +42,15 @@ class Cluster:
 
     def is_running(self, name: str) -> bool:
         return name in self.processes and not self.processes[name].is_dead
+
+    def is_stopping(self, name: str) -> bool:
+        return self._lifecycles[name].stopping.is_set()
+
+    def start_once(self, name: str, identity: str) -> None:
+        """Start a candidate under another's identity. It is not started again after it has ended."""
+        if not self.is_running(name):
+            self.start(name)
+            self.processes[name].identity, self._away_s[name] = identity, FOR_GOOD_S
 
     def start(self, name: str) -> None:
         if self.is_running(name):
@@ -98,7 +108,7 @@ class Cluster:
             if name in self.runtimes:
                 main = partial(nodes.run_agent, name, self.runtimes[name])
             else:
-                main = programs.main_of(name, self.member_names, as_standby)
+                main = programs.main_of(name, self.member_names, as_standby, process.identity)
             await main(self._lifecycles[name])
         except FatalError as error:
             if not any(each in str(error) for each in _HEALTHY_EXITS):

@@ -34,7 +34,9 @@ class Facts:
         self.history, self.violate, self.reach = history, journal.violate, journal.reach
         self.versions: dict[str, list[Object]] = {}  # by UID, as all that follow
         self.gone: set[str] = set()
-        self.forced: set[str] = set()  # pods that the user has deleted without a grace period
+        self.forced: set[str] = set()  # deleted without a grace period, or without waiting for finalizers
+        self.hidden: set[str] = set()  # custom objects whose definition was removed by force
+        self.contested: set[str] = set()  # programs whose Lease was deleted, or whose leader had a namesake
         self.released: set[str] = set()  # objects from which the user has taken the finalizer
         self.in_doubt: set[str] = set()  # owners, for whose pods a write had an unknown outcome
         self.has_binding_in_doubt = False
@@ -92,6 +94,10 @@ class Facts:
     def has_passed(self, since: str, length_s: float) -> bool:
         """Tell whether a process may believe that so much time has passed since a timestamp."""
         return self.has_skew or meta.parse_time(since) + length_s <= now.time_s + EPOCH_S
+
+
+def is_deletion(old: Object, new: Object | None) -> bool:
+    return not meta.is_deleting(old) and (new is None or meta.is_deleting(new))
 
 
 def phase(pod: Object | None) -> str:

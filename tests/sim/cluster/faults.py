@@ -18,7 +18,7 @@ from control_plane.client.transport import HttpTransport
 from store.client.errors import StoreError
 from store.raft.interface import Role
 from tests.sim.cluster import disk, insight, programs
-from tests.sim.cluster.cluster import Cluster
+from tests.sim.cluster.cluster import FOR_GOOD_S, Cluster
 from tests.sim.cluster.facts import Write
 from tests.sim.cluster.history import History
 from tests.sim.cluster.plan import SLOW_STORE, Step
@@ -30,7 +30,6 @@ _SLOW_DELAYS_S = (0.28, 0.35)  # the round trip is beyond the retry of a read, a
 _SKEWS_S = (-300.0, -20.0, -2.0, 2.0, 20.0, 300.0)
 _AIM_S = 5.0  # for how long an aimed crash waits for its moment
 _CROWDING_S = 1.0  # in which the user creates more pods than fit, and the scheduler places them
-_FOR_GOOD_S = 1e6
 _LEASES = "/apis/coordination.k8s.io/"
 
 
@@ -45,6 +44,7 @@ class Faults:
     def __init__(self, cluster: Cluster, history: History) -> None:
         self.compacted = 0  # the highest revision to which the store may have been compacted
         self.on_write_of_candidate: Callable[[Write], None] = lambda _: None
+        self.headers_for: Callable[[Write], dict[str, str]] = lambda _: {}
         self.on_unknown_outcome: Callable[[Write], None] = lambda _: None
         self._cluster, self._history, self._links = cluster, history, cluster.loop.network.links
         self._fuses: dict[str, _Fuse] = {}
@@ -70,7 +70,7 @@ class Faults:
             running = [name for name in members if self._cluster.is_running(name)]
             return [name for name in running if _leads(members[name])][:1] or MEMBERS[:1]
         if (kind := target.removeprefix("leader-of-")) != target:
-            lease = self._history.get(gvr.LEASES, f"kube-{kind}", "kube-system")
+            lease = self._history.get(gvr.LEASES, f"kube-{kind}", "kube-system") or {}
             return [meta.nested(lease, "spec", "holderIdentity") or f"{kind}-1"]
         return [target]
 
@@ -91,7 +91,13 @@ class Faults:
     async def _come_and_go(self, _name: str, length_s: float, _rng: random.Random) -> None:
         self._cluster.start(APISERVERS[-1])
         await asyncio.sleep(length_s + 2)
-        self._cluster.stop(APISERVERS[-1], _FOR_GOOD_S)
+        self._cluster.stop(APISERVERS[-1], FOR_GOOD_S)
+
+    async def _namesake(self, name: str, length_s: float, _rng: random.Random) -> None:
+        namesake = next(each for each in programs.NAMESAKES if each[:-1] == name[:-1])
+        self._cluster.start_once(namesake, name)
+        await asyncio.sleep(length_s)
+        self._cluster.stop(namesake, FOR_GOOD_S)
 
     async def _pause(self, name: str, length_s: float, _rng: random.Random) -> None:
         victim = self._cluster.processes[name]
@@ -137,7 +143,7 @@ class Faults:
         reliable = HttpTransport.request
 
         async def request(transport, method, target, headers, body, timeout_s):
-            if now.process.name not in programs.CANDIDATES:
+            if now.process.name not in (*programs.CANDIDATES, *programs.NAMESAKES):
                 return await unreliable(transport, method, target, headers, body, timeout_s)
             author = headers["User-Agent"].rpartition("/")[2]
             content = orjson.loads(body) if body and method in ("POST", "DELETE") else {}
@@ -145,6 +151,7 @@ class Faults:
             if method == "POST" and write.path.endswith("/pods"):
                 self._is_creating.set()
             insight.tell(self.on_write_of_candidate, write)
+            headers = {**headers, **self.headers_for(write)}
             try:
                 answer = await unreliable(transport, method, target, headers, body, timeout_s)
                 return answer

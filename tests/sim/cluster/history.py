@@ -67,6 +67,7 @@ class History:
         self._values: dict[int, dict[bytes, bytes | None]] = defaultdict(dict)
         self._objects: dict[bytes, dict[str, Object]] = defaultdict(dict)
         self._changes: dict[bytes, list[Change]] = defaultdict(list)
+        self._by_revision: dict[int, list[Change]] = defaultdict(list)
 
     def listen(self) -> None:
         """Hear of all that any member applies from now on."""
@@ -87,6 +88,19 @@ class History:
 
     def get(self, kind: GVR, name: str, namespace: str = "") -> Object | None:
         return self._objects[_collection(kind)].get(f"{namespace}/{name}" if namespace else name)
+
+    def get_at(self, kind: GVR, revision: int, name: str, namespace: str = "") -> Object | None:
+        found = self.in_collection(_collection(kind), revision)
+        return next((each for each in found if meta.key_of(each) == keys.item(namespace, name)), None)
+
+    def changes_at(self, revision: int) -> list[Change]:
+        return self._by_revision[revision]
+
+    def values_at(self, revision: int) -> dict[bytes, bytes]:
+        """Return all keys of the store with their values at a revision."""
+        written = (self._values[each] for each in sorted(self._values) if each <= revision)
+        latest = {key: value for each in written for key, value in each.items()}
+        return {key: value for key, value in latest.items() if value is not None}
 
     def at(self, kind: GVR, revision: int, selection: Selection) -> list[Object]:
         """List the selected objects as they were at a revision."""
@@ -128,6 +142,7 @@ class History:
             self._objects[collection][name] = new
         if either := new or old:
             self._changes[collection].append(change := Change(revision, old, new))
+            self._by_revision[revision].append(change)
             self.observer(either["kind"], change)
 
 

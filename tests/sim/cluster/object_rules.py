@@ -1,13 +1,14 @@
-"""What holds for objects of every kind: metadata, finalizers, owners and namespaces."""
+"""What holds for objects of every kind: metadata, finalizers, owners, namespaces and definitions."""
 
 from __future__ import annotations
 
 from control_plane.api import meta
 from control_plane.api.meta import Object
+from control_plane.client import gvr
 from tests.sim.cluster.caches import Caches
-from tests.sim.cluster.facts import Facts, Write, status, title
-from tests.sim.cluster.history import Change, version
-from tests.sim.cluster.workloads import HOLD
+from tests.sim.cluster.facts import Facts, Write, is_deletion, status, title
+from tests.sim.cluster.history import Change
+from tests.sim.cluster.workloads import DEFINITION, DEFINITIONS, HOLD, WIDGETS
 
 _OF_COLLECTOR = {"foregroundDeletion", "orphan"}
 _WORKLOADS = ("Deployment", "ReplicaSet", "StatefulSet", "DaemonSet", "Job", "CronJob")
@@ -21,6 +22,7 @@ class ObjectRules:
     def changed(self, kind: str, change: Change) -> None:
         _, old, new = change
         if old is None:
+            self._check_creation(new)
             return
         if new is not None:
             self._check_update(kind, old, new)
@@ -29,16 +31,26 @@ class ObjectRules:
             self._violate("a finalizer holds its object", f"{title(old)} has lost {HOLD}")
         if meta.name_of(old).startswith("owner-"):
             self._check_owner(old, new, dropped)
-        if meta.name_of(old).startswith("dependent-") and kind != "Event" and _is_deletion(old, new):
+        if meta.name_of(old).startswith("dependent-") and kind != "Event" and is_deletion(old, new):
             self._check_dependent(old)
         if kind == "Namespace" and new is None:
             self._check_namespace(old)
+        if kind == "CustomResourceDefinition" and new is None:
+            self._check_definition(old)
 
     def write_is_sent(self, write: Write) -> None:
         if write.author == "garbage-collector" and (obj := self._facts.latest(write.deleted_uid)):
             owners = {each["uid"] for state in self._facts.past(obj) for each in meta.owner_references(state)}
             if all(self._facts.stays(self._facts.latest(each)) for each in owners):
                 self._violate("only garbage is collected", f"{title(obj)} has never lost an owner")
+
+    def _check_creation(self, made: Object) -> None:
+        history, namespace = self._facts.history, meta.namespace_of(made)
+        # An API server of a new cluster fills its own namespaces while it creates them.
+        if namespace not in ("", "kube-system", "default") and history.get(gvr.NAMESPACES, namespace) is None:
+            self._violate("no object outlives its namespace", f"{title(made)} was created after {namespace}")
+        if made["kind"] == "Widget" and history.get(DEFINITIONS, DEFINITION) is None:
+            self._violate("no object outlives its definition", f"{title(made)} was created after it")
 
     def _check_update(self, kind: str, old: Object, new: Object) -> None:
         before, after = old["metadata"], new["metadata"]
@@ -62,7 +74,7 @@ class ObjectRules:
     def _check_owner(self, old: Object, new: Object | None, dropped: set[str]) -> None:
         """Check the end of a deletion. As in Kubernetes, only dependents that the collector has seen count."""
         uid = meta.uid_of(old)
-        if _is_deletion(old, new):
+        if is_deletion(old, new):
             graphs = [each.graph for each in self._caches.collectors.living().values()]
             known = graphs[0].dependents(uid) if len(graphs) == 1 else ()
             self._awaited[uid] = sorted(each.identity.uid for each in known)
@@ -93,15 +105,22 @@ class ObjectRules:
             )
 
     def _check_namespace(self, removed: Object) -> None:
+        if meta.uid_of(removed) in self._facts.forced:
+            self._facts.reach("a namespace is removed by force")
+            return
         self._facts.reach("a namespace is removed")
-        began = version(next(filter(meta.is_deleting, self._facts.past(removed)), removed))
         for each in self._facts.history.everything():
             if (
                 meta.namespace_of(each) == meta.name_of(removed)
-                and version(self._facts.past(each)[0]) < began
+                and meta.uid_of(each) not in self._facts.hidden
             ):
-                self._violate("a namespace goes after its content", f"{title(each)} is left")
+                self._violate("no object outlives its namespace", f"{title(each)} is left")
 
-
-def _is_deletion(old: Object, new: Object | None) -> bool:
-    return not meta.is_deleting(old) and (new is None or meta.is_deleting(new))
+    def _check_definition(self, removed: Object) -> None:
+        """As in Kubernetes, a definition that is removed by force leaves its objects in the store, out of sight."""
+        for each in self._facts.history.list(WIDGETS):
+            if meta.uid_of(removed) in self._facts.forced:
+                self._facts.reach("a definition is removed before its objects")
+                self._facts.hidden.add(meta.uid_of(each))
+            else:
+                self._violate("no object outlives its definition", f"{title(each)} is left")

@@ -10,6 +10,7 @@ from tests.sim.cluster.programs import APISERVERS, CANDIDATES, MEMBERS, NODES
 SLOW_STORE = "slow-store"
 SLOW_STORE_S = 6.0
 HANDOVER = "handover-on-full-nodes"
+NAMESAKE = "namesake"
 _SPANS_S = (6.0, 10.0, 14.0)
 _PROBES = ("write-and-read", "list-and-watch", "list-and-watch", "list-in-pages", "contend")
 _STALLED = (*["leader-of-controller-manager"] * 5, "leader-of-scheduler", *APISERVERS[:2], NODES[0])
@@ -24,8 +25,10 @@ _ACTION_WEIGHTS = {
     "withdraw-pod": 1.5, "fail-pod": 2.5,
     "run-pod": 2, "crowd": 1, "delete-pod": 2, "force-pod": 1, "relabel-pod": 2, "harm-pod": 3.5,
     "expose": 2, "configure": 1.5, "claim-volumes": 0.5, "delete-claim": 1.5, "delete-namespace": 1, "own": 2.5,
-    "label-node": 1, "taint": 1, "drain": 0.7, "evict": 0.7,
+    "force-any": 2.5, "label-node": 1, "taint": 1, "drain": 0.7, "evict": 0.7,
 }  # fmt: skip
+_TENANT_SHARE = 0.4  # of the seeds; they have fewer other steps
+_TENANT_STEPS = ("fill", "fill", "redefine", "redefine", "reinstall", "reinstall", "renew-namespace")
 _MEMBER_FAULTS = (
     "kill",
     "stop",
@@ -58,13 +61,20 @@ def of_cluster(seed: int) -> list[Step]:
     drawn += [(rng.uniform(0, 2), "create") for _ in range(rng.randint(2, 4))]
     # Each seed leaves out some kinds of steps and favours others, which finds more than one even mix.
     weights = [each * rng.choice((0, 1, 1, 3)) for each in _ACTION_WEIGHTS.values()]
+    has_tenant = rng.random() < _TENANT_SHARE
     kinds = [
         rng.choice(("own", "replace", "expose")),
-        *rng.choices(list(_ACTION_WEIGHTS), weights, k=rng.randint(6, 16)),
+        *rng.choices(
+            list(_ACTION_WEIGHTS), weights, k=rng.randint(2, 6) if has_tenant else rng.randint(6, 16)
+        ),
     ]
     kinds += rng.choices(_PROBES, k=rng.randint(4, 8))
     span_s = rng.choice(_SPANS_S)
     drawn += [(begin_s + rng.uniform(1, span_s), each) for each in kinds]
+    if has_tenant:
+        drawn += _of_tenant(rng, begin_s, span_s)
+    if rng.random() < (0.6 if has_tenant else 0.15):
+        drawn.append((begin_s + rng.uniform(0, span_s / 2), "slow-webhook"))
     moments = [each[0] for each in drawn]
 
     def moment(earliest_s: float, latest_s: float) -> float:
@@ -90,7 +100,17 @@ def of_cluster(seed: int) -> list[Step]:
         drawn += [(at_s, HANDOVER, "leader-of-scheduler", rng.choice(_LENGTHS_S)), (at_s, "crowd")]
     if rng.random() < 0.1:
         drawn.append((moment(-0.1, 0), "pause-at-write", "leader-of-controller-manager", _BEYOND_A_LEASE_S))
+    if rng.random() < 0.2:
+        drawn.append((moment(-0.3, 0.3), "delete-lease"))
+    if rng.random() < 0.08:
+        drawn.append((moment(-1, 0), NAMESAKE, rng.choice(_WRITERS[:5]), rng.choice((3.0, 8.0))))
     return _numbered(drawn)
+
+
+def _of_tenant(rng: random.Random, begin_s: float, span_s: float) -> list[tuple]:
+    kinds = rng.choices(_TENANT_STEPS, k=rng.randint(4, 8))
+    drawn = [(begin_s, "keep-watching"), (begin_s, "fill")]
+    return drawn + [(begin_s + rng.uniform(0.5, span_s), each) for each in kinds]
 
 
 def of_store(seed: int) -> list[Step]:

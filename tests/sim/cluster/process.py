@@ -18,6 +18,7 @@ EPOCH_S = 1_767_225_640 - START_S
 class Process:
     def __init__(self, name: str, clock_rate: float = 1.0) -> None:
         self.name = name
+        self.identity = name  # in a leader's Lease
         self.clock_rate = clock_rate
         self.skew_s = 0.0  # of the wall clock
         self.is_dead = False

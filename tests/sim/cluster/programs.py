@@ -41,6 +41,8 @@ PKI = HOME / "pki"
 MEMBERS = [f"store-{number}" for number in (1, 2, 3)]
 APISERVERS = [f"apiserver-{number}" for number in (1, 2, 3)]
 CANDIDATES = [f"{kind}-{number}" for kind in ("scheduler", "controller-manager") for number in (1, 2)]
+NAMESAKES = ["scheduler-3", "controller-manager-3"]
+"""Candidates that are started by mistake, under the identity of the leader."""
 NODES = [f"node-{number}" for number in (1, 2, 3)]
 SHARED_PORT = 6443
 SHARED_URL = f"https://127.0.0.1:{SHARED_PORT}"
@@ -58,10 +60,10 @@ def url_of(name: str) -> str:
     return f"https://127.0.0.1:{_port(name)}"
 
 
-def main_of(name: str, members: list[str], as_standby: bool = False) -> Main:
+def main_of(name: str, members: list[str], as_standby: bool = False, identity: str = "") -> Main:
     """Return the entry point of a member, an API server, a scheduler or a controller manager."""
     kind = name.rpartition("-")[0]
-    kubeconfig = [*_candidate_flags(name), *([leased.AS_STANDBY] if as_standby else [])]
+    kubeconfig = [*_candidate_flags(identity or name), *([leased.AS_STANDBY] if as_standby else [])]
     match kind:
         case "store":
             main, args = store.serve, store_flags.parser().parse(_member_flags(name, members))

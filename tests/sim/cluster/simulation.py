@@ -7,9 +7,21 @@ import logging
 import random
 import time
 from collections import Counter
+from itertools import chain
 from typing import NamedTuple
 
-from tests.sim.cluster import convergence, determinism, insight, pki, plan, programs, situations, tidying
+from tests.sim.cluster import (
+    convergence,
+    determinism,
+    insight,
+    pki,
+    plan,
+    programs,
+    situations,
+    tidying,
+    webhooks,
+)
+from tests.sim.cluster.author_rules import AuthorRules
 from tests.sim.cluster.caches import Caches
 from tests.sim.cluster.cluster import Cluster, report_unless_dead
 from tests.sim.cluster.facts import Facts, Write
@@ -27,7 +39,10 @@ from tests.sim.cluster.pod_rules import PodRules
 from tests.sim.cluster.probes import Probes, check_progress
 from tests.sim.cluster.process import elapsed_s, now
 from tests.sim.cluster.programs import APISERVERS, CANDIDATES, MEMBERS, NODES
+from tests.sim.cluster.tenant import Tenant
+from tests.sim.cluster.upkeep import Upkeep
 from tests.sim.cluster.user import User
+from tests.sim.cluster.watchers import Watchers
 from tests.sim.cluster.workload_rules import WorkloadRules
 
 # This is beyond the time for which a budget counts an eviction that has failed. It is below the 5 minutes after
@@ -137,14 +152,28 @@ class WholeCluster(Simulation):
         self.faults.on_write_of_candidate = self._check_write
         self.faults.on_unknown_outcome = facts.write_has_failed
         self._user = User(facts, self.journal, self.cluster.runtimes)
-        self._probes = Probes(self.cluster, history, lambda: self.faults.compacted)
+        self._tenant = Tenant(self._user, facts)
+        self._watchers = Watchers(self.cluster, history, caches)
+        self._actors = (
+            Probes(self.cluster, history, lambda: self.faults.compacted),
+            self._tenant,
+            self._watchers,
+        )
+        self._authors = AuthorRules(facts)
+        self.faults.headers_for = self._authors.label
+        self._upkeep = Upkeep(self.cluster, history)
+        webhooks.serve(self.loop.rng)
 
     def _check(self, kind: str, change: Change) -> None:
         for checker in self._checkers:
             insight.tell(checker.changed, kind, change)
 
     def _check_write(self, write: Write) -> None:
-        self._invariants.write_is_sent(now.process, f"{write.method} {write.path}")
+        if now.process.kind not in self._facts.contested:
+            self._invariants.write_is_sent(now.process, f"{write.method} {write.path}")
+        elif not self._authors.leads(now.process):
+            self.journal.reach("a deposed leader sends a write")
+            return  # It cannot know yet, and the API server has to refuse the write.
         for each in self._checkers_of_writes:
             each.write_is_sent(write)
 
@@ -161,13 +190,17 @@ class WholeCluster(Simulation):
         programs.draw_bounds(random.Random(f"bounds {seed}"))
         await super()._play(seed, steps)
         await self._settle()
+        await self._upkeep.check()
 
     async def _take(self, step: Step, rng: random.Random) -> None:
         self._facts.has_skew |= step.kind == "skew"
+        if step.kind == plan.NAMESAKE:
+            self._facts.contested.add(step.target.removeprefix("leader-of-"))
+        method = step.kind.replace("-", "_")
         if step.target:
             await super()._take(step, rng)
-        elif probe := getattr(self._probes, step.kind.replace("-", "_"), None):
-            await probe(step.number, rng)
+        elif actor := next((each for each in self._actors if hasattr(each, method)), None):
+            await getattr(actor, method)(step.number, rng)
         else:
             await self._user.act(step, rng)
 
@@ -176,15 +209,18 @@ class WholeCluster(Simulation):
         deadline_s = time.monotonic() + (_SETTLE_AFTER_SKEW_S if self._facts.has_skew else _SETTLE_S)
         stable_s, revision = 0, 0
         while True:
-            await tidying.tidy(self._user, self._facts)
+            await tidying.tidy(self._user, self._tenant, self._facts)
             rule = "the cluster converges"
-            left = next(convergence.unfinished(self.history, self.cluster.runtimes), None)
+            unfinished = convergence.unfinished(self.history, self.cluster.runtimes)
+            left = next(chain(self._tenant.missing(), unfinished), None)
             stable_s = 0 if left else stable_s + 1
             if stable_s > _STABLE_S:
                 rule, left = (
                     "a cache at rest equals the store",
                     next(self._caches.differences(revision), None),
                 )
+                if left is None:
+                    rule, left = "a watch catches up", next(self._watchers.behind(revision), None)
                 if left is None:
                     return
             if left:

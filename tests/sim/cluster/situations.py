@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from control_plane.api import meta
+from control_plane.apiserver.storage.objects import Objects
 from control_plane.apiserver.watch_cache.cache import ResourceCache
 from control_plane.apiserver.watch_cache.feed import Feed
 from control_plane.apiserver.watch_cache.replay import Replay
@@ -39,6 +40,7 @@ _IN_CALLS = {
     "a watch cache is loaded again": (Feed, "_load", lambda own: own.revision),
     "a watcher falls out of the history": (ResourceCache, "read", lambda own, at, _: at < own._first),
     "a watch is replayed from the store": (Replay, "_change", lambda *_: True),
+    "a write's namespace or definition changes on its way": (Objects, "recheck", lambda _, parents: parents),
     "an assumed pod is forgotten": (Cache, "forget", Cache.is_assumed),
     "an assumed pod is deleted": (Cache, "remove_pod", Cache.is_assumed),
     "a pod outlives its Job": (JobController, "_release_orphan", lambda *_: True),
@@ -71,6 +73,11 @@ _IN_RULES = (
     "dependents are orphaned",
     "an owner waits for its dependents",
     "a namespace is removed",
+    "a namespace is removed by force",
+    "a definition's objects are deleted",
+    "a definition is removed before its objects",
+    "a watch ends with its definition",
+    "a deposed leader sends a write",
     "a taint evicts a pod",
     "a pod is preempted",
     "a node rejects a pod",

@@ -9,7 +9,7 @@ from contextlib import suppress
 
 from certs.kubeconfig import KubeConfig
 from control_plane.api import meta
-from control_plane.api.errors import StatusError
+from control_plane.api.errors import StatusError, missing_is_fine
 from control_plane.api.meta import Object
 from control_plane.client import gvr
 from control_plane.client.client import Client
@@ -38,6 +38,15 @@ from tests.sim.cluster.workloads import (
 FAILURES = (StatusError, ClientError)
 _ROLLING = (gvr.DEPLOYMENTS, gvr.STATEFUL_SETS, gvr.DAEMON_SETS)
 WORKLOADS = (*_ROLLING, gvr.REPLICA_SETS, gvr.JOBS, gvr.CRON_JOBS)
+_FORCED = (
+    *WORKLOADS,
+    gvr.CONTROLLER_REVISIONS,
+    gvr.SERVICES,
+    gvr.ENDPOINTS,
+    gvr.ENDPOINT_SLICES,
+    gvr.SERVICE_ACCOUNTS,
+    gvr.LEASES,
+)
 _POLICIES = ("Foreground", "Background", "Orphan")
 _DRAIN_ROUNDS = 3
 _PAUSES_S = (0, 0.05, 0.5, 2, 4)
@@ -82,6 +91,17 @@ class User:
         await self.patch(
             kind, obj, {"metadata": {"uid": meta.uid_of(obj), "$deleteFromPrimitiveList/finalizers": [HOLD]}}
         )
+
+    async def remove_finalizers(self, kind: GVR, obj: Object) -> None:
+        """Force the end of an object's deletion."""
+        uid, name = meta.uid_of(obj), meta.name_of(obj)
+        self._facts.released.add(uid)
+        self._facts.forced.add(uid)
+        if kind == gvr.NAMESPACES:
+            await self.client.update(kind, {"metadata": {"name": name, "uid": uid}, "spec": {}}, "finalize")
+        else:
+            patch = {"metadata": {"uid": uid, "finalizers": None}}
+            await self.client.patch(kind, name, patch, meta.namespace_of(obj))
 
     async def set_taint(self, name: str, effect: str = "") -> None:
         """Give a node the user's taint with an effect, or without one remove it."""
@@ -297,6 +317,25 @@ class User:
             await self.patch(other, dependent, {"metadata": {"ownerReferences": _references(second)}})
         elif chance < 0.7:
             await create(one, f"owner-{number}")
+
+    async def _force_any(self, _number: int, rng: random.Random) -> None:
+        """Remove an object of any kind at once, and create it again unless a controller does that."""
+        kinds = [each for each in _FORCED if any(map(_is_fair_game, self._history.list(each)))]
+        for kind, obj in self._pick(rng, rng.choice(kinds)):
+            await self.delete(kind, obj, rng.choice(_POLICIES[:2]), grace_s=0)
+            with missing_is_fine():
+                await self.remove_finalizers(kind, obj)
+            await asyncio.sleep(rng.choice(_PAUSES_S[:3]))
+            if kind == gvr.SERVICES:
+                await _try_all([self.client.create(kind, workloads.service(meta.name_of(obj)))])
+            elif kind in WORKLOADS and meta.name_of(obj) in self._manifests:
+                await self.client.create(kind, self._manifests[meta.name_of(obj)])
+
+    async def _delete_lease(self, _number: int, rng: random.Random) -> None:
+        """Delete the Lease of a leader, as users do to force a new election."""
+        program = rng.choice(("scheduler", "controller-manager"))
+        self._facts.contested.add(program)
+        await self.client.delete(gvr.LEASES, f"kube-{program}", "kube-system")
 
     async def _churn(self, _number: int, rng: random.Random) -> None:
         """Replace and remove objects behind the back of a process that is away."""

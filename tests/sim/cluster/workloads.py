@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from control_plane.api.meta import Object
 from control_plane.client import gvr
@@ -15,6 +15,10 @@ LIMITED, QUOTA_PODS = "limited", 3
 """A namespace with a quota."""
 DOOMED = "doomed"
 """A namespace that the user may delete."""
+TENANT, DEFINITION = "tenant", "widgets.example.com"
+"""A namespace and a CustomResourceDefinition that are deleted and created again."""
+WIDGETS = GVR("example.com", "v1", "widgets")
+DEFINITIONS = GVR("apiextensions.k8s.io", "v1", "customresourcedefinitions", namespaced=False)
 BARE, CROWD, STRAY = "bare", "crowd", "stray"
 """The apps of pods without an owner: single ones, many of a low priority, and those taken from their owner."""
 MAIN, SIDECAR = "c", "sidecar"
@@ -291,10 +295,33 @@ def volumes_and_claims(number: int, rng: random.Random) -> Iterator[tuple[GVR, O
             )
 
 
+def definition(preferred: str = "v1", fields: Sequence[str] = ()) -> Object:
+    """Make the definition of Widgets, which stores the preferred version. Each field has a default.
+
+    It always declares v2, since objects that an earlier definition has left behind could not be read otherwise.
+    """
+    schema = {"type": "object", "properties": {each: {"type": "integer", "default": 1} for each in fields}}
+    declared = [
+        {
+            "name": each,
+            "served": each in ("v1", preferred),
+            "storage": each == preferred,
+            "schema": {"openAPIV3Schema": schema},
+        }
+        for each in ("v1", "v2")
+    ]
+    names = {"plural": WIDGETS.resource, "kind": "Widget"}
+    return named(
+        DEFINITION, spec={"group": WIDGETS.group, "scope": "Namespaced", "names": names, "versions": declared}
+    )
+
+
 def furniture(nodes: list[str]) -> Iterator[tuple[GVR, Object]]:
     """Yield what every seed finds in the cluster."""
     yield gvr.NAMESPACES, named(LIMITED)
     yield gvr.NAMESPACES, named(DOOMED)
+    yield gvr.NAMESPACES, named(TENANT)
+    yield DEFINITIONS, definition()
     yield (
         gvr.RESOURCE_QUOTAS,
         named(LIMITED, LIMITED, spec={"hard": {"pods": str(QUOTA_PODS), "requests.cpu": "1"}}),

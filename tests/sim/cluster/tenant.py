@@ -1,0 +1,120 @@
+"""What a tenant does to a namespace and a custom resource that come and go under the same names."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Awaitable, Iterator
+from contextlib import suppress
+
+from control_plane.api import meta
+from control_plane.api.meta import Object
+from control_plane.client import gvr
+from control_plane.client.gvr import GVR
+from tests.sim.cluster import webhooks
+from tests.sim.cluster.facts import Facts
+from tests.sim.cluster.user import FAILURES, User
+from tests.sim.cluster.workloads import DEFINITION, DEFINITIONS, HOLD, TENANT, WIDGETS, definition, named
+
+_KINDS = (WIDGETS, WIDGETS, WIDGETS, gvr.CONFIGMAPS, gvr.SECRETS)
+_NAMES = 4  # of each kind, so that names are used again
+_GAPS_S = (0, 0.02, 0.1, 0.5)
+_PATIENCES_S = (0.02, 0.3, 2, 4)  # after which a deletion that has not finished is forced
+_POLL_S = 0.02
+
+
+class Tenant:
+    def __init__(self, user: User, facts: Facts) -> None:
+        self._user, self._client, self._facts, self._history = user, user.client, facts, facts.history
+
+    async def fill(self, number: int, rng: random.Random) -> None:
+        """Create, change and delete objects for a while, without waiting for the answers."""
+        requests = []
+        for _ in range(rng.randint(3, 8)):
+            requests.append(asyncio.ensure_future(_attempt(self._write(number, rng))))
+            await asyncio.sleep(rng.choice(_GAPS_S))
+        await asyncio.gather(*requests)
+
+    async def redefine(self, number: int, rng: random.Random) -> None:
+        """Give the definition a new field with a default, and sometimes another preferred version."""
+        if current := self._history.get(DEFINITIONS, DEFINITION):
+            spec = definition(rng.choice(("v1", "v2")), [*defaulted_fields(current), f"field{number}"])[
+                "spec"
+            ]
+            patch = {"metadata": {"uid": meta.uid_of(current)}, "spec": spec}
+            await _attempt(self._client.patch(DEFINITIONS, DEFINITION, patch))
+
+    async def reinstall(self, number: int, rng: random.Random) -> None:
+        await _attempt(self._replace(DEFINITIONS, definition(), rng))
+        await self.fill(number, rng)
+
+    async def renew_namespace(self, number: int, rng: random.Random) -> None:
+        await _attempt(self._replace(gvr.NAMESPACES, named(TENANT), rng))
+        await self.fill(number, rng)
+
+    async def slow_webhook(self, number: int, rng: random.Random) -> None:
+        name = f"slow-{number}"
+        await _attempt(self._client.create(webhooks.CONFIGURATIONS, webhooks.configuration(name, rng)))
+        await asyncio.sleep(rng.choice((3, 6, 10)))
+        await _attempt(self._client.delete(webhooks.CONFIGURATIONS, name))
+
+    def repairs(self) -> Iterator[Awaitable]:
+        """Yield the requests that restore the namespace and the definition, and remove what blocks a deletion."""
+        for each in self._history.list(webhooks.CONFIGURATIONS):
+            yield self._user.delete(webhooks.CONFIGURATIONS, each)
+        for kind, wanted in ((gvr.NAMESPACES, named(TENANT)), (DEFINITIONS, definition())):
+            if self._history.get(kind, meta.name_of(wanted)) is None:
+                yield self._client.create(kind, wanted)
+        for each in self._history.list(WIDGETS):
+            if meta.is_deleting(each) and HOLD in meta.finalizers(each):
+                yield self._user.remove_finalizers(WIDGETS, each)
+
+    def missing(self) -> Iterator[str]:
+        for kind, name in ((gvr.NAMESPACES, TENANT), (DEFINITIONS, DEFINITION)):
+            if self._history.get(kind, name) is None:
+                yield f"{name} has not been created again"
+
+    async def _write(self, number: int, rng: random.Random) -> None:
+        kind, name = rng.choice(_KINDS), f"item-{rng.randrange(_NAMES)}"
+        namespace = rng.choice((TENANT, "default")) if kind == WIDGETS else TENANT
+        if (current := self._history.get(kind, name, namespace)) is None:
+            await self._create(kind, named(name, namespace), rng)
+        elif (chance := rng.random()) < 0.4:
+            await self._client.patch(kind, name, {"metadata": {"labels": {"step": str(number)}}}, namespace)
+        else:
+            await self._user.delete(kind, current, rng.choice(("Background", "Foreground", "Orphan")))
+            if chance < 0.7:
+                await self._user.remove_finalizers(kind, current)
+                await self._create(kind, named(name, namespace), rng)
+
+    async def _create(self, kind: GVR, obj: Object, rng: random.Random) -> None:
+        """Create an object, often with a finalizer, and often a ConfigMap that it owns."""
+        if kind == WIDGETS:
+            obj |= {"apiVersion": WIDGETS.api_version, "kind": "Widget"}
+        obj["metadata"]["finalizers"] = [HOLD] if rng.random() < 0.25 else []
+        made = await self._client.create(kind, obj)
+        if rng.random() < 0.5:
+            part = named(f"part-{meta.uid_of(made)[:8]}", meta.namespace_of(made))
+            part["metadata"]["ownerReferences"] = [meta.controller_reference(made)]
+            await self._client.create(gvr.CONFIGMAPS, part)
+
+    async def _replace(self, kind: GVR, wanted: Object, rng: random.Random) -> None:
+        """Delete the namespace or the definition, by force if that takes too long, and create it again."""
+        if old := self._history.get(kind, meta.name_of(wanted)):
+            await self._user.delete(kind, old)
+            for _ in range(round(rng.choice(_PATIENCES_S) / _POLL_S)):
+                if self._facts.exists(old):
+                    await asyncio.sleep(_POLL_S)
+            if self._facts.exists(old):
+                await self._user.remove_finalizers(kind, old)
+        await asyncio.sleep(rng.choice(_GAPS_S))
+        await self._client.create(kind, wanted)
+
+
+def defaulted_fields(crd: Object) -> list[str]:
+    return list(crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"].get("properties", ()))
+
+
+async def _attempt(request: Awaitable) -> None:
+    with suppress(*FAILURES):
+        await request
