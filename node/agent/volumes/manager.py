@@ -72,7 +72,7 @@ class VolumeManager:
                 if _is_renewed(known, volume) if known else volume["name"] in late:
                     try:
                         await self._provide(pod, volume, ready)
-                    except (VolumeError, StatusError, ClientError) as error:
+                    except VolumeError as error:
                         self._services.warn(pod, "FailedMount", str(error))
 
     async def _provide(self, pod: Object, volume: Object, ready: dict[str, Volume]) -> None:
@@ -195,7 +195,7 @@ class VolumeManager:
                 return await plugin.set_up(Request(pod, volume, directory, self._services))
         except (MountError, NotAttached):
             raise
-        except (VolumeError, OSError) as error:
+        except (VolumeError, OSError, StatusError, ClientError) as error:
             raise VolumeError(f'MountVolume.SetUp failed for volume "{name}" : {error}') from error
 
     def _lock(self, pod_uid: str) -> asyncio.Lock:

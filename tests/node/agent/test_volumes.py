@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from control_plane.api.meta import Object
+from control_plane.client.errors import ConnectionFailed
 from node.agent.downward import NodeFacts
 from node.agent.errors import VolumeError
 from node.agent.references import Ref
@@ -393,3 +394,14 @@ async def test_an_image_volume_is_read_only_and_left_to_the_runtime(cluster: Clu
 async def test_a_trust_bundle_that_is_missing_fails_the_mount(cluster: Cluster, chosen: Object) -> None:
     with pytest.raises(VolumeError, match=r"(?i)ClusterTrustBundle"):
         await cluster.mount({"projected": {"sources": [{"clusterTrustBundle": chosen | {"path": "ca"}}]}})
+
+
+async def test_a_claim_that_cannot_be_fetched_is_a_failed_mount(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def unreachable(*_: object) -> None:
+        raise ConnectionFailed("connection reset")
+
+    monkeypatch.setattr(Cluster, "_claim", unreachable)
+    with pytest.raises(VolumeError, match=r'MountVolume\.SetUp failed for volume "v" : .*connection reset'):
+        await Cluster(tmp_path).mount({"persistentVolumeClaim": {"claimName": "data"}})
