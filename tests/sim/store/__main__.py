@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import logging
 import os
 import sys
 import time
@@ -14,8 +13,7 @@ from multiprocessing import get_context
 from multiprocessing.pool import AsyncResult
 
 from tests.sim.store import mutations
-from tests.sim.store.exhaustive.search import Search
-from tests.sim.store.exhaustive.starts import STARTS
+from tests.sim.store.exhaustive import command as exhaustive
 from tests.sim.store.scenarios import SCENARIOS
 from tests.sim.store.simulation import Report
 
@@ -48,16 +46,16 @@ def main(argv: list[str]) -> int:
         "--exhaustive",
         nargs="*",
         metavar="START",
-        help="try every order of events from all starts (or these)",
+        help="try every order of events from all starts (or these); the start `random` takes --seed and --minutes",
     )
     parser.add_argument(
         "--states", type=int, default=MAX_STATES, help="with --exhaustive: the most of one start"
     )
     args = parser.parse_args(argv)
-    if unknown := set(args.exhaustive or ()) - STARTS.keys():
-        parser.error(f"{min(unknown)} is none of: {', '.join(STARTS)}")
+    if unknown := set(args.exhaustive or ()) - set(exhaustive.NAMES):
+        parser.error(f"{min(unknown)} is none of: {', '.join(exhaustive.NAMES)}")
     if args.exhaustive is not None:
-        return _search(args.exhaustive or list(STARTS), args.states, args.mutate)
+        return exhaustive.run(args.exhaustive, args.states, args.mutate, args.seed, args.minutes)
     if args.mutations is not None:
         return _hunt(args.mutations, args.seeds, args.jobs)
     if args.seed is not None:
@@ -67,25 +65,6 @@ def main(argv: list[str]) -> int:
     if args.minutes is not None:
         seeds = count(args.first)
     return _many(seeds, args.minutes, args.jobs, args.mutate, args.scenario)
-
-
-def _search(names: list[str], max_states: int, mutate: str) -> int:
-    logging.disable()
-    for name in names:
-        began, start = time.process_time(), STARTS[name]
-        print(f"{name}: {len(start.voters)} voters; any deliveries, and at most: {start.bounds}", flush=True)
-        with mutations.applied(mutate):
-            found = Search(start).run(max_states)
-        reach = "every order" if found.is_complete else f"every order of up to {found.depth} events"
-        print(f"  {found.states:,} states, {reach}, {time.process_time() - began:.0f} s of CPU time")
-        if found.violation:
-            steps = (f"  {number:2}. {each}" for number, each in enumerate(found.trace, 1))
-            print(f"  after: {start.script or 'nothing'}", *steps, f"  {found.violation}", sep="\n")
-            return 1
-    print(
-        "No violation within these bounds. That is no proof: docs/maintainers/raft-safety.md has what lies beyond."
-    )
-    return 0
 
 
 def _one(seed: int, trace: bool, raising: bool, mutate: str, scenario: str) -> int:

@@ -71,8 +71,25 @@ CONDITIONS = {
         "min(self.match(peer), first - 1)",
         "first - 1",
     ),
+    "own-round-among-five": (Requests, "_is_own_round", "electorate.quorum == 2 and ", ""),
+    "own-round-of-another-term": (
+        *(Requests, "_is_own_round", "self._leads_in(message)", "core.is_leader"),
+        *(Requests, "read", "self._send(core.leader,", "for peer in core.peers: self._send(peer,"),
+    ),
+    "change-before-its-commit-is-synced": (Applier, "apply", "not core.log.require_commit(index)", "False"),
+    "candidate-outlives-its-voters": (
+        *(Core, "set_members", "self.role is Role.CANDIDATE", "False"),
+        *(Installer, "on_chunk", " or has_lost_election", ""),
+    ),
 }
-"""Conditions that make a departure from Raft safe, each with what replaces it. `exhaustive` finds these."""
+"""Conditions that make a departure from Raft safe, each with what replaces it; several, where defences overlap.
+`exhaustive` finds these."""
+
+PRECAUTIONS = {
+    "vouched-during-a-change": (Replica, "_count_own_disk", " and self.requests.has_settled_members", ""),
+    "own-round-without-its-term": CONDITIONS["own-round-of-another-term"][:4],
+}
+"""Conditions on which safety does not rest, as docs/maintainers/raft-safety.md argues."""
 
 
 @contextmanager
@@ -81,14 +98,19 @@ def applied(name: str) -> Iterator[None]:
         yield
         return
     with ExitStack() as stack:
-        for where, attribute, make in TABLE.get(name) or [_rewritten(*CONDITIONS[name])]:
+        for where, attribute, make in TABLE.get(name) or _rewrites((CONDITIONS | PRECAUTIONS)[name]):
             stack.enter_context(patch.object(where, attribute, make(where.__dict__[attribute])))
         yield
+
+
+def _rewrites(fields: tuple[Any, ...]) -> list[tuple[Any, str, Callable[[Any], Any]]]:
+    return [_rewritten(*fields[at : at + 4]) for at in range(0, len(fields), 4)]
 
 
 def _rewritten(where: Any, attribute: str, right: str, wrong: str) -> tuple[Any, str, Callable[[Any], Any]]:
     def make(original: Any) -> Any:
         function = getattr(original, "fget", original)
+        function = inspect.getclosurevars(function).nonlocals.get("today", function)  # behind `balsa_compat`
         source, made = textwrap.dedent(inspect.getsource(function)), {}
         assert right in source, f"{attribute} has changed, so its defect has to be planted anew"
         exec(source.replace(right, wrong, 1), function.__globals__, made)

@@ -1,5 +1,6 @@
 """The part of the exhaustive search that fits into a minute, and the defects that it must find."""
 
+import random
 import re
 from pathlib import Path
 
@@ -7,9 +8,13 @@ import pytest
 
 from tests.sim.store import mutations
 from tests.sim.store.exhaustive import rules
-from tests.sim.store.exhaustive.machine import View
+from tests.sim.store.exhaustive.explorer import Explorer
+from tests.sim.store.exhaustive.machine import Runner, View
+from tests.sim.store.exhaustive.novelty import Atlas, Place
 from tests.sim.store.exhaustive.search import Search
 from tests.sim.store.exhaustive.starts import STARTS
+from tests.sim.store.exhaustive.walks import Walk
+from tests.sim.store.exhaustive.world import World
 from tests.sim.store.invariants import Violation
 
 STATES = 4000
@@ -32,11 +37,56 @@ def test_a_rule_finds_each_defect(defect):
     assert len(found.trace) == found.depth + 1
 
 
+def explored(seed, runs):
+    explorer = Explorer(seed)
+    while explorer.findings.runs < runs and not explorer.findings.violation:
+        explorer.advance()
+    return explorer.findings
+
+
+@pytest.mark.slow
+def test_random_runs_and_their_starts_have_no_violation(monkeypatch):
+    monkeypatch.setattr("tests.sim.store.exhaustive.explorer.RUNS_PER_SEARCH", 100)
+    found = explored(seed=0, runs=100)
+    assert found.violation == "", "\n".join(found.trace)
+    assert found.situations > 200
+    assert found.starts == 1
+
+
+@pytest.mark.slow
+def test_random_runs_find_a_defect_and_the_same_seed_finds_it_again():
+    with mutations.applied("answered-before-the-commit"):
+        found = explored(seed=0, runs=2000)
+        assert found == explored(seed=0, runs=2000)
+    assert re.match(r"[a-z -]+: ", found.violation)
+
+
+@pytest.mark.slow
+def test_a_member_that_has_gone_back_to_checkpoints_is_what_a_replay_makes_it():
+    world, rng = World("ABC", "D"), random.Random(0)
+    atlas, place = Atlas(rng), Place(world, world.first)
+    for run in range(100):
+        atlas.begin_run(place)
+        Walk(place, rng, atlas.note).run()
+        place = atlas.choose()
+        at = run % len(world.names)
+        inputs, moment = [], place.state.members[at]
+        world.members[at]._go_to(moment)
+        world.members[at]._moment = moment
+        while moment.before:
+            inputs.insert(0, moment.given)
+            moment = moment.before
+        replayed = Runner(world.names[at], world.voters, world.names).member
+        for each in inputs:
+            replayed.take(each)
+        assert world.members[at].member.state() == replayed.state()
+
+
 def test_each_departure_names_defects_that_the_search_finds():
     page = (Path(__file__).parents[3] / "docs/maintainers/raft-safety.md").read_text()
     named = [
         set(re.findall(r"`([a-z-]+)`", each.partition("Without")[2]))
-        for each in page.split("\n## ")[3].split("\n### ")[1:]
+        for each in page.partition("\n## Departures\n")[2].partition("\n## ")[0].split("\n### ")[1:]
     ]
     assert all(each and each <= DEFECTS.keys() for each in named)
     assert mutations.CONDITIONS.keys() <= set().union(*named)

@@ -1,25 +1,28 @@
 """A real replica on the simulated disk, as an automaton whose states are numbered.
 
-A replica cannot be copied, but it is deterministic. So a state is the inputs that first led to it, and each
-transition is computed once, by a replay. States are compared by reflection: a new field counts unless it is ignored
-here. The clock stands still, and timeouts are inputs.
+A replica is deterministic. So a state is the inputs that first led to it, and each transition is computed once, by
+a replay from a checkpoint. States are compared by reflection: a new field counts unless it is ignored here. The
+clock stands still, and timeouts are inputs.
 """
 
 from __future__ import annotations
 
 import hashlib
+import io
 from collections import deque
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import cache
+from operator import attrgetter
 from pathlib import Path
 from types import FunctionType, SimpleNamespace
 from typing import NamedTuple
 
 from store.raft import Join, Limits
 from store.raft.codec import LENGTH, decode, encode
-from store.raft.interface import Member
+from store.raft.interface import Member, Role
 from store.raft.membership import Change, Membership, Operation
 from tests.sim.store.disk import PowerLoss, SimDisk
+from tests.sim.store.exhaustive.checkpoint import Checkpoint
 from tests.store.raft.simulated import TOKEN, SimulatedMember, ident, url
 
 RECONNECT = b""  # in place of a message: the sender has restarted
@@ -27,6 +30,7 @@ QUEUED = (
     -1
 )  # as a mode: the message waits for the turn of the next input. A positive mode is the sync that fails.
 _MAX_TURNS = 20
+_MAX_REPLAYED, _MAX_CHECKPOINTS = 3, 1000  # a longer replay leaves a checkpoint; each member keeps so many
 _LIMITS = Limits(append_bytes=1, burst_turns=10**6)  # each entry travels alone, and nothing is held back
 _IGNORED = {
     "settings": "_config _limits _storage _handlers _SyncObj__conf _SyncObj__properies _SyncObj__serializer",
@@ -55,10 +59,14 @@ class View(NamedTuple):
     log: tuple[tuple[int, int, bytes], ...]
     commit: int
     commands: tuple[bytes, ...]  # that were applied
+    applied: int = 0
+    is_candidate: bool = False
+    voters: str = ""
+    cut_off: str = ""  # the peers to which it cannot connect
 
 
 class Transition(NamedTuple):
-    state: int
+    state: int | _Moment
     sent: tuple[tuple[str, bytes], ...]
     # Of a write, its command and its place among all; of a read, its number and how many commands it saw.
     answers: tuple[tuple[bytes | int, int], ...]
@@ -67,31 +75,84 @@ class Transition(NamedTuple):
     error: str = ""
 
 
-class Automaton:
-    def __init__(self, name: str, voters: str, names: str) -> None:
-        self._arguments = name, voters, names
-        self.views: list[View] = []
-        self._paths: list[tuple[Input, ...]] = []
-        self._numbers: dict[bytes, int] = {}
-        self.next = cache(self._compute)
-        self._number(_Driven(*self._arguments), ())
+@dataclass(frozen=True, slots=True, eq=False)
+class _Moment:
+    """A state of a `Runner`: the one before it, and the input that followed."""
 
-    def _compute(self, state: int, given: Input) -> Transition:
-        member, path = _Driven(*self._arguments), (*self._paths[state], given)
+    view: View
+    before: _Moment | None = None
+    given: Input | None = None
+
+
+class Runner:
+    """An automaton that compares no states, for random runs, which seldom meet one twice."""
+
+    view = attrgetter("view")
+
+    def __init__(self, name: str, voters: str, names: str) -> None:
+        self.member = _Driven(name, voters, names)
+        self.first = self._moment = _Moment(self.member.view())
+        self._first_checkpoint = Checkpoint(self.member)
+        self._checkpoints: dict[_Moment, Checkpoint] = {}  # the least recently used comes first
+
+    def next(self, state: _Moment, given: Input) -> Transition:
+        member = self.member
+        if state is not self._moment:
+            self._go_to(state)
+        self._moment = None
         try:
-            for each in path:
-                member.take(each)
+            member.take(given)
         except Exception as error:
             return Transition(state, (), (), 0, 0, f"{type(error).__name__}: {error}")
-        number = self._number(member, path)
-        return Transition(number, tuple(member.sent), tuple(member.answers), member.syncs, member.reads)
+        self._moment = _Moment(member.view(), state, given)
+        return Transition(self._moment, tuple(member.sent), tuple(member.answers), member.syncs, member.reads)
 
-    def _number(self, member: _Driven, path: tuple[Input, ...]) -> int:
-        number = self._numbers.setdefault(member.state(), len(self._paths))
-        if number == len(self._paths):
-            self._paths.append(path)
-            self.views.append(member.view())
-        return number
+    def _go_to(self, state: _Moment) -> None:
+        """Restore the last checkpoint on the way to a state, and replay the inputs from there."""
+        inputs, moment = [], state
+        while moment is not self.first and moment not in self._checkpoints:
+            inputs.append(moment.given)
+            moment = moment.before
+        checkpoint = self._checkpoints[moment] = self._checkpoints.pop(moment, self._first_checkpoint)
+        checkpoint.restore()
+        for each in reversed(inputs):
+            self.member.take(each)
+        if len(inputs) > _MAX_REPLAYED:
+            self._checkpoints[state] = Checkpoint(self.member)
+        while len(self._checkpoints) > _MAX_CHECKPOINTS:
+            del self._checkpoints[next(iter(self._checkpoints))]
+
+
+class Automaton:
+    first = 0
+
+    def __init__(self, name: str, voters: str, names: str) -> None:
+        self._runner = Runner(name, voters, names)
+        self._moments = [self._runner.first]
+        self._numbers = {self._runner.member.state(): 0}
+        self.next = cache(self._compute)
+
+    def view(self, state: int) -> View:
+        return self._moments[state].view
+
+    def _compute(self, state: int, given: Input) -> Transition:
+        done = self._runner.next(self._moments[state], given)
+        if done.error:
+            return done._replace(state=state)
+        number = self._numbers.setdefault(self._runner.member.state(), len(self._moments))
+        if number == len(self._moments):
+            self._moments.append(done.state)
+        return done._replace(state=number)
+
+
+class _Disk(SimDisk):
+    def reader(self, path: Path) -> _Reader:
+        return _Reader(self.read(path))
+
+
+class _Reader(io.BytesIO):
+    def close(self) -> None:
+        """Stay open, because a checkpoint may bring this reader back."""
 
 
 class _Driven:
@@ -108,9 +169,10 @@ class _Driven:
         self.settings = {"limits": _LIMITS, "catch_up_entries": 0, "join": _join(name, voters)}
         self.rng = SimpleNamespace(getrandbits=lambda _: _data_id(name) + 2 * self._boots)
         # A loss of power drops all that was not synced.
-        self._disk = SimDisk(SimpleNamespace(random=float, choice=lambda versions: versions[-1]))
+        self._disk = _Disk(SimpleNamespace(random=float, choice=lambda versions: versions[-1]))
         self._boots = self.reads = self._writes = self.syncs = self._mode = 0
         self.sent, self.answers, self._pre_votes = [], [], []
+        self._cut_off: set[str] = set()
         self._boot()
 
     def take(self, given: Input) -> None:
@@ -128,21 +190,26 @@ class _Driven:
     def send(self, _: str, target: str, message: dict) -> bool:
         if message["type"] == "pre_vote":
             self._pre_votes.append((target, message))
-        else:
+        elif target not in self._cut_off:
             self.sent.append((target, encode(message)[LENGTH.size :]))
         return True
 
     def state(self) -> bytes:
         wal = self._replica.core.log.wal
         found = [self._boots, self.reads, self._writes, wal.synced_commit, wal.floor]
+        found += [sorted(self._cut_off), self._loads_slowly]
         _flatten(self._replica, found, {id(self)})
         return hashlib.blake2b(repr(found).encode(), digest_size=16).digest()
 
     def view(self) -> View:
         core = self._replica.core
         log = tuple((index, term, data) for data, index, term in core.log.entries[1:])
-        commands = tuple(self._member.machine.commands)
-        return View(core.term, core.is_leader, core.log.base_index, log, core.commit, commands)
+        voters = "".join(sorted(self.name_of[each] for each in self._replica._electorate.voters))
+        return View(
+            *(core.term, core.is_leader, core.log.base_index, log, core.commit),
+            *(tuple(self._member.machine.commands), core.applied, core.role is Role.CANDIDATE),
+            *(voters, "".join(sorted(self._cut_off))),
+        )
 
     # Inputs
 
@@ -191,9 +258,24 @@ class _Driven:
     def _remove(self, given: Input) -> None:
         self._member.change(Change(Operation.REMOVE, _unstarted(given.peer)))
 
+    def _transfer(self, given: Input) -> None:
+        if self._replica.core.is_leader and _id(given.peer) in self._replica._electorate.others:
+            self._replica.transfer(_id(given.peer), self.now + 1)
+
+    def _cut(self, given: Input) -> None:
+        self._cut_off.add(given.peer)
+        self._replica.on_disconnected(_id(given.peer))
+
+    def _connect(self, given: Input) -> None:
+        self._cut_off.discard(given.peer)
+
     def _snapshot(self, _: Input) -> None:
-        if self._replica.core.applied > self._replica.core.log.base_index:
+        if self._replica.can_snapshot and self._replica.core.applied > self._replica.core.log.base_index:
             self._member.take_snapshot()
+
+    def _load(self, _: Input) -> None:
+        """Begin to hold back the installation of snapshots, as a long loading does, or end that."""
+        self._loads_slowly = not self._loads_slowly
 
     def _crash(self, _: Input) -> None:
         self._disk.power_lost()
@@ -209,12 +291,13 @@ class _Driven:
 
     def _restart(self) -> None:
         self._boots, self._mode = self._boots + 1, 0
-        self.sent += [(each, RECONNECT) for each in self.name_of.values() if each != self.name]
+        peers = (each for each in self.name_of.values() if each != self.name and each not in self._cut_off)
+        self.sent += [(each, RECONNECT) for each in peers]
         self._boot()
 
     def _boot(self) -> None:
         self._member = SimulatedMember(self, self.name, self._disk)
-        self._replica = self._member.replica
+        self._replica, self._loads_slowly = self._member.replica, False
         self._replica._wake_for_reads = self._wake_for_reads
         self._replica._candidacy._timeout_s = (
             0.0  # no vote is refused for a live leader; that would be a loss
@@ -235,7 +318,7 @@ class _Driven:
                     raise PowerLoss
                 replica.sync()
             replica.complete()
-            has_installed = self._member.install_received()
+            has_installed = not self._loads_slowly and self._member.install_received()
             self._connect_and_grant()
             if not (replica.has_more or has_installed):
                 replica._elections.leader_heard()  # the next election waits for a timeout
@@ -245,7 +328,7 @@ class _Driven:
     def _connect_and_grant(self) -> None:
         """Connect new members, and grant each pre-vote, on which no safety may rest."""
         for peer in sorted(self._replica.core.peers):
-            if not self._replica.is_connected(peer):
+            if not (self._replica.is_connected(peer) or self.name_of[peer] in self._cut_off):
                 self._replica.on_connected(peer)
         while self._pre_votes:
             peer, asked = self._pre_votes.pop()

@@ -1,9 +1,12 @@
-"""The five properties of the Raft paper's figure 3, and what clients are promised. Pure."""
+"""The five properties of the Raft paper's figure 3, what clients are promised, and that a restart undoes no change
+of members. Pure.
+"""
 
 from __future__ import annotations
 
 from typing import NamedTuple
 
+from store.raft.entry import Kind
 from tests.sim.store.exhaustive.machine import View
 from tests.sim.store.invariants import Violation
 
@@ -28,6 +31,7 @@ def check(history: History, name: str, before: View, views: dict[str, View], ans
     view = views[name]
     history = _election_safety(history, name, view)
     _leader_append_only(name, before, view)
+    _changes_stay_applied(name, before, view)
     _log_matching(name, views)
     history = _answers(_state_machine_safety(history, name, view), name, answers)
     _leader_completeness(history, views)
@@ -46,6 +50,13 @@ def _leader_append_only(name: str, before: View, view: View) -> None:
     leads_on = before.is_leader and view.is_leader and before.term == view.term
     if leads_on and any(each[0] > view.base and each not in view.log for each in before.log):
         raise Violation(f"leader append-only: {name} has changed its own log")
+
+
+def _changes_stay_applied(name: str, before: View, view: View) -> None:
+    if view.applied < before.applied:  # it has restarted
+        for index, _, data in before.log:
+            if view.applied < index <= before.applied and data[0] == Kind.CHANGE:
+                raise Violation(f"changes stay applied: {name} is back at the members before entry {index}")
 
 
 def _log_matching(name: str, views: dict[str, View]) -> None:

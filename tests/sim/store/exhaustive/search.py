@@ -1,49 +1,23 @@
-"""Tries every order of events from a prepared state, breadth first, so that a violation has its shortest trace.
+"""Tries every order of events from a start, breadth first, so that a violation has its shortest trace.
 
-Each direction of a connection is a queue. Its first message is delivered or waits for ever, which covers
-partitions. All else is counted against the start's bounds: a message is lost, or comes again behind the others, or
-shares the turn of the next input; a member crashes at rest, or before a sync of any of its turns.
+Deliveries are free. All else is counted against the start's bounds: a message is lost, or comes again behind the
+others, or shares the turn of the next input; a member crashes at rest, or before a sync of any of its turns.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from functools import lru_cache
-from itertools import permutations
-from typing import NamedTuple
+from functools import lru_cache, reduce
 
-from store.raft.codec import decode
 from tests.sim.store.exhaustive import rules
 from tests.sim.store.exhaustive.machine import QUEUED, RECONNECT, Automaton, Input
 from tests.sim.store.exhaustive.starts import Start
+from tests.sim.store.exhaustive.world import OF_CONNECTIONS, Event, State, World
 from tests.sim.store.invariants import Violation
-from tests.sim.store.network import _describe
 
 _OF_MESSAGES = ("lose", "duplicate", "bunch")
 _MAX_CHECKS, _MAX_SETTLING = 200_000, 500
-
-
-class State(NamedTuple):
-    members: tuple[int, ...]
-    links: tuple[tuple[bytes, ...], ...]
-    left: tuple[str, ...]  # the events that may still happen, as `Start.bounds` spells them
-    history: int
-
-
-class Event(NamedTuple):
-    name: str
-    input: Input
-    spends: tuple[str, ...] = ()
-    fate: str = ""  # of the message
-
-    def __str__(self) -> str:
-        kind, peer, message, mode = self.input
-        text = f"{kind} {peer}".strip()
-        if kind == "deliver":
-            text = f"from {peer}, {_describe(decode(message)) if message else 'a new connection'}"
-        crash = f"; it crashes before sync {mode}" if mode > 0 else ""
-        return f"{self.name}: {text}{f' ({self.fate})' if self.fate else ''}{crash}"
 
 
 @dataclass
@@ -57,11 +31,10 @@ class Result:
 
 class Search:
     def __init__(self, start: Start) -> None:
-        self._start, self._names = start, start.voters + start.joiners
-        self._members = [Automaton(each, start.voters, self._names) for each in self._names]
-        self._links = {pair: at for at, pair in enumerate(permutations(self._names, 2))}
+        self._start, self._world = start, World(start.voters, start.joiners, Automaton)
+        self._names, self._members, self._links = self._world.names, self._world.members, self._world.links
         self._histories, self._history_numbers = [rules.History()], {rules.History(): 0}
-        self._checked = lru_cache(_MAX_CHECKS)(self._check)
+        self._world.check = lru_cache(_MAX_CHECKS)(self._check)
 
     def run(self, max_states: int) -> Result:
         """Search until the bounds are used up, or until there are `max_states`."""
@@ -92,7 +65,7 @@ class Search:
         return [*self._trace(parents, parent), str(event)]
 
     def _prepare(self) -> State:
-        state = State((0,) * len(self._names), ((),) * len(self._links), (), 0)
+        state = reduce(self._step, self._start.events, self._world.first._replace(history=0))
         for word in self._start.script.split():
             kind, among, peer = _parts(word)
             if kind == "settle":
@@ -132,36 +105,11 @@ class Search:
                         yield Event(name, event.input._replace(mode=sync + 1), (*event.spends, crashes[0]))
 
     def _step(self, state: State, event: Event) -> State:
-        """Return the state after an event. Raises Violation."""
-        (name, given, spends, fate), (members, links, left, history) = event, state
-        links, at = list(links), self._names.index(name)
-        if given.kind == "deliver":
-            queue = links[link := self._links[given.peer, name]]
-            again = (given.message,) if fate == "duplicate" else ()
-            links[link] = queue[queue.index(given.message) + 1 :] + again
-        if fate != "lose":
-            done, views = self._members[at].next(members[at], given), self._members[at].views
-            if done.error:
-                raise Violation(f"{name} fails: {done.error}")
-            before, members = members[at], (*members[:at], done.state, *members[at + 1 :])
-            self._send(links, name, done.sent)
-            read = done.reads if given.kind == "read" else 0
-            if read or done.answers or views[before] != views[done.state]:
-                seen = tuple(each.views[number] for each, number in zip(self._members, members, strict=True))
-                history = self._checked(history, name, views[before], seen, done.answers, read)
-        return State(members, tuple(links), _without(left, spends) if spends else left, history)
+        reached = self._world.step(state, event)
+        return reached._replace(left=_without(state.left, event.spends)) if event.spends else reached
 
-    def _send(self, links: list, name: str, sent: tuple) -> None:
-        for target, message in sent:
-            there, back = self._links[name, target], self._links[target, name]
-            if message == RECONNECT:
-                links[back] = ()
-            if RECONNECT not in links[back]:  # or else this member still writes to the old connection
-                links[there] += (message,)
-
-    def _check(self, number: int, name: str, before: tuple, views: tuple, answers: tuple, read: int) -> int:
-        history = self._histories[number].with_read(name, read) if read else self._histories[number]
-        history = rules.check(history, name, before, dict(zip(self._names, views, strict=True)), answers)
+    def _check(self, number: int, *step: object) -> int:
+        history = self._world.history_after(self._histories[number], *step)
         if history not in self._history_numbers:
             self._history_numbers[history] = len(self._histories)
             self._histories.append(history)
@@ -192,8 +140,10 @@ def _allowed(left: tuple[str, ...], names: str) -> dict[str, tuple]:
         found[name] = (
             [
                 Event(name, Input(kind, peer), (word,))
-                for word, (kind, _, peer) in words.items()
+                for word, (kind, _, whom) in words.items()
                 if kind not in _OF_MESSAGES
+                for peer in whom or [""]
+                if peer != name or kind not in OF_CONNECTIONS
             ],
             tuple(word for word, parts in words.items() if parts[0] in _OF_MESSAGES),
             [word for word, parts in words.items() if parts[0] == "crash"],

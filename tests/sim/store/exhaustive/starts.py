@@ -1,7 +1,8 @@
 """The states from which the search starts.
 
-An event is KIND, KIND:MEMBERS where it may happen only there, or KIND:MEMBERS:WHOM for a change of members. A
-script also has A>B, which delivers one message; `settle`, which delivers all (among some members); and `drop`.
+An event is KIND, KIND:MEMBERS where it may happen only there, or KIND:MEMBERS:PEERS for a change of members, a
+transfer or a connection. A script also has A>B, which delivers one message; `settle`, which delivers all (among
+some members); and `drop`.
 """
 
 from __future__ import annotations
@@ -15,11 +16,17 @@ class Start(NamedTuple):
     bounds: str  # each of these events happens at most once
     finds: str = ""  # the defects of `mutations` that the search must find from here
     joiners: str = ""  # members that can be added
+    events: tuple = ()  # those of a random run, which come before the script
 
 
 _LED = "timeout:A settle"
 _B_WINS = "timeout:B B>C C>B"
 _JOINED = f"{_LED} add:A:D settle"
+# B and C stand in one term, and B wins. A's vote for C is still on its way when B has removed D and E.
+_OUTVOTED = (
+    "cut:B:C timeout:B timeout:C C>A B>D B>E settle:BDE "
+    "remove:B:D settle:ABDE remove:B:E settle:ABE snapshot:B"
+)
 
 # Each of these is a few events away from where one condition matters.
 NARROW = {
@@ -72,6 +79,30 @@ NARROW = {
         "timeout:A timeout:B",
         "overlapping-member-changes",
     ),
+    "deposed-among-five": Start(
+        "ABCDE",
+        f"{_LED} timeout:C settle:CDE write:C settle:CDE drop",
+        "read:B heartbeat:AC",
+        "own-round-among-five",
+    ),
+    "deposed-among-three": Start(
+        "ABC",
+        f"{_LED} timeout:C settle:BC write:C C>B B>C drop",
+        "read:B read heartbeat lose",
+        "own-round-of-another-term",
+    ),
+    "change-and-crash": Start(
+        "AB", _LED, "remove:A:B write crash timeout", "change-before-its-commit-is-synced"
+    ),
+    "outvoted-candidate": Start("ABCDE", _OUTVOTED, "connect:B:C write:BC", "candidate-outlives-its-voters"),
+    "candidate-loads": Start(
+        "ABCDE",
+        f"{_LED} cut:A:C remove:A:D settle remove:A:E settle snapshot:A load:C connect:A:C A>C",
+        "timeout:C load:C",
+    ),
+    "proposal-in-two-terms": Start(
+        "ABC", f"{_LED} write:B B>A A>C drop timeout:C", "heartbeat:C lose", "proposed-again-in-a-later-term"
+    ),
 }
 # In these, any member may do anything.
 WIDE = {
@@ -83,6 +114,11 @@ WIDE = {
     "two-to-three": Start("AB", f"{_JOINED} publish:A:D", "write read timeout crash", joiners="D"),
     "three-to-four": Start("ABC", f"{_JOINED} publish:A:D", "write read timeout", joiners="D"),
     "four-to-three-to-two": Start("ABCD", f"{_LED} remove:A:D", "remove:AB:C write:B timeout"),
+    "transfer": Start("ABC", f"{_LED} write:B", "transfer::ABC timeout crash read"),
+    "transfer-and-removal": Start("ABC", _LED, "transfer:A:BC remove::ABC write"),
+    "snapshot-and-removal": Start(
+        "ABCD", f"{_LED} cut:A:C remove:A:D settle snapshot:A", "connect:A:C timeout remove::ABC crash"
+    ),
     "leader-leaves": Start("ABC", f"{_LED} remove:A:A", "write read timeout crash"),
 }
 STARTS = NARROW | WIDE
