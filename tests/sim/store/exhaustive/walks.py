@@ -59,7 +59,7 @@ class Walk:
         self._sleeper = ""
 
     def run(self) -> None:
-        """Raises Found."""
+        """Take the events of this run. Raises Found."""
         rng, focus = self._rng, self._place.focus
         if focus and rng.random() < 0.6:
             self._fall_asleep(focus.second, spared=focus.sender)
