@@ -11,10 +11,12 @@ from typing import Any
 import msgspec
 
 from store.api.concurrency import Concurrency, LeaderKey
+from store.api.errors import TextError
 from store.api.messages import EmptyRequest
 from store.api.service import StoreService
 from store.auth import messages as auth
 from store.auth.messages import Permission
+from store.mvcc.errors import Code, RequestError
 from store.mvcc.messages import Int64, Record, Request
 
 
@@ -114,7 +116,7 @@ class LeaderKeyMessage(Request):
 
 
 class ProclaimRequest(Request):
-    leader: LeaderKeyMessage = msgspec.field(default_factory=LeaderKeyMessage)
+    leader: LeaderKeyMessage | None = None
     value: bytes = b""
 
 
@@ -123,7 +125,7 @@ class LeaderRequest(Request):
 
 
 class ResignRequest(Request):
-    leader: LeaderKeyMessage = msgspec.field(default_factory=LeaderKeyMessage)
+    leader: LeaderKeyMessage | None = None
 
 
 Handler = Callable[[StoreService, Any], Awaitable[Any]]
@@ -198,11 +200,38 @@ async def _leader(service: StoreService, request: LeaderRequest) -> Record:
     return await Concurrency(service).leader(request.name)
 
 
-CONCURRENCY: dict[str, tuple[type[Request], Handler]] = {
+class _Unknown(TextError):
+    code = Code.UNKNOWN
+
+
+def _required(leader: LeaderKeyMessage | None) -> LeaderKey:
+    if leader is None:
+        raise _Unknown('"leader" field must be provided')
+    return leader.unwrap()
+
+
+def _with_etcds_code(handler: Handler) -> Handler:
+    """Give a handler's refusals the code UNKNOWN, as etcd's Lock and Election services do. A member that is
+    unavailable still says so, since clients try another one then.
+    """
+
+    async def handle(service: StoreService, request: Any) -> Any:
+        try:
+            return await handler(service, request)
+        except RequestError as error:
+            if error.code is Code.UNAVAILABLE:
+                raise
+            raise _Unknown(str(error)) from error
+
+    return handle
+
+
+_CONCURRENCY: dict[str, tuple[type[Request], Handler]] = {
     "Lock": (LockRequest, _lock),
     "Unlock": (UnlockRequest, lambda s, r: Concurrency(s).unlock(r.key)),
     "Campaign": (CampaignRequest, _campaign),
-    "Proclaim": (ProclaimRequest, lambda s, r: Concurrency(s).proclaim(r.leader.unwrap(), r.value)),
+    "Proclaim": (ProclaimRequest, lambda s, r: Concurrency(s).proclaim(_required(r.leader), r.value)),
     "Leader": (LeaderRequest, _leader),
-    "Resign": (ResignRequest, lambda s, r: Concurrency(s).resign(r.leader.unwrap())),
+    "Resign": (ResignRequest, lambda s, r: Concurrency(s).resign(_required(r.leader))),
 }
+CONCURRENCY = {name: (kind, _with_etcds_code(handler)) for name, (kind, handler) in _CONCURRENCY.items()}

@@ -59,6 +59,7 @@ class LeaderKey(msgspec.Struct):
     key: bytes = b""
     rev: int = 0
     lease: int = 0
+    revision: int = 0  # for the response's header: as in etcd, the store's revision when the campaign began
 
 
 class Concurrency:
@@ -131,8 +132,8 @@ class Concurrency:
         cleaner = self._service.on_behalf_of(self._service.caller)  # it can act after the token is revoked
         entry = asyncio.ensure_future(self._enter(key, own_lease, value or b""))
         try:
-            record = await asyncio.shield(entry)
-            contender = LeaderKey(name, key, record.create_revision, own_lease)
+            record, revision = await asyncio.shield(entry)
+            contender = LeaderKey(name, key, record.create_revision, own_lease, revision)
             if value is not None and value != record.value:
                 await self.proclaim(contender, value)
             await self._wait_for_older(prefix, contender.rev)
@@ -147,9 +148,9 @@ class Concurrency:
     async def _lease_or_new(self, lease: int) -> int:
         return lease or (await self._service.lease_grant(0, DEFAULT_TTL_S)).id
 
-    async def _enter(self, key: bytes, lease: int, value: bytes) -> Record:
-        """Put a contender's key for a lock or an election, unless this session has it already, and return it.
-        Its create revision is its place in the queue.
+    async def _enter(self, key: bytes, lease: int, value: bytes) -> tuple[Record, int]:
+        """Put a contender's key for a lock or an election, unless this session has it already. Return the key,
+        whose create revision is its place in the queue, and the store's revision.
         """
         answer = await self._service.txn(
             TxnRequest(
@@ -159,8 +160,8 @@ class Concurrency:
             )
         )
         if answer.succeeded:
-            return Record(key, value, answer.revision, answer.revision, 1, lease)
-        return _record_read(answer)
+            return Record(key, value, answer.revision, answer.revision, 1, lease), answer.revision
+        return _record_read(answer), answer.revision
 
     async def _wait_for_older(self, prefix: bytes, revision: int) -> None:
         while (older := await self._newest_before(prefix, revision)).kvs:
@@ -192,12 +193,12 @@ class Concurrency:
         return (await self._service.txn(TxnRequest([held], [op]))).succeeded
 
 
-async def _withdraw(service: StoreService, prefix: bytes, entry: asyncio.Future[Record]) -> None:
+async def _withdraw(service: StoreService, prefix: bytes, entry: asyncio.Future[tuple[Record, int]]) -> None:
     """Delete the key that `entry` returns, if it is still waiting behind an older one when the deletion is
     applied. If that fails, the lease's expiry removes the key.
     """
     with suppress(RequestError):
-        record = await entry
+        record, _ = await entry
         is_same = Compare("EQUAL", "CREATE", record.key, create_revision=record.create_revision)
         is_oldest = Compare(
             "GREATER", "CREATE", prefix, create_revision=record.create_revision - 1, range_end=_end(prefix)

@@ -60,7 +60,7 @@ from store.auth.errors import OldRevision, UserEmpty
 from store.auth.messages import As
 from store.lease.table import MAX_LEASES, MAX_TTL_S
 from store.mvcc import slices
-from store.mvcc.errors import LeaseTtlTooLarge, NoSpace, RequestError
+from store.mvcc.errors import Compacted, LeaseTtlTooLarge, NoSpace, RequestError
 from store.mvcc.messages import (
     CompactionRequest,
     CompactionResponse,
@@ -284,7 +284,15 @@ class StoreService:
         return response
 
     async def compact(self, request: CompactionRequest, name: c.Name | None = None) -> CompactionResponse:
-        response: CompactionResponse = await self.propose(request, name, self.auth.require_admin)
+        response: CompactionResponse
+        try:
+            response = await self.propose(request, name, self.auth.require_admin)
+        except Compacted:
+            if request.revision < 0 or self.machine.store.compact_revision:
+                raise
+            response = CompactionResponse(
+                self.machine.store.revision
+            )  # etcd accepts 0 before any other revision
         if request.physical:
             await self.release()
         return response
@@ -382,6 +390,9 @@ class StoreService:
             if request.member_id >= 2**64:
                 raise BadRequest("etcdserver: the member ID is out of range")
             active = request.action == "ACTIVATE"
+            if active and request.alarm == "NONE":  # as in etcd, that raises no alarm
+                await self.admit_maintenance()
+                return AlarmResponse([])
             command = c.SetAlarm(request.member_id, request.alarm, active)
             result: AlarmResult = await self.propose(command, None, self.auth.require_admin)
             kinds = result.alarms

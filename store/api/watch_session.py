@@ -160,8 +160,9 @@ class WatchSession(ABC):
             "NOPUT" in request.filters,
             "NODELETE" in request.filters,
         )
-        if reason := self._service.watch_refusal(spec.key, spec.range_end):
-            self._hub.refuse(self._watch, reason, request.watch_id or -1)
+        reason = self._service.watch_refusal(spec.key, spec.range_end)
+        if reason and request.start_revision >= 0:  # the hub refuses a negative one, which etcd names first
+            self._hub.refuse(self._watch, reason)
             return
         self._hub.create(
             self._watch,

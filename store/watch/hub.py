@@ -106,11 +106,11 @@ class WatchHub:
         Send a refusal and return None if the id is taken, the range is empty, the revision is negative, or
         the stream has too many watchers.
         """
+        if start_revision < 0:
+            self.refuse(stream, Compacted.message)
+            return None
         if spec.range_end not in (b"", TO_THE_END) and spec.range_end <= spec.key:
             self.refuse(stream, "mvcc: watcher range is empty")
-            return None
-        if start_revision < 0:
-            self.refuse(stream, "etcdserver: mvcc: required revision has been compacted")
             return None
         if id == 0:
             while stream.next_id in stream.watchers:
@@ -118,7 +118,7 @@ class WatchHub:
             id = stream.next_id
             stream.next_id += 1
         elif id in stream.watchers:
-            self.refuse(stream, "mvcc: watcher with given ID already exists")
+            self.refuse(stream, "mvcc: duplicate watch ID provided on the WatchStream")
             return None
         if len(stream.watchers) >= MAX_WATCHERS_PER_STREAM:
             self.refuse(stream, "etcdserver: too many watchers on one stream")
@@ -275,15 +275,10 @@ class WatchHub:
 
     def _cancel_compacted(self, watcher: Watcher) -> None:
         self._remove(watcher.stream, watcher.id)
-        watcher.stream.put(
-            WatchResponse(
-                watcher.id,
-                self._store.revision,
-                canceled=True,
-                compact_revision=self._store.compact_revision,
-                cancel_reason=Compacted.message,
-            )
-        )
+        compacted = (
+            self._store.compact_revision
+        )  # as in etcd, the response has no other revision and no reason
+        watcher.stream.put(WatchResponse(watcher.id, 0, canceled=True, compact_revision=compacted))
 
     def reset(self, store: History) -> None:
         """Switch to the store of an installed snapshot. Every watcher catches up from its history."""
@@ -301,8 +296,8 @@ class WatchHub:
     # -- progress --
 
     def request_progress(self, stream: WatchStream) -> None:
-        """Send a progress notification on a watch stream, as soon as all its watchers are synced, and none
-        starts in the future: its client would resume it from that earlier revision.
+        """Send a progress notification on a watch stream, as soon as all its watchers are synced. As in etcd, none
+        is sent if it has no watcher, or one that starts in the future: its client would resume that one too early.
         """
         stream.progress_wanted = True
         self._send_progress_if_synced(stream)
@@ -310,8 +305,9 @@ class WatchHub:
     def _send_progress_if_synced(self, stream: WatchStream) -> None:
         if not stream.progress_wanted or stream.unsynced:
             return
-        if all(each.next_revision <= self._store.revision + 1 for each in stream.watchers.values()):
-            stream.progress_wanted = False
+        stream.progress_wanted = False
+        have_begun = all(each.next_revision <= self._store.revision + 1 for each in stream.watchers.values())
+        if stream.watchers and have_begun:
             stream.put(WatchResponse(BROADCAST_ID, self._store.revision))
 
     def _pass_compaction(self) -> None:

@@ -244,3 +244,17 @@ async def test_an_expiry_from_before_the_switch_to_conditions_misses_a_lease_gra
     await fixture.service.lease_grant(7, 60)
     await fixture.service.propose(c.LeaseExpire(7, renewals=0))
     assert fixture.machine.leases.exists(7)
+
+
+async def test_revision_0_can_be_compacted_only_before_any_other(fixture) -> None:
+    assert (await fixture.service.compact(CompactionRequest(0))).revision == 1
+    with pytest.raises(RequestError, match="has been compacted"):
+        await fixture.service.compact(CompactionRequest(-1))
+    await fixture.service.compact(CompactionRequest(1))
+    with pytest.raises(RequestError, match="has been compacted"):
+        await fixture.service.compact(CompactionRequest(0))
+
+
+async def test_activating_the_alarm_none_raises_none(fixture) -> None:
+    assert (await fixture.service.alarm(m.AlarmRequest("ACTIVATE", 1))).alarms == []
+    assert not fixture.machine.alarms

@@ -215,11 +215,14 @@ def test_progress_on_request_waits_for_the_unsynced(bench: Bench, monkeypatch: p
     assert responses[-1].watch_id == BROADCAST_ID
 
 
-def test_progress_on_request_waits_for_the_start_of_a_watch_of_the_future(bench: Bench) -> None:
+def test_progress_is_not_sent_without_a_watch_or_before_the_start_of_one(bench: Bench) -> None:
+    bench.hub.request_progress(bench.stream)
     bench.hub.create(bench.stream, Spec(b"k"), 3, False)
     bench.hub.request_progress(bench.stream)
     assert told(bench.drain()) == ["created"]
     bench.put(b"other")
+    assert told(bench.drain()) == []
+    bench.hub.request_progress(bench.stream)
     assert told(bench.drain()) == ["progress 2"]
 
 
@@ -251,7 +254,7 @@ def test_ids_are_the_clients_or_free_ones(bench: Bench) -> None:
     assert [watcher and watcher.id for watcher in ids] == [0, 1, 2, None]
     refusal = bench.drain()[-1]
     assert refusal.canceled
-    assert refusal.cancel_reason == "mvcc: watcher with given ID already exists"
+    assert refusal.cancel_reason == "mvcc: duplicate watch ID provided on the WatchStream"
 
 
 def test_a_replaced_store_is_caught_up_with(bench: Bench) -> None:

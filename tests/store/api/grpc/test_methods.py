@@ -305,3 +305,14 @@ async def test_a_learner_refuses_what_etcds_does_until_it_is_promoted(tmp_path, 
         await client.member_promote(added.id)
         await learner.engine.read_index()
         await peer.call("Put", key=b"k")
+
+
+@pytest.mark.parametrize(
+    ("path", "message", "why"),
+    [
+        ("/v3lockpb.Lock/Lock", field(1, b"l") + b"\x10\x07", "etcdserver: requested lease not found"),
+        ("/v3electionpb.Election/Resign", b"", '"leader" field must be provided'),
+    ],
+)
+async def test_locks_and_elections_refuse_with_the_code_unknown(peer, path, message, why) -> None:
+    assert await refusal(peer.raw(path, message)) == (2, why)
