@@ -2,6 +2,7 @@
 
 import random
 import re
+from functools import reduce
 from pathlib import Path
 
 import pytest
@@ -9,7 +10,7 @@ import pytest
 from tests.sim.store import mutations
 from tests.sim.store.exhaustive import rules
 from tests.sim.store.exhaustive.explorer import Explorer
-from tests.sim.store.exhaustive.machine import Runner, View
+from tests.sim.store.exhaustive.machine import View
 from tests.sim.store.exhaustive.novelty import Atlas, Place
 from tests.sim.store.exhaustive.search import Search
 from tests.sim.store.exhaustive.starts import STARTS
@@ -69,17 +70,13 @@ def test_a_member_that_has_gone_back_to_checkpoints_is_what_a_replay_makes_it():
         atlas.begin_run(place)
         Walk(place, rng, atlas.note).run()
         place = atlas.choose()
-        at = run % len(world.names)
-        inputs, moment = [], place.state.members[at]
-        world.members[at]._go_to(moment)
-        world.members[at]._moment = moment
-        while moment.before:
-            inputs.insert(0, moment.given)
-            moment = moment.before
-        replayed = Runner(world.names[at], world.voters, world.names).member
-        for each in inputs:
-            replayed.take(each)
-        assert world.members[at].member.state() == replayed.state()
+        if run % 10 == 9:
+            fresh = World("ABC", "D")
+            replayed = reduce(fresh.step, place.events, fresh.first)
+            assert replayed.links == place.state.links
+            for runner, moment, other in zip(world.members, place.state.members, fresh.members, strict=True):
+                runner.go_to(moment)
+                assert runner.member.state() == other.member.state()
 
 
 def test_each_departure_names_defects_that_the_search_finds():

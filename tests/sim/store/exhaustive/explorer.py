@@ -68,9 +68,7 @@ class Explorer:
     def _search(self, place: Place) -> None:
         world, findings = place.world, self.findings
         bounds = self._rng.choice(_BOUNDS).format(world.voters)
-        result = Search(Start(world.voters, "", bounds, "", world.joiners, place.events)).run(
-            STATES_PER_SEARCH
-        )
+        result = Search(Start(world.voters, "", bounds), place).run(STATES_PER_SEARCH)
         findings.starts += 1
         findings.states += result.states
         if result.violation:

@@ -98,7 +98,7 @@ class Runner:
     def next(self, state: _Moment, given: Input) -> Transition:
         member = self.member
         if state is not self._moment:
-            self._go_to(state)
+            self.go_to(state)
         self._moment = None
         try:
             member.take(given)
@@ -107,7 +107,7 @@ class Runner:
         self._moment = _Moment(member.view(), state, given)
         return Transition(self._moment, tuple(member.sent), tuple(member.answers), member.syncs, member.reads)
 
-    def _go_to(self, state: _Moment) -> None:
+    def go_to(self, state: _Moment) -> None:
         """Restore the last checkpoint on the way to a state, and replay the inputs from there."""
         inputs, moment = [], state
         while moment is not self.first and moment not in self._checkpoints:
@@ -121,15 +121,17 @@ class Runner:
             self._checkpoints[state] = Checkpoint(self.member)
         while len(self._checkpoints) > _MAX_CHECKPOINTS:
             del self._checkpoints[next(iter(self._checkpoints))]
+        self._moment = state
 
 
 class Automaton:
-    first = 0
+    """Numbers the states of a runner that follow from one of its moments, which is state 0."""
 
-    def __init__(self, name: str, voters: str, names: str) -> None:
-        self._runner = Runner(name, voters, names)
-        self._moments = [self._runner.first]
-        self._numbers = {self._runner.member.state(): 0}
+    def __init__(self, runner: Runner, first: _Moment) -> None:
+        self._runner = runner
+        self._moments = [first]
+        runner.go_to(first)
+        self._numbers = {runner.member.state(): 0}
         self.next = cache(self._compute)
 
     def view(self, state: int) -> View:

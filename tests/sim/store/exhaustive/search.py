@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from functools import lru_cache, reduce
+from functools import lru_cache
 
-from tests.sim.store.exhaustive import rules
-from tests.sim.store.exhaustive.machine import QUEUED, RECONNECT, Automaton, Input
+from tests.sim.store.exhaustive.machine import QUEUED, RECONNECT, Input
+from tests.sim.store.exhaustive.novelty import Place
 from tests.sim.store.exhaustive.starts import Start
 from tests.sim.store.exhaustive.world import OF_CONNECTIONS, Event, State, World
 from tests.sim.store.invariants import Violation
@@ -30,10 +30,13 @@ class Result:
 
 
 class Search:
-    def __init__(self, start: Start) -> None:
-        self._start, self._world = start, World(start.voters, start.joiners, Automaton)
+    def __init__(self, start: Start, place: Place | None = None) -> None:
+        """Prepare a search. The start's script begins at an empty cluster, or at the place of a random run."""
+        world = place.world if place else World(start.voters, start.joiners)
+        self._start, self._world = start, world.numbered(place.state if place else world.first)
+        history = self._world.first.history
         self._names, self._members, self._links = self._world.names, self._world.members, self._world.links
-        self._histories, self._history_numbers = [rules.History()], {rules.History(): 0}
+        self._histories, self._history_numbers = [history], {history: 0}
         self._world.check = lru_cache(_MAX_CHECKS)(self._check)
 
     def run(self, max_states: int) -> Result:
@@ -65,7 +68,7 @@ class Search:
         return [*self._trace(parents, parent), str(event)]
 
     def _prepare(self) -> State:
-        state = reduce(self._step, self._start.events, self._world.first._replace(history=0))
+        state = self._world.first._replace(history=0)
         for word in self._start.script.split():
             kind, among, peer = _parts(word)
             if kind == "settle":

@@ -16,7 +16,6 @@ class Start(NamedTuple):
     bounds: str  # each of these events happens at most once
     finds: str = ""  # the defects of `mutations` that the search must find from here
     joiners: str = ""  # members that can be added
-    events: tuple = ()  # those of a random run, which come before the script
 
 
 _LED = "timeout:A settle"

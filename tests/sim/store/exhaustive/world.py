@@ -7,6 +7,7 @@ partitions. A connection can also be cut, which both ends notice, and stays so u
 from __future__ import annotations
 
 from collections.abc import Callable
+from copy import copy
 from itertools import permutations
 from typing import NamedTuple
 
@@ -42,14 +43,23 @@ class Event(NamedTuple):
 
 
 class World:
-    def __init__(self, voters: str, joiners: str, automaton: type[Automaton | Runner] = Runner) -> None:
+    def __init__(self, voters: str, joiners: str) -> None:
         self.voters, self.joiners, self.names = voters, joiners, voters + joiners
-        self.members = [automaton(each, voters, self.names) for each in self.names]
+        self.members: list[Runner] | list[Automaton] = [
+            Runner(each, voters, self.names) for each in self.names
+        ]
         self.links = {pair: at for at, pair in enumerate(permutations(self.names, 2))}
         self.first = State(
             tuple(each.first for each in self.members), ((),) * len(self.links), rules.History()
         )
         self.check: Callable = self.history_after
+
+    def numbered(self, state: State) -> World:
+        """Return a world that begins at a state, and whose members recognise the states that they meet again."""
+        world = copy(self)
+        world.members = list(map(Automaton, self.members, state.members))
+        world.first = state._replace(members=(0,) * len(self.names))
+        return world
 
     def views(self, members: tuple) -> tuple[View, ...]:
         return tuple([each.view(state) for each, state in zip(self.members, members, strict=True)])
