@@ -91,8 +91,9 @@ async def test_many_watches_on_one_stream(channel: grpc.aio.Channel) -> None:
     await watch.write(pb.WatchRequest(progress_request=pb.WatchProgressRequest()))
     assert (await watch.read()).watch_id == -1
     await watch.done_writing()
-    assert await watch.read() is grpc.aio.EOF
-    assert await watch.code() is grpc.StatusCode.OK
+    await kv.Put(pb.PutRequest(key=b"w/0", value=b"after the half-close"))
+    assert (await watch.read()).events[0].kv.value == b"after the half-close"
+    watch.cancel()
 
 
 async def test_a_watch_that_is_given_up_is_gone(channel: grpc.aio.Channel, cluster: BalsaCluster) -> None:
