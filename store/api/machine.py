@@ -261,6 +261,8 @@ class StoreMachine:
         if not isinstance(command, auth.As):
             if isinstance(command, _NEEDS_USER):
                 raise UserEmpty  # proposed by a member that did not know of authentication yet
+            if isinstance(command, c.LeaseRenew) and self.version >= c.CONDITIONS_VERSION:
+                raise UserEmpty
             return command
         inner = c.decode(command.command)
         if self.auth.enabled:

@@ -322,7 +322,15 @@ class StoreService:
     async def lease_keep_alive(self, id: int) -> LeaseResult:
         """Renew a lease through the log, so that every member knows of it and a new leader cannot have missed
         it."""
-        result: LeaseResult = await self.propose(c.LeaseRenew(id), None, partial(self._authorize_renewal, id))
+        command = c.LeaseRenew(id)
+        result: LeaseResult | None = None
+        if not self.machine.auth.enabled and self.machine.version >= c.CONDITIONS_VERSION:
+            try:  # noqa: SIM105  # `suppress` is too slow for this path
+                result = await self.propose(command, attempts=1)
+            except UserEmpty:
+                pass  # authentication has begun meanwhile, so the caller has to be checked after all
+        if result is None:
+            result = await self.propose(command, None, partial(self._authorize_renewal, id))
         self.counters.leases_renewed += 1
         return result
 

@@ -203,3 +203,11 @@ async def test_a_login_that_a_change_overtakes_checks_its_password_again(
         member.anonymous.auth.authenticate("root", "old"), return_exceptions=True
     )
     assert isinstance(outcome, str if succeeds else e.AuthFailed)
+
+
+async def test_a_renewal_without_a_check_is_checked_once_authentication_turns_out_to_be_on(member):
+    member.apply(c.EnableConditions(), auth.UserAdd("ann", b""), PutRequest(b"k", lease=1))
+    member.missed = [auth.Enable()]
+    with pytest.raises(e.PermissionDenied):
+        await member.anonymous.on_behalf_of("ann").lease_keep_alive(1)
+    assert member.machine.leases.find(1).renewals == 0
