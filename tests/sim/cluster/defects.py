@@ -11,12 +11,15 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from control_plane.apiserver.admission.plugins.resource_quota import ResourceQuota
-from control_plane.apiserver.handlers import watch
+from control_plane.apiserver.crd import controller as crd_controller
+from control_plane.apiserver.crd import follower
+from control_plane.apiserver.handlers import create, watch
 from control_plane.apiserver.storage.objects import Objects
 from control_plane.apiserver.subresources import eviction
 from control_plane.apiserver.watch_cache.feed import Feed
 from control_plane.apiserver.watch_cache.freshness import Freshness
 from control_plane.apiserver.watch_cache.replay import Replay
+from control_plane.client.events import EventRecorder
 from control_plane.client.fence import FencedTransport
 from control_plane.client.informer import Informer
 from control_plane.client.leader_election import LeaderElector
@@ -55,6 +58,18 @@ OF_CLUSTER = {
         'Compare.mod_revision(key, "=", expected)',
         'Compare.mod_revision(key, ">" if expected else "=", 0)',
     ),
+    "clean-up-outlives-its-definition": Defect(
+        crd_controller.Controller._delete_all,
+        " and _is_due(self._current(parent.name), resource.definition_uid)",
+        "",
+        Defect(crd_controller._while_due, "not _is_due(current, uid)", "False"),
+    ),
+    "terminating-ends-watches": Defect(
+        follower.serves,
+        'status.get("acceptedNames")]',
+        'status.get("acceptedNames"), is_terminating(definition)]',
+    ),
+    "create-ignores-its-namespace": Defect(create.create_object, "if request.namespace_parent", "if False"),
     "replay-ends-early": Defect(Replay._collect, "mod_revision > until", "mod_revision >= until"),
     # Caches.
     "relist-keeps-deleted": Defect(Informer._replace, "for key in gone", "for key in ()"),
@@ -73,6 +88,7 @@ OF_CLUSTER = {
         LeaderElector._saw, "min(now_s - self._looked_at_s, longest_s)", "longest_s"
     ),
     "late-binding-is-applied": Defect(Objects._guarded_txn, "fencing.TOKEN.get()", "False"),
+    "event-has-no-token": Defect(EventRecorder._put, "fence.LEADING.get()", "None"),
     "release-hits-the-successor": Defect(
         LeaderElector._try_release, "record.holder != self.identity", "False"
     ),

@@ -47,10 +47,12 @@ class ObjectRules:
     def _check_creation(self, made: Object) -> None:
         history, namespace = self._facts.history, meta.namespace_of(made)
         # An API server of a new cluster fills its own namespaces while it creates them.
-        if namespace not in ("", "kube-system", "default") and history.get(gvr.NAMESPACES, namespace) is None:
-            self._violate("no object outlives its namespace", f"{title(made)} was created after {namespace}")
-        if made["kind"] == "Widget" and history.get(DEFINITIONS, DEFINITION) is None:
-            self._violate("no object outlives its definition", f"{title(made)} was created after it")
+        if namespace not in ("", "kube-system", "default") and _is_closed(
+            history.get(gvr.NAMESPACES, namespace)
+        ):
+            self._violate("a deleted namespace takes no new objects", f"{namespace} took {title(made)}")
+        if made["kind"] == "Widget" and _is_closed(history.get(DEFINITIONS, DEFINITION)):
+            self._violate("a deleted definition takes no new objects", f"it took {title(made)}")
 
     def _check_update(self, kind: str, old: Object, new: Object) -> None:
         before, after = old["metadata"], new["metadata"]
@@ -124,3 +126,7 @@ class ObjectRules:
                 self._facts.hidden.add(meta.uid_of(each))
             else:
                 self._violate("no object outlives its definition", f"{title(each)} is left")
+
+
+def _is_closed(parent: Object | None) -> bool:
+    return parent is None or meta.is_deleting(parent)

@@ -28,7 +28,7 @@ _ACTION_WEIGHTS = {
     "force-any": 2.5, "label-node": 1, "taint": 1, "drain": 0.7, "evict": 0.7,
 }  # fmt: skip
 _TENANT_SHARE = 0.4  # of the seeds; they have fewer other steps
-_TENANT_STEPS = ("fill", "fill", "redefine", "redefine", "reinstall", "reinstall", "renew-namespace")
+_TENANT_STEPS = ("fill", "redefine", "reinstall", "renew-namespace")
 _MEMBER_FAULTS = (
     "kill",
     "stop",
@@ -101,8 +101,9 @@ def of_cluster(seed: int) -> list[Step]:
     if rng.random() < 0.1:
         drawn.append((moment(-0.1, 0), "pause-at-write", "leader-of-controller-manager", _BEYOND_A_LEASE_S))
     if rng.random() < 0.2:
-        drawn.append((moment(-0.3, 0.3), "delete-lease"))
-    if rng.random() < 0.08:
+        at_s, kind = moment(-1, 0), rng.choice(("pause", "cut", "kill"))
+        drawn += [(at_s, kind, rng.choice(CANDIDATES), 6.0), (at_s + 0.1, "delete-leases")]
+    if rng.random() < 0.12:
         drawn.append((moment(-1, 0), NAMESAKE, rng.choice(_WRITERS[:5]), rng.choice((3.0, 8.0))))
     return _numbered(drawn)
 

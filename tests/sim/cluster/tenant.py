@@ -30,7 +30,7 @@ class Tenant:
     async def fill(self, number: int, rng: random.Random) -> None:
         """Create, change and delete objects for a while, without waiting for the answers."""
         requests = []
-        for _ in range(rng.randint(3, 8)):
+        for _ in range(rng.randint(2, 6)):
             requests.append(asyncio.ensure_future(_attempt(self._write(number, rng))))
             await asyncio.sleep(rng.choice(_GAPS_S))
         await asyncio.gather(*requests)
@@ -45,12 +45,10 @@ class Tenant:
             await _attempt(self._client.patch(DEFINITIONS, DEFINITION, patch))
 
     async def reinstall(self, number: int, rng: random.Random) -> None:
-        await _attempt(self._replace(DEFINITIONS, definition(), rng))
-        await self.fill(number, rng)
+        await self._replace_in_use(DEFINITIONS, definition(), number, rng)
 
     async def renew_namespace(self, number: int, rng: random.Random) -> None:
-        await _attempt(self._replace(gvr.NAMESPACES, named(TENANT), rng))
-        await self.fill(number, rng)
+        await self._replace_in_use(gvr.NAMESPACES, named(TENANT), number, rng)
 
     async def slow_webhook(self, number: int, rng: random.Random) -> None:
         name = f"slow-{number}"
@@ -97,6 +95,13 @@ class Tenant:
             part = named(f"part-{meta.uid_of(made)[:8]}", meta.namespace_of(made))
             part["metadata"]["ownerReferences"] = [meta.controller_reference(made)]
             await self._client.create(gvr.CONFIGMAPS, part)
+
+    async def _replace_in_use(self, kind: GVR, wanted: Object, number: int, rng: random.Random) -> None:
+        """Replace the namespace or the definition while writes are under way, and then use the new one."""
+        writing = asyncio.ensure_future(self.fill(number, rng))
+        await asyncio.sleep(rng.choice(_GAPS_S))
+        await _attempt(self._replace(kind, wanted, rng))
+        await asyncio.gather(writing, self.fill(number, rng))
 
     async def _replace(self, kind: GVR, wanted: Object, rng: random.Random) -> None:
         """Delete the namespace or the definition, by force if that takes too long, and create it again."""

@@ -331,11 +331,11 @@ class User:
             elif kind in WORKLOADS and meta.name_of(obj) in self._manifests:
                 await self.client.create(kind, self._manifests[meta.name_of(obj)])
 
-    async def _delete_lease(self, _number: int, rng: random.Random) -> None:
-        """Delete the Lease of a leader, as users do to force a new election."""
-        program = rng.choice(("scheduler", "controller-manager"))
-        self._facts.contested.add(program)
-        await self.client.delete(gvr.LEASES, f"kube-{program}", "kube-system")
+    async def _delete_leases(self, _number: int, _rng: random.Random) -> None:
+        """Delete the Leases of the leaders, as users do to force new elections."""
+        programs = ("scheduler", "controller-manager")
+        self._facts.contested.update(programs)
+        await _try_all(self.client.delete(gvr.LEASES, f"kube-{each}", "kube-system") for each in programs)
 
     async def _churn(self, _number: int, rng: random.Random) -> None:
         """Replace and remove objects behind the back of a process that is away."""
