@@ -455,7 +455,8 @@ class GarbageCollector(Controller):
     async def _tolerant(self, call: Coroutine[None, None, Object]) -> None:
         """Await a write, ignoring that the object is gone or replaced.
 
-        Any other conflict is raised, so that the object is checked again.
+        Any other conflict is raised, so that the object is checked again. So is a missing namespace, whose objects
+        stay if it was removed by force.
         """
         try:
             await call
@@ -463,4 +464,6 @@ class GarbageCollector(Controller):
             if is_conflict(error) and not _OTHER_UID.search(str(error)):
                 raise
             if not (is_not_found(error) or is_conflict(error)):
+                raise
+            if is_not_found(error) and (error.details or {}).get("kind") == "namespaces":
                 raise

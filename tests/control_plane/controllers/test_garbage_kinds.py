@@ -132,3 +132,13 @@ async def test_an_owner_is_not_taken_for_gone_when_its_version_is_no_longer_serv
         loop.fail_next(lambda _, target: "example.com/v2" in target, errors.path_not_found, times=10)
         await loop.step("p")
         assert loop.names(PODS) == ["p"]
+
+
+async def test_a_finalizer_is_removed_later_if_the_namespace_is_missing() -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        loop.add(JOBS, job(**FOREGROUND))
+        loop.fail_next(
+            lambda method, _: method == "PATCH", lambda: errors.not_found("", "namespaces", "default")
+        )
+        assert await loop.step("uid-web") == "NotFound", "only an error makes the worker try again"
