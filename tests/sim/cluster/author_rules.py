@@ -1,7 +1,7 @@
-"""Who may have made a change, judged at the revision at which the store applied it.
+"""Who may have made a change, checked at the revision at which the store applied it.
 
 An API server knows the request behind each of its transactions, and a header leads from there to the sender. A
-transaction whose answer no API server has read is not judged.
+transaction whose answer no API server has read is not checked.
 """
 
 from __future__ import annotations

@@ -19,7 +19,7 @@ from tests.sim.cluster.workloads import DEFINITION, DEFINITIONS, HOLD, TENANT, W
 _KINDS = (WIDGETS, WIDGETS, WIDGETS, gvr.CONFIGMAPS, gvr.SECRETS)
 _NAMES = 4  # of each kind, so that names are used again
 _GAPS_S = (0, 0.02, 0.1, 0.5)
-_PATIENCES_S = (0.02, 0.3, 2, 4)  # after which a deletion that has not finished is forced
+_DELETION_TIMEOUTS_S = (0.02, 0.3, 2, 4)  # after which a deletion that has not finished is forced
 _POLL_S = 0.02
 
 
@@ -107,7 +107,7 @@ class Tenant:
         """Delete the namespace or the definition, by force if that takes too long, and create it again."""
         if old := self._history.get(kind, meta.name_of(wanted)):
             await self._user.delete(kind, old)
-            for _ in range(round(rng.choice(_PATIENCES_S) / _POLL_S)):
+            for _ in range(round(rng.choice(_DELETION_TIMEOUTS_S) / _POLL_S)):
                 if self._facts.exists(old):
                     await asyncio.sleep(_POLL_S)
             if self._facts.exists(old):
