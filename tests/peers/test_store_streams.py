@@ -41,6 +41,13 @@ KNOWN: dict[str, str] = {  # patterns of `call: etcd ≠ Balsa`, with their reas
     r"^revision: .* \| (Lock|Campaign) \d+ by \w+: None$": (
         "With authentication, etcd withdraws a cancelled call's key in nobody's name, which fails."
     ),
+    r"^revision: .* \| .*, which ends a wait for lack of access$": "Likewise when a waiting call loses its access.",
+    r"^Campaign \d+: at .* ≠ status 2 mutex: session is expired": (
+        "etcd lets a campaign win although its key is gone, so that an election has two leaders."
+    ),
+    r"watch -1: nothing ≠ at \d+ watch_id: -1 \| .*progress_request": (
+        "etcd drops the request while a watch catches up or starts at the next revision. Balsa answers it."
+    ),
     r"^Observe \d+: status 0 ≠ status (7|16) ": "etcd ends an observer that it refuses as if all were well.",
     r"^Observe \d+: at .* ≠ status (7|16) ": "etcd notices a revocation only when the leader changes.",
     r"^(Observe \d+: status 0|(Lock|Campaign) \d+: status 2 rpc error: .*) ≠ (nothing|at )": (
@@ -56,6 +63,7 @@ KNOWN: dict[str, str] = {  # patterns of `call: etcd ≠ Balsa`, with their reas
         "etcd keeps the ID of a compacted watch until its client cancels it. Balsa frees the ID at once."
     ),
 }
+_NO_ACCESS = "invalid auth token|permission denied|user name is empty"
 _CONVERGENCE_S = 1.5
 _POLL_S = 0.005
 
@@ -244,8 +252,13 @@ class Side:
     def is_running(self, name: str) -> bool:
         return self._streams[name] not in self.peer.ended
 
+    def contenders(self) -> set[str]:
+        return {
+            name for name in self._streams if name.startswith(("Lock", "Campaign")) and self.is_running(name)
+        }
+
     async def revision(self) -> int:
-        """Ask for the revision by a call that needs no user, and that waits for earlier writes."""
+        """Ask for the revision by a call that needs no user."""
         stream = self.peer.open("Watch", framed(pb.WatchRequest(create_request={"start_revision": -1})))
         answer = pb.WatchResponse.FromString(await self.peer.read(stream))
         self.peer.cancel(stream)
@@ -335,10 +348,13 @@ async def _play(seed: int, directory: Path, tls) -> str:  # noqa: F811
         script, ignored, history = Script(seed), set(), []
         for step in script.steps():
             history.append(f"    {step}")
+            waiting = sides[1].contenders()
             for side in sides:
                 await side.take(step)
             found = await _differences(sides, step, ignored)
-            lines = [f"{each} | {step}" for each in found.values()]
+            ends = [sides[1].received()[name][-1:] for name in waiting - sides[1].contenders()]
+            note = ", which ends a wait for lack of access" if re.search(_NO_ACCESS, str(ends)) else ""
+            lines = [f"{each} | {step}{note}" for each in found.values()]
             if unknown := [each for each in lines if not any(re.search(known, each) for known in KNOWN)]:
                 return "\n".join([*unknown, *history])
             if "revision" in found:
