@@ -24,7 +24,9 @@ it.
 """
 SESSIONS_VERSION = 3
 """This version has the same messages, but the log and the snapshots may hold clients' sessions."""
-LATEST_VERSION = SESSIONS_VERSION
+CONDITIONS_VERSION = 4
+"""This version has the same messages, but the commands that a member decides on by itself have conditions."""
+LATEST_VERSION = CONDITIONS_VERSION
 MAX_FRAME_BYTES = 32 * 1024 * 1024
 """Holds the largest entry: a batch of commands, or one command of the largest size."""
 
