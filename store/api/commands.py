@@ -15,11 +15,9 @@ import msgspec
 from store.auth import messages as auth
 from store.lease.table import Stamp
 from store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, Request, TxnRequest
+from store.raft.codec import CONDITIONS_VERSION as CONDITIONS_VERSION
 
 AlarmType = Literal["NONE", "NOSPACE", "CORRUPT"]
-
-CONDITIONS_VERSION = 4
-"""From this version of the members' protocol on, a member's own commands have conditions."""
 
 
 class LeaseGrant(Request):

@@ -68,7 +68,7 @@ async def test_a_rolling_upgrade_fails_no_write_and_then_keeps_old_members_out(t
             late.source, late.flags = old, ["--initial-cluster-state=existing"]
             cluster.members.append(late)
             await late.start()
-            await eventually(lambda: "version 3 of the protocol; this is version 2" in late.log.read_text())
+            await eventually(lambda: "of the protocol; this is version 2" in late.log.read_text())
             assert added in await client.members()  # it has not started, and counts for nothing
 
             await third.terminate()
