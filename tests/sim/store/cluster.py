@@ -25,6 +25,8 @@ LIMITS = Limits(
 
 SUPERVISED_S = 5.0
 """Whoever is dead for so long is started again, whatever the fault that killed it had in mind."""
+_OLD_EXPIRIES_S = 4.0
+"""Until then the leader expires leases as in a cluster with members of an earlier release."""
 
 
 class Cluster:
@@ -44,6 +46,7 @@ class Cluster:
         self.removed: list[str] = []
         self.on_booted: list[Callable[[SimMember], None]] = []
         self.on_died: list[Callable[[SimMember, bool], None]] = []
+        self.old: set[str] = set()  # the members that run an earlier release
         self.served_at = 0.0
         self.faults_to_come = True
         self._first = [chr(ord("A") + number) for number in range(size)]
@@ -79,6 +82,10 @@ class Cluster:
     def idle_s(self) -> float:
         """Since a client's transaction was last answered."""
         return self.world.now - self.served_at
+
+    @property
+    def may_enable_conditions(self) -> bool:
+        return not self.old and self.world.now > _OLD_EXPIRIES_S
 
     @property
     def alive(self) -> list[SimMember]:

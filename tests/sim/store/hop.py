@@ -48,7 +48,7 @@ class Hop:
         self.session_idle_s = 300.0 if is_mild else rng.choice([0.3, 2.0, 300.0])
         self._upgrading = rng.choice([0.0, 0.7, 1.0])
         is_mixed = not is_mild and rng.random() < 0.35
-        self.old = {name for name in cluster.members if is_mixed and rng.random() < 0.5}
+        self.old = cluster.old = {name for name in cluster.members if is_mixed and rng.random() < 0.5}
         self._fronts = {name: _Front(self, member) for name, member in cluster.members.items()}
         cluster.on_booted.append(self._booted)
         cluster.on_died.append(self._died)
@@ -135,7 +135,7 @@ class _Front:
 
     def common_version(self) -> int:
         others = self._replica.membership.members.keys() - {self._member.id}
-        names = {self._hop.cluster.name_of.get(peer) for peer in others}
+        names = {self._member.name, *(self._hop.cluster.name_of.get(peer) for peer in others)}
         reads_it = all(map(self._replica.is_connected, others)) and self._hop.old.isdisjoint(names)
         return LATEST_VERSION if reads_it else PROTOCOL_VERSION
 

@@ -200,7 +200,7 @@ class SimMember:
         return verdicts[0] if verdicts and self.alive else None
 
     def told(self, other: SimMember, verdict: Verdict) -> None:
-        self._guard(lambda: self.replica.greeter.told(other.id, verdict))
+        self._guard(lambda: self.replica.greeter.told(other.id, verdict, other.storage.identity.data_id))
 
     def _publish(self) -> None:
         me = self.replica.membership.members.get(self.id)
@@ -303,6 +303,12 @@ class SimMember:
     def _between_turns(self) -> None:
         if self.clock() >= self._lease_at:
             self._lease_at = self.clock() + LEASE_LOOK_S
+            if (
+                self.leads
+                and not self.machine.leases.has_agreed_stamps
+                and self.cluster.may_enable_conditions
+            ):
+                self._propose(c.EnableConditions(), lambda result, error: None)
             for command in self.keeper.due(self.machine.leases):
                 self._propose(command, lambda result, error: None)
         self._publish()

@@ -401,7 +401,9 @@ def _emptied_is_not_told(right: Any) -> Any:
 @mutation("removed-member-runs-on", Greeter, "told")
 def _removed_runs_on(right: Any) -> Any:
     """Nobody tells it; it ends only if its own log says so."""
-    return lambda self, peer, verdict: None if verdict is Verdict.REMOVED else right(self, peer, verdict)
+    return lambda self, peer, verdict, *rest: (
+        None if verdict is Verdict.REMOVED else right(self, peer, verdict, *rest)
+    )
 
 
 # Storage
@@ -586,9 +588,9 @@ def _follower_expires(right: Any) -> Any:
     return due
 
 
-@mutation("lease-expiry-ignores-renewals", LeaseTable, "is_due")
+@mutation("lease-expiry-ignores-renewals", LeaseTable, "stamp")
 def _ignores_renewals(right: Any) -> Any:
-    return lambda self, id, renewals: id in self._leases
+    return lambda self, id: (stamp := right(self, id)) and (stamp[0], 0)
 
 
 @mutation("watch-resumed-off-by-one", WatchHub, "create")
