@@ -86,7 +86,7 @@ class EtcdView:
 
     def _meta(self) -> Iterator[Entry]:
         yield b"consistent_index", NUMBER.pack(self._status.applied_index)
-        yield b"term", NUMBER.pack(self._status.applied_term or self._status.term)
+        yield b"term", NUMBER.pack(self._status.applied_term)
         voters = [each.id for each in self._status.members if not each.is_learner]
         yield b"confState", orjson.dumps({"voters": voters, "auto_leave": False})
         if self._compact_revision:

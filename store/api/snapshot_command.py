@@ -8,6 +8,7 @@ it is run once for each member. The new cluster's ID depends on the file too, so
 from __future__ import annotations
 
 import argparse
+import errno
 import http.client
 import shutil
 import sys
@@ -131,26 +132,37 @@ def _save(args: argparse.Namespace) -> None:
             file.flush()
             durability.sync(file.fileno())
         snapshot_file.check(aside)
-        if _may_be_better(args.file, aside):
+        if _may_be_better(args.file, aside, is_new_committed=args.data_dir is None):
             print(f"The previous file may hold more than this one, and is now {keep_as_previous(args.file)}")
         aside.replace(args.file)
-        OsDisk().sync_dir(args.file.parent)
+        _sync_if_possible(args.file.parent)
     finally:
         aside.unlink(missing_ok=True)
     term, index = snapshot_file.last_entry(args.file)
-    print(f"The snapshot's last entry has term {term} and index {index}")
+    print(f"The snapshot's last entry has term {term} and index {index}", file=sys.stderr)
     print(f"Snapshot saved at {args.file}")
 
 
-def _may_be_better(old: Path, new: Path) -> bool:
-    """Report whether the existing file `old` is worth keeping when the snapshot `new` replaces it: it has a later
-    last entry or a higher revision, or is no readable snapshot. After a data loss, the store that is saved may be
-    an empty one.
+def _sync_if_possible(directory: Path) -> None:
+    """Sync a directory, unless the user may only write to it or its file system cannot do that. Raises OSError."""
+    try:
+        OsDisk().sync_dir(directory)
+    except OSError as error:
+        if error.errno not in (errno.EACCES, errno.EINVAL, errno.ENOTSUP):
+            raise
+
+
+def _may_be_better(old: Path, new: Path, is_new_committed: bool) -> bool:
+    """Report whether the existing file `old` is worth keeping when the snapshot `new` replaces it: it has a higher
+    revision, or is no readable snapshot. After a data loss, the store that is saved may be an empty one.
+
+    If `new` may include writes that were never committed, its revision proves nothing, so a later last entry counts
+    too.
     """
     if not (old.is_file() and old.stat().st_size):
         return False
     try:
-        if snapshot_file.last_entry(old) > snapshot_file.last_entry(new):
+        if not is_new_committed and snapshot_file.last_entry(old) > snapshot_file.last_entry(new):
             return True
         return snapshot_file.load(old).store.revision > snapshot_file.load(new).store.revision
     except (BadSnapshot, OSError):

@@ -18,7 +18,7 @@ from store.mvcc.snapshot import Damaged
 from store.raft.interface import Member, RaftStatus, Role
 
 MEMBERS = (Member(0xA, "m1", ("p",), ("c",)), Member(0xB, "m2", ("q",), (), is_learner=True))
-STATUS = RaftStatus(9, 0xA, "m1", Role.LEADER, 3, 0xA, 40, 40, 40, 0, 0, MEMBERS)
+STATUS = RaftStatus(9, 0xA, "m1", Role.LEADER, 3, 0xA, 40, 40, 40, 0, 0, MEMBERS, applied_term=3)
 COMMANDS = [
     c.LeaseGrant(7, 60),
     c.LeaseGrant(8, 90),

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import errno
 from pathlib import Path
+from unittest.mock import Mock
 
-from store.api import main, new_cluster, recovery
+import pytest
+
+from store.api import main, new_cluster, recovery, snapshot_command, snapshot_file
 from store.mvcc.messages import RangeRequest
-from store.raft.entry import pack_change
+from store.raft.disk import OsDisk
+from store.raft.entry import Kind, pack_change
 from store.raft.interface import Member
 from store.raft.membership import Change, Operation
 from tests.store.stopped import MEMBERS, put, write_log, write_snapshot
@@ -42,7 +47,46 @@ def test_a_backup_names_its_last_entry_and_one_of_a_later_term_is_kept(tmp_path:
     write_log(tmp_path / "deposed", [(put(b"refused"), 1)] * 3, term=3)
     for name in ("current", "deposed"):
         assert main.main(["snapshot", "save", str(tmp_path / "file"), f"--data-dir={tmp_path / name}"]) == 0
-    output = capsys.readouterr().out
+    output = capsys.readouterr().err
     assert "last entry has term 2 and index 2" in output
     assert "last entry has term 1 and index 4" in output
     assert (tmp_path / "file.previous").exists()
+
+
+def save(file: Path, directory: Path) -> int:
+    return main.main(["snapshot", "save", str(file), f"--data-dir={directory}"])
+
+
+def test_standard_output_names_only_the_file(tmp_path: Path, capsys) -> None:
+    write_log(tmp_path, [(put(b"key"), 1)])
+    assert save(tmp_path / "file", tmp_path) == 0
+    assert capsys.readouterr().out == f"Snapshot saved at {tmp_path}/file\n"
+
+
+def test_a_member_without_entries_does_not_win_by_the_term_that_it_has_heard_of(tmp_path: Path) -> None:
+    write_log(tmp_path / "survivor", [(put(b"acknowledged"), 2)], term=3)
+    write_log(tmp_path / "joiner", [], term=3)
+    for name in ("survivor", "joiner"):
+        assert save(tmp_path / f"{name}.db", tmp_path / name) == 0
+    assert snapshot_file.last_entry(tmp_path / "survivor.db") == (2, 2)
+    assert snapshot_file.last_entry(tmp_path / "joiner.db") == (0, 1)
+
+
+def test_backups_of_empty_stores_do_not_displace_the_last_good_one(tmp_path: Path, monkeypatch) -> None:
+    no_op = bytes([Kind.NO_OP])
+    logs = {"good": [(put(b"key"), 1)], "empty": [(no_op, 1), (no_op, 2)], "empty again": [(no_op, 1)]}
+    for name, entries in logs.items():
+        write_log(tmp_path / name, entries)
+        assert save(served := tmp_path / f"{name}.db", tmp_path / name) == 0
+        monkeypatch.setattr(snapshot_command, "_download", Mock(return_value=[served.read_bytes()]))
+        assert main.main(["snapshot", "save", str(tmp_path / "file")]) == 0
+    assert (tmp_path / "file.previous").read_bytes() == (tmp_path / "good.db").read_bytes()
+
+
+@pytest.mark.parametrize(("number", "status"), [(errno.EACCES, 0), (errno.EINVAL, 0), (errno.EIO, 1)])
+def test_a_backup_may_go_to_a_directory_that_cannot_be_synced(
+    tmp_path: Path, monkeypatch, number: int, status: int
+) -> None:
+    write_log(tmp_path, [(put(b"key"), 1)])
+    monkeypatch.setattr(OsDisk, "sync_dir", Mock(side_effect=OSError(number, "refused")))
+    assert save(tmp_path / "file", tmp_path) == status
