@@ -13,8 +13,9 @@ from __future__ import annotations
 import os
 import secrets
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
+from pathlib import Path
 
 from cluster import health, stop
 from cluster.cluster_spec import ClusterSpec
@@ -64,6 +65,14 @@ def reset(home: Home, spec: ClusterSpec, progress: Progress) -> None:
     finally:
         os.close(lock)
     progress.done("store reset")
+
+
+def newest_state(home: Home, spec: ClusterSpec) -> StoreMachine | None:
+    """Load the most up-to-date state of this machine's stopped members, or return None if none has data. Raises
+    StorageError, Damaged, OSError."""
+    directories = filter(store_members.has_data, (home.stores / name for name in spec.store_names()))
+    newest = _most_up_to_date([_read_copy(directory, {}) for directory in directories])
+    return newest.machine if newest else None
 
 
 def _rescue(home: Home, spec: ClusterSpec) -> None:
@@ -122,11 +131,15 @@ def _copies(home: Home, spec: ClusterSpec) -> Iterator[_Copy]:
             machine = snapshot_file.load(file)
             yield _Copy(name, machine, snapshot_file.last_entry(file), machine.store.revision)
         if store_members.has_data(home.stores / name):
-            machine, status, committed_revision, _, _ = recovery.read(home.stores / name)
-            voters = (each for each in status.members if each.started and not each.is_learner)
-            has_wrong_urls = any(urls.get(each.name) not in each.peer_urls for each in voters)
-            last_entry = status.applied_term, status.applied_index
-            yield _Copy(name, machine, last_entry, committed_revision, has_wrong_urls)
+            yield _read_copy(home.stores / name, urls)
+
+
+def _read_copy(directory: Path, urls: Mapping[str, str]) -> _Copy:
+    machine, status, committed_revision, _, _ = recovery.read(directory)
+    voters = (each for each in status.members if each.started and not each.is_learner)
+    has_wrong_urls = any(urls.get(each.name) not in each.peer_urls for each in voters)
+    last_entry = status.applied_term, status.applied_index
+    return _Copy(directory.name, machine, last_entry, committed_revision, has_wrong_urls)
 
 
 def _build(home: Home, spec: ClusterSpec, machine: StoreMachine) -> None:

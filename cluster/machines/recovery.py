@@ -1,8 +1,9 @@
 """`balsa up --cluster-reset`: go on with this machine alone, after the store has lost its majority for good.
 
-Its member becomes the only one of a new store. The revision is raised and the history dropped, so that every client
-lists again. The roster gets a higher epoch, by which machines that come back learn that they are out. The previous
-data stay in `store/`. A machine whose reset was killed after it wrote the roster starts only by this command.
+A new store of one member gets the data of its most up-to-date member. The revision is raised and the history
+dropped, so that every client lists again. The roster gets a higher epoch, by which machines that come back learn
+that they are out. The previous data stay in `store/`. A machine whose reset was killed after it wrote the roster
+starts only by this command.
 """
 
 from __future__ import annotations
@@ -21,12 +22,13 @@ from cluster.cluster_spec import SHARED_MEMBER, STORE_PEERS, ClusterSpec, member
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle.progress import Progress
-from cluster.lifecycle.store_reset import REVISION_BUMP
+from cluster.lifecycle.store_reset import REVISION_BUMP, newest_state
 from cluster.machines import plan, steps
 from cluster.machines.plan import Act, Step
 from cluster.state import pki, roster, spec_file
 from component_base.program import durability
 from store.api import etcd_restore, recovery, snapshot_command
+from store.mvcc.snapshot import Damaged
 from store.raft.errors import StorageError
 from store.raft.membership import Membership
 
@@ -88,7 +90,7 @@ def _with_lock(
     lock = home.take_lock()
     try:
         action(home, spec, step)
-    except (OSError, StorageError) as error:
+    except (OSError, StorageError, Damaged) as error:
         raise ClusterError(f"cannot reset the store: {error}; see docs/guides/store-recovery.md") from error
     finally:
         os.close(lock)
@@ -97,7 +99,8 @@ def _with_lock(
 def _build_single_member_store(home: Home, spec: ClusterSpec, step: Step) -> None:
     assert step.roster is not None
     own, epoch, present = spec.own_server(), step.roster.epoch, home.stores / SHARED_MEMBER
-    machine, _, _ = recovery.load(present if present.exists() else present.with_suffix(_PREVIOUS))
+    if (machine := newest_state(home, spec)) is None:
+        machine, _, _ = recovery.load(present if present.exists() else present.with_suffix(_PREVIOUS))
     etcd_restore.bump_revision(machine, REVISION_BUMP)
     shutil.rmtree(new := roster.reset_store(home, epoch), ignore_errors=True)
     peers = {member_name(own): [spec.url_of(own, STORE_PEERS)]}

@@ -13,8 +13,11 @@ from cluster.lifecycle.progress import Progress
 from cluster.machines import recovery, steps
 from cluster.machines.plan import Act, Step
 from cluster.state import roster, spec_file
+from store.api import recovery as stopped_member
+from store.mvcc.messages import RangeRequest
 from store.raft.errors import StorageError
 from tests.cluster.lifecycle.test_shared import SERVERS, home
+from tests.store.stopped import put, write_log
 
 __all__ = ["home"]  # the fixture
 
@@ -54,6 +57,16 @@ def test_a_store_that_a_killed_reset_has_moved_aside_is_read_there(reset, monkey
     monkeypatch.setattr(recovery.recovery, "load", lambda path: Mock(side_effect=StorageError(path.name))())
     with pytest.raises(ClusterError, match=r"store-1\.before-reset;"):
         reset(Act.BUILD_STORE)
+
+
+@pytest.mark.parametrize("first", ["store-1", "store-1.before-reset", "elsewhere"])
+def test_the_most_up_to_date_member_of_the_machine_is_taken(home, reset, first):
+    spec_file.write(home, spec_file.completed(spec_file.load(home).with_counts({"stores": 3})))
+    write_log(home.stores / first, [(put(b"refused"), 1)] * 3)
+    write_log(home.stores / "store-3", [(put(b"acknowledged"), 2)])
+    reset(Act.BUILD_STORE)
+    machine, _, _ = stopped_member.load(roster.reset_store(home, AFTER.epoch))
+    assert [each.key for each in machine.store.range(RangeRequest(b"\0", b"\0")).kvs] == [b"acknowledged"]
 
 
 def test_a_killed_installation_is_finished_and_keeps_what_it_has_moved_aside(home, reset):
