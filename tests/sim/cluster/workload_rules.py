@@ -121,6 +121,8 @@ class WorkloadRules:
         growth = new["spec"]["replicas"] - (old["spec"]["replicas"] if old else 0)
         if not growth or "rollingUpdate" not in spec["strategy"] or not self._replaced(owner):
             return
+        if any(meta.uid_of(each) in self._facts.forced for each in self._facts.made_by(owner, "ReplicaSet")):
+            return  # The user has taken its available pods away.
         self._facts.reach("a rolling update is held to its bounds")
         surge = math.ceil(_amount(spec["strategy"]["rollingUpdate"]["maxSurge"], spec["replicas"]))
         missing = math.floor(_amount(spec["strategy"]["rollingUpdate"]["maxUnavailable"], spec["replicas"]))
