@@ -87,6 +87,10 @@ def _parser() -> argparse.ArgumentParser:
     verify = commands.add_parser("verify", help="the same as status")
     verify.add_argument("file", type=Path, help="path of the snapshot")
     verify.set_defaults(command=_status)
+    for each in (status, verify):
+        each.add_argument(
+            "--last-entry", action="store_true", help="also print the term and index of its last log entry"
+        )
     restore = commands.add_parser("restore", help="create the data directory of a member of a new cluster")
     restore.add_argument("file", type=Path, help="path of the snapshot")
     restore.add_argument("--name", default="default", help="name of the member")
@@ -138,8 +142,6 @@ def _save(args: argparse.Namespace) -> None:
         _sync_if_possible(args.file.parent)
     finally:
         aside.unlink(missing_ok=True)
-    term, index = snapshot_file.last_entry(args.file)
-    print(f"The snapshot's last entry has term {term} and index {index}", file=sys.stderr)
     print(f"Snapshot saved at {args.file}")
 
 
@@ -198,6 +200,9 @@ def _status(args: argparse.Namespace) -> None:
     checksum = snapshot_file.check(args.file)
     revision = snapshot_file.load(args.file).store.revision
     print(f"{checksum[:8]}, {revision}, {snapshot_file.entries(args.file)}, {args.file.stat().st_size}")
+    if args.last_entry:
+        term, index = snapshot_file.last_entry(args.file)
+        print(f"The snapshot's last entry has term {term} and index {index}")
 
 
 def _restore(args: argparse.Namespace) -> None:

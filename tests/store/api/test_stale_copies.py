@@ -47,20 +47,19 @@ def test_a_backup_names_its_last_entry_and_one_of_a_later_term_is_kept(tmp_path:
     write_log(tmp_path / "deposed", [(put(b"refused"), 1)] * 3, term=3)
     for name in ("current", "deposed"):
         assert main.main(["snapshot", "save", str(tmp_path / "file"), f"--data-dir={tmp_path / name}"]) == 0
-    output = capsys.readouterr().err
-    assert "last entry has term 2 and index 2" in output
-    assert "last entry has term 1 and index 4" in output
-    assert (tmp_path / "file.previous").exists()
+    for name, entry in (("file.previous", "term 2 and index 2"), ("file", "term 1 and index 4")):
+        assert main.main(["snapshot", "status", str(tmp_path / name), "--last-entry"]) == 0
+        assert f"last entry has {entry}" in capsys.readouterr().out
 
 
 def save(file: Path, directory: Path) -> int:
     return main.main(["snapshot", "save", str(file), f"--data-dir={directory}"])
 
 
-def test_standard_output_names_only_the_file(tmp_path: Path, capsys) -> None:
+def test_save_prints_only_the_name_of_the_file(tmp_path: Path, capsys) -> None:
     write_log(tmp_path, [(put(b"key"), 1)])
     assert save(tmp_path / "file", tmp_path) == 0
-    assert capsys.readouterr().out == f"Snapshot saved at {tmp_path}/file\n"
+    assert capsys.readouterr() == (f"Snapshot saved at {tmp_path}/file\n", "")
 
 
 def test_a_member_without_entries_does_not_win_by_the_term_that_it_has_heard_of(tmp_path: Path) -> None:
@@ -77,7 +76,8 @@ def test_backups_of_empty_stores_do_not_displace_the_last_good_one(tmp_path: Pat
     logs = {"good": [(put(b"key"), 1)], "empty": [(no_op, 1), (no_op, 2)], "empty again": [(no_op, 1)]}
     for name, entries in logs.items():
         write_log(tmp_path / name, entries)
-        assert save(served := tmp_path / f"{name}.db", tmp_path / name) == 0
+        served = tmp_path / f"{name}.db"
+        assert save(served, tmp_path / name) == 0
         monkeypatch.setattr(snapshot_command, "_download", Mock(return_value=[served.read_bytes()]))
         assert main.main(["snapshot", "save", str(tmp_path / "file")]) == 0
     assert (tmp_path / "file.previous").read_bytes() == (tmp_path / "good.db").read_bytes()
