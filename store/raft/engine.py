@@ -25,7 +25,7 @@ from component_base.program import logs
 from store.raft.background import Background
 from store.raft.codec import PROTOCOL_VERSION, Message
 from store.raft.config import RaftConfig
-from store.raft.discovery import discover
+from store.raft.discovery import discover, who_is_there
 from store.raft.disk import Disk, FaultyDisk
 from store.raft.errors import Corrupted, EndLost, NewerFormat, Removed, StorageError
 from store.raft.history_check import HistoryCheck
@@ -90,6 +90,7 @@ class RaftNode:
         self._stopped = asyncio.Event()
         self._lock: int | None = None
         self._tasks: list[asyncio.Task[None]] = []
+        self._inquiries: dict[int, asyncio.Task[None]] = {}  # the latest one for each refusing peer
         self._leadership: list[Callable[[bool], None]] = []
 
     # Starting and stopping
@@ -166,6 +167,7 @@ class RaftNode:
         self._storage.log.block_files = self._block_files
         replica.on_members = self._members_changed
         replica.greeter.on_expelled = self._expel
+        replica.greeter.on_doubt = self._begin_inquiry
         replica.greeter.version = self._version
         self._turns = Turns(replica, self._config, self._clock, lambda: self._background.look(), self._fail)
         self._background = Background(
@@ -197,9 +199,10 @@ class RaftNode:
         self._stopping = True
         await self._turns.stop()
         await self._background.stop()
-        for task in self._tasks:
+        tasks = [*self._tasks, *self._inquiries.values()]
+        for task in tasks:
             task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await asyncio.gather(*tasks, return_exceptions=True)
         await self.transport.stop()
         if self._failure is None:
             self._replica.abandon(Stopped("the member is stopping"), OutcomeUnknown("the member is stopping"))
@@ -342,6 +345,18 @@ class RaftNode:
         self.transport.set_members(membership.members)
         if self._replica.removed:
             self._expel(self._replica.greeter.removed())
+
+    def _begin_inquiry(self, peer: Member) -> None:
+        latest = self._inquiries.get(peer.id)
+        if not self._stopping and (latest is None or latest.done()):
+            self._inquiries[peer.id] = asyncio.ensure_future(self._inquire(peer))
+
+    async def _inquire(self, peer: Member) -> None:
+        """Ask a peer that has refused this member for its members. Its next refusal repeats a failed attempt."""
+        if (tls := self._config.client_tls) is not None:
+            with suppress(OSError, ValueError):  # a member may be listed at a URL without a port
+                found = await who_is_there(peer.peer_urls, tls)
+                self._replica.greeter.reconsider(peer.id, found.members)
 
     async def _wait_until_parted(self) -> None:
         while not self._replica.greeter.has_parted:

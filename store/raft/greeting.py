@@ -15,12 +15,13 @@ A member that is told FORGOTTEN or REMOVED ends. A member that has not yet appli
 claims to be a member cannot decide, and answers LATER.
 
 A member that has data worth keeping does not end on the word of one stranger, that is, of a peer whose data it does
-not know. That may be a member of an earlier cluster with the same ID (see `origin` for when the IDs differ).
+not know. That may be a member of an earlier cluster with the same ID (see `origin` for when the IDs differ). But it
+asks the stranger for its members, and ends if one of them could still take part on both sides.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from enum import IntEnum
 
 from component_base.program import logs
@@ -28,6 +29,7 @@ from store.raft import origin
 from store.raft.codec import PROTOCOL_VERSION, Message
 from store.raft.errors import Forgotten, Removed, StorageError
 from store.raft.identity import Identity
+from store.raft.interface import Member
 from store.raft.log import FIRST, RaftLog
 from store.raft.membership import Membership
 
@@ -55,6 +57,8 @@ class Greeter:
         """This is called with the reason when the member no longer belongs to the cluster, perhaps several times.
         """
         self.on_founded: Callable[[], None] = lambda: None
+        self.on_doubt: Callable[[Member], None] = lambda _: None
+        """This is called with a stranger that knows this member by other data. `reconsider` takes its members."""
         self.version: Callable[[], int] = lambda: PROTOCOL_VERSION
         """Tells the version that the cluster has agreed on. Programs that do not read it refuse the greeting."""
         self.parted: set[int] = set()
@@ -153,6 +157,8 @@ class Greeter:
         """
         self._note(peer, verdict)
         if data_id is not None and self._doubts(peer, verdict, data_id):
+            if verdict is Verdict.FORGOTTEN and peer in self._membership.members:
+                self.on_doubt(self._membership.members[peer])
             return
         if verdict is Verdict.FORGOTTEN:
             self.on_expelled(self._lost_data_error())
@@ -163,6 +169,19 @@ class Greeter:
             self.on_expelled(self.removed())
         elif not self.takes_part and self._confirmed >= self._other_member_ids:
             self._mark_founded()
+
+    def reconsider(self, peer: int, its_members: Sequence[Member]) -> None:
+        """Believe a stranger's refusal after all, if it does not know the data of a third voter.
+
+        The stranger would accept that voter, and so would this member. The two sides are then one cluster, in which
+        this member was restored a second time and has forgotten what it acknowledged.
+        """
+        theirs = Membership({each.id: each for each in its_members})
+        me = theirs.members.get(self._member_id)
+        has_other_data = me is not None and me.data_id not in (0, self._identity.data_id)
+        others = (theirs.voters & self._membership.voters) - {self._member_id, peer}
+        if has_other_data and not all(theirs.members[each].data_id for each in others):
+            self.on_expelled(self._lost_data_error())
 
     def met_other_cluster(self, hello: Message) -> None:
         """Act on a hello with another cluster ID. If this member waits to begin a cluster, and a restored one runs

@@ -74,6 +74,45 @@ async def test_one_old_member_ends_nobody_after_a_restore_that_kept_the_id(stopp
     assert [m1.is_running, m2.is_running] == [True, True]
 
 
+async def wait_until_published(*members: Member) -> None:
+    for member in members:
+        await eventually(
+            lambda member=member: (
+                sum(bool(each.data_id) for each in member.engine.status().members) == len(members)
+            )
+        )
+
+
+async def test_one_old_member_ends_nobody_after_a_second_restore_of_the_same_file(stopped: Cluster) -> None:
+    m1, m2, old = stopped.members
+    restore(stopped, m1, m2, old)
+    await start_and_write(stopped, m1, m2, old)
+    await wait_until_published(m1, m2, old)
+    await m1.kill()
+    await m2.kill()
+    restore(stopped, m1, m2)
+    await start_and_write(stopped, m1, m2)
+    await asyncio.sleep(OBSERVED_S)
+    assert m1.engine.status().cluster_id == old.engine.status().cluster_id
+    assert [m1.is_running, m2.is_running] == [True, True]
+
+
+async def test_a_member_that_is_restored_again_does_not_wait_for_a_late_one(stopped: Cluster) -> None:
+    """Together they would be a quorum without the acknowledged write."""
+    m1, again, late = stopped.members
+    restore(stopped, m1, again, late)
+    await start_and_write(stopped, m1, again)
+    await wait_until_published(m1, again)
+    await again.kill()
+    restore(stopped, again)
+    await again.start()
+    assert (await again.ended())[0] == EXIT_FORGOTTEN
+    await late.start()
+    async with stopped.client(late.url) as client:
+        await ready(client)
+        assert [each.value for each in (await client.range(b"key")).kvs] == [b"new"]
+
+
 async def test_a_member_that_loses_its_data_afterwards_is_told_so_and_can_rejoin(stopped: Cluster) -> None:
     m1, m2, emptied = stopped.members
     restore(stopped, m1, m2)
