@@ -141,7 +141,8 @@ class Concurrency:
                 raise SessionExpired("mutex: session is expired")
         except BaseException:
             with suppress(asyncio.CancelledError):
-                await asyncio.shield(_withdraw(cleaner, prefix, entry))
+                leaving = _withdraw(cleaner, prefix, entry) if lease else _revoke(cleaner, own_lease, entry)
+                await asyncio.shield(leaving)
             raise
         return contender
 
@@ -207,6 +208,13 @@ async def _withdraw(service: StoreService, prefix: bytes, entry: asyncio.Future[
         await service.txn(TxnRequest([is_oldest], [], [delete]))
 
 
+async def _revoke(service: StoreService, lease: int, entry: asyncio.Future[tuple[Record, int]]) -> None:
+    """Revoke a lease that was granted for one call. No retry can share its key, and its client does not know it."""
+    await asyncio.gather(entry, return_exceptions=True)
+    with suppress(RequestError):
+        await service.lease_revoke(lease)
+
+
 class Changes:
     """A watch on a key range, for a call that waits inside the member."""
 
@@ -252,11 +260,11 @@ class Changes:
     async def _wait_using_token(self) -> None:
         """Wait for news, but use the caller's token before it expires. Raises InvalidToken if it was revoked."""
         token = self._service.token
-        try:
+        if token is not None:
+            self._service.auth.require_user()
+        with suppress(TimeoutError):
             async with asyncio.timeout(None if token is None else token.keeper.ttl_s / 2):
                 await self._happened.wait()
-        except TimeoutError:
-            self._service.auth.require_user()
 
 
 def _deletion(key: bytes) -> RequestOp:

@@ -252,3 +252,31 @@ async def test_waiting_calls_outlast_their_tokens_ttl_but_not_its_revocation(vir
         with pytest.raises(InvalidToken):
             await call
     assert await queue(root) == [leader.key]
+
+
+async def test_an_observer_outlasts_its_tokens_ttl_while_contenders_come_and_go(
+    virtual_time, service
+) -> None:
+    for command in (auth.UserAdd("root", b""), auth.UserGrantRole("root", "root"), auth.Enable()):
+        await service.propose(command)
+    (tokens := TokenKeeper(now)).assigned("root", digest("token"))
+    root = service.on_behalf_of("root")
+    leader = await Concurrency(root).campaign(b"l", await lease(root), b"one")
+    await anext(observed := Concurrency(service.with_token(Token(tokens, "token"))).observe(b"l"))
+    following = asyncio.ensure_future(anext(observed))
+    for _ in range(6):
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(Concurrency(root).lock(b"l", await lease(root)), TOKEN_TTL_S / 3)
+    await Concurrency(root).proclaim(leader, b"two")
+    assert (await following).value == b"two"
+    await observed.aclose()
+
+
+async def test_a_cancelled_call_without_a_lease_leaves_nothing_behind(service, concurrency) -> None:
+    held = await concurrency.lock(b"l", own := await lease(service))
+    waiting = asyncio.create_task(concurrency.lock(b"l", 0))
+    await settle()
+    waiting.cancel()
+    await concurrency.unlock(held)
+    assert await queue(service) == []
+    assert service.machine.leases.ids() == [own]
