@@ -6,7 +6,7 @@ the listener    http1 and http1_parser; behind them grpc/, channel (for our own 
                 and packed_watch
 the service     methods, service, messages, errors, long_answers; watch_session, leases, keep_alive, leader_check,
                 cluster (membership), auth and auth_messages, concurrency (locks and elections), downgrade,
-                named_writes, quota
+                named_writes, quota, watch_admission
 the state       commands (entries of the Raft log), machine, sessions, recovery, hash_check
 snapshots       snapshot_file; etcd_buckets and etcd_restore for etcd's own format
 metrics         metrics, metrics_listener, calls

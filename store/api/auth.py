@@ -9,6 +9,8 @@ This member's table may be out of date. So a check of a caller has to be made in
     after `linearize`           for an answer that must be current
     by `propose(check=…)`       for a command, which is void if the table has changed before it is applied
     by `admit`                  for an answer from this member's own state, which is then no newer than the table
+
+A watch outlasts its check, and has rules of its own (see `watch_admission`).
 """
 
 from __future__ import annotations
@@ -120,13 +122,10 @@ class AuthService:
             await self._service.linearize()
             check()
 
-    async def catch_up(self) -> None:
-        """Apply all acknowledged changes of users and roles before a watch begins, since it is checked only once.
-
-        Authentication needs the user root. Without that user, a watch does not wait for a quorum.
-        """
-        if self._table.has_user(ROOT):
-            await self._service.linearize()
+    @property
+    def has_root(self) -> bool:
+        """Tell whether this member knows the user root, without whom authentication cannot be enabled."""
+        return self._table.has_user(ROOT)
 
     # -- on and off --
 

@@ -149,8 +149,10 @@ class StoreMachine:
             self._retired.append(self.store)
             self.leases, self.store, self.alarms = table, store, set(head.alarms)
             known_revision, self.auth = self.auth.revision, AuthTable(head.users)
-            if self._auth_observer is not None and self.auth.revision != known_revision:
-                self._auth_observer.replaced()
+            if self.auth.revision != known_revision:
+                self.hub.pause_unconfirmed()
+                if self._auth_observer is not None:
+                    self._auth_observer.replaced()
             self.downgrade = head.downgrade
             self.version, self.sessions = head.version, SessionTable(head.session_clock, head.sessions)
             self.is_midway = False
@@ -374,7 +376,11 @@ class StoreMachine:
         return AlarmResult(self.store.revision, sorted(alarms))
 
     def _change_auth(self, command: auth.AuthCommand) -> auth.AuthResult:
+        known_revision = self.auth.revision
         self.auth.apply(command)
+        if self.auth.revision != known_revision:
+            self.hub.notify(self.store.take_events())
+            self.hub.pause_unconfirmed()
         if self._auth_observer is not None:
             match command:
                 case auth.AssignToken():

@@ -40,6 +40,12 @@ async def _members(service: StoreService, request: m.MemberListRequest) -> m.Mem
     return members
 
 
+async def _move_leader(service: StoreService, request: m.MoveLeaderRequest) -> None:
+    if service.has_leader:  # otherwise the request is refused anyway
+        await service.linearize()
+    await service.cluster.move_leader(request.target_id)
+
+
 def _after_catching_up(handler: Handler) -> Handler:
     """Make a handler check its caller against current users and roles. Changes of members need this, since they
     are not commands of the state machine.
@@ -57,7 +63,6 @@ _OF_MEMBERS: dict[str, Method] = {
     "Cluster/MemberPromote": (m.MemberIdRequest, lambda s, r: s.cluster.promote(r.id)),
     "Cluster/MemberUpdate": (m.MemberUpdateRequest, lambda s, r: s.cluster.update(r.id, r.peer_urls)),
     "Cluster/MemberRemove": (m.MemberIdRequest, lambda s, r: s.cluster.remove(r.id)),
-    "Maintenance/MoveLeader": (m.MoveLeaderRequest, lambda s, r: s.cluster.move_leader(r.target_id)),
 }
 
 
@@ -73,6 +78,7 @@ METHODS: dict[str, Method] = {
     "Lease/LeaseLeases": (m.EmptyRequest, lambda s, r: s.lease_list()),
     "Cluster/MemberList": (m.MemberListRequest, _members),
     **{name: (kind, _after_catching_up(handler)) for name, (kind, handler) in _OF_MEMBERS.items()},
+    "Maintenance/MoveLeader": (m.MoveLeaderRequest, _move_leader),
     "Maintenance/Status": (m.EmptyRequest, _status),
     "Maintenance/Alarm": (m.AlarmRequest, StoreService.alarm),
     "Maintenance/Defragment": (m.EmptyRequest, lambda s, r: s.defragment()),

@@ -290,9 +290,8 @@ class StoreService:
         except Compacted:
             if request.revision < 0 or self.machine.store.compact_revision:
                 raise
-            response = CompactionResponse(
-                self.machine.store.revision
-            )  # etcd accepts 0 before any other revision
+            # etcd accepts 0 before any other revision.
+            response = CompactionResponse(self.machine.store.revision)
         if request.physical:
             await self.release()
         return response
@@ -429,9 +428,9 @@ class StoreService:
         """Check that the caller is an administrator in the state as it is when this returns. The member catches up
         first if it can: a backup must also be possible without a quorum.
         """
-        if self.has_leader:
+        if self.auth.has_root and self.has_leader:
             with suppress(RequestError):
-                await self.auth.catch_up()
+                await self.linearize()
         await self.between_entries()
         self.auth.require_admin()
 

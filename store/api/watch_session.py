@@ -15,6 +15,7 @@ from itertools import islice
 from store.api import leader_check
 from store.api import messages as m
 from store.api.service import StoreService
+from store.api.watch_admission import WatchAdmission
 from store.mvcc import slices
 from store.mvcc.errors import RequestError
 from store.mvcc.messages import Event
@@ -38,6 +39,7 @@ class WatchSession(ABC):
         self._hub = service.machine.hub
         self._has_output = asyncio.Event()
         self._watch: WatchStream = self._hub.open_stream(self._has_output.set)
+        self._admission = WatchAdmission(service, self._watch)
         self._is_closing = False
         self._wants_leader = wants_leader
 
@@ -80,6 +82,7 @@ class WatchSession(ABC):
         finally:
             self._hub.close_stream(self._watch)
             writer.cancel()
+            await self._admission.close()
             await asyncio.gather(writer, return_exceptions=True)
 
     async def _serve_requests(self, writer: asyncio.Task[None]) -> None:
@@ -91,10 +94,12 @@ class WatchSession(ABC):
                 self._wake.clear()
                 room = _REQUESTS_AT_ONCE if self._watch.takes_requests else 0
                 if messages := list(islice(iter(self.take, None), room)):
-                    if any(each.create_request is not None for each in messages):
-                        await self._service.auth.catch_up()
+                    specs = [
+                        _spec(create) for each in messages if (create := each.create_request) is not None
+                    ]
+                    is_current = not specs or await self._admission.catch_up(specs)
                     for message in messages:
-                        self._on_message(message)
+                        self._on_message(message, is_current)
                 else:
                     await self._wake.wait()
 
@@ -144,27 +149,21 @@ class WatchSession(ABC):
         pieces = [piece for each in done for piece in each]
         return fragments(pieces) if response.may_fragment else [pieces]
 
-    def _on_message(self, message: m.WatchRequest) -> None:
+    def _on_message(self, message: m.WatchRequest, is_current: bool) -> None:
         if message.create_request is not None:
-            self._create(message.create_request)
+            self._create(message.create_request, is_current)
         elif message.cancel_request is not None:
             self._hub.cancel(self._watch, message.cancel_request.watch_id)
         elif message.progress_request is not None:
             self._hub.request_progress(self._watch)
 
-    def _create(self, request: m.WatchCreateRequest) -> None:
-        spec = Spec(
-            request.key or b"\x00",  # an empty key means the smallest key, as in etcd
-            request.range_end,
-            request.prev_kv,
-            "NOPUT" in request.filters,
-            "NODELETE" in request.filters,
-        )
-        reason = self._service.watch_refusal(spec.key, spec.range_end)
+    def _create(self, request: m.WatchCreateRequest, is_current: bool) -> None:
+        spec = _spec(request)
+        reason = self._admission.refusal(spec)
         if reason and request.start_revision >= 0:  # the hub refuses a negative one, which etcd names first
             self._hub.refuse(self._watch, reason)
             return
-        self._hub.create(
+        watcher = self._hub.create(
             self._watch,
             spec,
             request.start_revision,
@@ -172,6 +171,18 @@ class WatchSession(ABC):
             request.watch_id,
             request.fragment,
         )
+        if watcher is not None and not is_current:
+            self._admission.confirm_later(watcher)
+
+
+def _spec(request: m.WatchCreateRequest) -> Spec:
+    return Spec(
+        request.key or b"\x00",  # an empty key means the smallest key, as in etcd
+        request.range_end,
+        request.prev_kv,
+        "NOPUT" in request.filters,
+        "NODELETE" in request.filters,
+    )
 
 
 def fragments(pieces: Iterable[bytes], limit_bytes: int = FRAGMENT_BYTES) -> list[list[bytes]]:

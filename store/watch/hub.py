@@ -3,8 +3,9 @@
     synced    has everything up to the store's revision; gets new changes as they are applied
     unsynced  is behind: it starts in the past, or its stream's outbox was full; gets changes from history, in
               turns of bounded size, whenever its stream has room, until it is synced
+    paused    gets nothing until its permission is confirmed (see `store.api.watch_admission`)
 
-Both give whole revisions in order, each once: `next_revision` of a watcher is the first change it has not
+Watchers get whole revisions in order, each once: `next_revision` of a watcher is the first change it has not
 been given. A stream that does not drain its outbox holds back only its own watchers; when what they need is
 compacted meanwhile, they are cancelled with the compact revision.
 
@@ -148,7 +149,38 @@ class WatchHub:
             return False
         self._remove_synced(watcher)
         stream.unsynced.pop(watcher, None)
+        stream.unconfirmed.pop(watcher, None)
+        stream.paused.discard(watcher)
         return True
+
+    # -- watchers whose permission is not confirmed yet --
+
+    def mark_unconfirmed(self, watcher: Watcher) -> None:
+        if watcher.stream.watchers.get(watcher.id) is watcher:
+            watcher.stream.unconfirmed[watcher] = None
+
+    def pause_unconfirmed(self) -> None:
+        """Stop delivering to the unconfirmed watchers. Call this when the hub has been told of all revisions."""
+        for stream in self._streams:
+            for watcher in stream.unconfirmed:
+                if watcher.synced:
+                    self._fall_behind(watcher, max(watcher.next_revision, self._store.revision + 1))
+                stream.unsynced.pop(watcher, None)
+                stream.paused.add(watcher)
+
+    def confirm(self, watcher: Watcher, refusal: str) -> None:
+        """Let an unconfirmed watcher continue where it was paused, or cancel it if there is a refusal."""
+        stream = watcher.stream
+        if watcher not in stream.unconfirmed:
+            return
+        del stream.unconfirmed[watcher]
+        if refusal:
+            self._remove(stream, watcher.id)
+            stream.put(WatchResponse(watcher.id, self._store.revision, canceled=True, cancel_reason=refusal))
+        elif watcher in stream.paused:
+            stream.paused.remove(watcher)
+            stream.unsynced[watcher] = None
+            stream.wake()
 
     # -- new changes --
 
@@ -275,9 +307,8 @@ class WatchHub:
 
     def _cancel_compacted(self, watcher: Watcher) -> None:
         self._remove(watcher.stream, watcher.id)
-        compacted = (
-            self._store.compact_revision
-        )  # as in etcd, the response has no other revision and no reason
+        # As in etcd, the response has no other revision and no reason.
+        compacted = self._store.compact_revision
         watcher.stream.put(WatchResponse(watcher.id, 0, canceled=True, compact_revision=compacted))
 
     def reset(self, store: History) -> None:
@@ -303,7 +334,7 @@ class WatchHub:
         self._send_progress_if_synced(stream)
 
     def _send_progress_if_synced(self, stream: WatchStream) -> None:
-        if not stream.progress_wanted or stream.unsynced:
+        if not stream.progress_wanted or stream.unsynced or stream.paused:
             return
         stream.progress_wanted = False
         have_begun = all(each.next_revision <= self._store.revision + 1 for each in stream.watchers.values())

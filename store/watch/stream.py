@@ -113,6 +113,8 @@ class WatchStream:
     def __init__(self, on_ready: Callable[[], None]) -> None:
         self.watchers: dict[int, Watcher] = {}
         self.unsynced: dict[Watcher, None] = {}  # in the order of their turns
+        self.unconfirmed: dict[Watcher, None] = {}  # authorized by users and roles that may be out of date
+        self.paused: set[Watcher] = set()  # unconfirmed watchers that are neither synced nor unsynced
         self._outbox: deque[WatchResponse] = deque()
         self._events = 0
         self._size_bytes = 0

@@ -7,6 +7,7 @@ import pytest
 from store.api import commands as c
 from store.api import messages as m
 from store.api.auth import Token, TokenKeeper
+from store.api.errors import NotLeader
 from store.api.leases import LeaseKeeper
 from store.api.machine import StoreMachine
 from store.api.methods import METHODS
@@ -23,6 +24,7 @@ from tests.store.api.doubles import InstantEngine
 pytestmark = pytest.mark.usefixtures("virtual_time")
 
 NEW_PASSWORD = auth.UserChangePassword("root", b"new")
+ADD_ROOT = [auth.UserAdd("root", b"old"), auth.UserGrantRole("root", "root")]
 REQUESTS = {
     "KV/Range": RangeRequest(b"k"),
     "KV/Put": PutRequest(b"k"),
@@ -62,7 +64,8 @@ class Follower(InstantEngine):
         self.anonymous = StoreService(self, self.machine, leases)
         self.root = self.anonymous.with_token(Token(self.tokens, "token"))
         self.missed = []
-        self.apply(c.LeaseGrant(1, 60), auth.UserAdd("root", b"old"), auth.UserGrantRole("root", "root"))
+        self.has_quorum = True
+        self.apply(c.LeaseGrant(1, 60), *ADD_ROOT)
 
     def apply(self, *commands):
         for each in commands:
@@ -75,6 +78,9 @@ class Follower(InstantEngine):
         return await super().propose(command)
 
     async def read_index(self, timeout_s=5.0):
+        if not self.has_quorum:
+            await asyncio.sleep(timeout_s)
+            raise ReadTimeout
         missed, self.missed = self.missed, []
         self.apply(*missed)
         return self.index
@@ -100,9 +106,17 @@ class Stream(WatchSession):
 
     async def refusal(self):
         """Create a watch, and return why it was refused."""
-        self._requests.append(m.WatchRequest(m.WatchCreateRequest(b"k")))
-        self._wake.set()
+        self.send(create_request=m.WatchCreateRequest(b"k"))
         return (await self._responses.get()).cancel_reason
+
+    def send(self, **request):
+        self._requests.append(m.WatchRequest(**request))
+        self._wake.set()
+
+    async def received(self):
+        """Wait until nothing more happens, and return the responses that have not been returned yet."""
+        await asyncio.sleep(60)
+        return [self._responses.get_nowait() for _ in range(self._responses.qsize())]
 
 
 @pytest.fixture
@@ -177,6 +191,81 @@ async def test_an_anonymous_stream_creates_no_watch_once_authentication_is_on(me
     member.missed = [auth.Enable()]
     assert "user name is empty" in await stream.refusal()
     stream.task.cancel()
+
+
+def values(responses):
+    return [event.record.value for each in responses if each.batch for event in each.batch.events]
+
+
+@pytest.mark.parametrize("knows_leader", [True, False])
+@pytest.mark.parametrize("changes", [[], [auth.Enable(), "login"]], ids=["off", "on"])
+async def test_a_watch_needs_no_quorum(member, changes, knows_leader):
+    member.apply(*changes)
+    member.has_quorum, member.has_leader = False, knows_leader
+    stream = Stream(member.root)
+    assert await asyncio.wait_for(stream.refusal(), 2) == ""
+    member.apply(PutRequest(b"k", b"late"))
+    assert values(await stream.received()) == [b"late"]
+    stream.task.cancel()
+    await asyncio.gather(stream.task, return_exceptions=True)
+    assert asyncio.all_tasks() == {asyncio.current_task()}
+
+
+@pytest.mark.parametrize("source", ["log", "snapshot"])
+async def test_a_watch_without_a_quorum_gets_nothing_from_after_a_missed_revocation(member, source):
+    member.apply(auth.Enable(), "login")
+    member.has_quorum = member.has_leader = False
+    stream = Stream(member.root)
+    assert await stream.refusal() == ""
+    changes = [NEW_PASSWORD, PutRequest(b"k", b"secret")]
+    if source == "log":
+        member.apply(*changes)
+    else:
+        (leader := Follower()).apply(auth.Enable(), *changes)
+        member.machine.restore(leader.machine.snapshot().chunks())
+    assert await stream.received() == []
+    member.has_quorum = member.has_leader = True
+    [response] = await stream.received()
+    assert response.canceled
+    assert "invalid auth token" in response.cancel_reason
+    stream.task.cancel()
+
+
+async def test_a_watch_without_a_quorum_gets_every_event_once_if_it_is_still_permitted(member):
+    member.apply(auth.Enable(), "login")
+    member.has_quorum = member.has_leader = False
+    stream = Stream(member.root)
+    assert await stream.refusal() == ""
+    revision = member.machine.auth.revision
+    entry = [PutRequest(b"k", b"before"), auth.RoleAdd("unrelated")]
+    member.machine.apply(0, [c.encode(auth.As("root", revision, c.encode(each))) for each in entry])
+    member.apply(PutRequest(b"k", b"after"))
+    stream.send(progress_request=m.WatchProgressRequest())
+    assert [each.revision for each in await stream.received()] == [2]
+    member.has_quorum = member.has_leader = True
+    events, progress = await stream.received()
+    assert values([events]) == [b"after"]
+    assert progress.revision == 3
+    member.apply(NEW_PASSWORD, PutRequest(b"k", b"as in etcd"))
+    assert values(await stream.received()) == [b"as in etcd"]
+    stream.task.cancel()
+
+
+@pytest.mark.parametrize(("caller", "expected"), [("anonymous", []), ("root", [b"secret"])])
+async def test_a_watch_is_checked_by_a_member_that_has_missed_even_the_first_user(member, caller, expected):
+    member.apply(auth.UserDelete("root"))
+    member.missed = [*ADD_ROOT, auth.Enable(), "login"]
+    await (stream := Stream(getattr(member, caller))).refusal()
+    await member.read_index()
+    member.apply(PutRequest(b"k", b"secret"))
+    assert values(await stream.received()) == expected
+    stream.task.cancel()
+
+
+async def test_a_member_without_a_leader_refuses_to_move_the_leader_at_once(member):
+    member.has_quorum = member.has_leader = False
+    with pytest.raises(NotLeader):
+        await CALLS["Maintenance/MoveLeader"](member.anonymous)
 
 
 @pytest.mark.parametrize("missed", [[NEW_PASSWORD], [auth.Disable(), auth.Enable()], []], ids=repr)
