@@ -46,7 +46,7 @@ class Fence:
         self._moved_at = -1  # the fence's mod revision, as last seen; the first write fails and learns it
         self._revision = 0  # the store's revision, as last seen
         self._moving = asyncio.Lock()
-        self._next_read: asyncio.Task[Any] | None = None  # a read of the revision that has not been sent yet
+        self._next_read: asyncio.Task[int] | None = None  # a read of the revision that has not been sent yet
 
     def covers(self, operation: t.Operation) -> TypeGuard[t.TxnOp]:
         """Tell whether an operation is a guarded transaction, whose outcome the key's history can show."""
@@ -70,7 +70,7 @@ class Fence:
         is, the less history has to be searched for a write whose outcome is unknown.
         """
         response = await call
-        self._revision = max(self._revision, response.revision)
+        self._revision = response.revision  # it may fall, since the store may have been restored
         return response
 
     async def write(self, txn: t.TxnOp, timeout_s: float) -> t.TxnResponse:
@@ -81,9 +81,9 @@ class Fence:
         """
         clock = asyncio.get_running_loop().time
         deadline = clock() + 2 * timeout_s
-        await self._catch_up()
+        since = await self._catch_up()
         while clock() < deadline:
-            moved_at, since = self._moved_at, self._revision
+            moved_at, since = self._moved_at, max(since, self._revision)
             try:
                 response = self._unfenced(await self.noted(self._once(self._fenced(txn, moved_at))), moved_at)
             except OutcomeUnknown as unknown:
@@ -92,17 +92,18 @@ class Fence:
                 return response
         raise Unavailable("no member has applied the write in time")
 
-    async def _catch_up(self) -> None:
-        """Learn the store's current revision. Writes that begin together share one read."""
+    async def _catch_up(self) -> int:
+        """Return the store's current revision. Writes that begin together share one read."""
         if self._next_read is None:
             self._next_read = asyncio.create_task(self._read_revision())
             # If all callers are cancelled, nobody else retrieves the error.
             self._next_read.add_done_callback(lambda read: read.cancelled() or read.exception())
-        await asyncio.shield(self._next_read)
+        return await asyncio.shield(self._next_read)
 
-    async def _read_revision(self) -> None:
+    async def _read_revision(self) -> int:
         self._next_read = None
         await self.noted(self._repeat(t.RangeOp(self._key, keys_only=True)))
+        return self._revision
 
     def _fenced(self, txn: t.TxnOp, moved_at: int) -> t.TxnOp:
         compares = [*txn.compares, t.Compare.mod_revision(self._key, "=", moved_at)]

@@ -206,3 +206,13 @@ async def test_a_create_that_another_client_made_and_undid_before_the_call_is_se
     store.instead = [lambda _: None]
     assert (await store.fence.write(CREATE, 5)).succeeded
     assert store.value(b"new") == b"mine"
+
+
+async def test_an_applied_write_is_found_after_the_store_was_restored_to_an_earlier_revision(
+    store: Store,
+) -> None:
+    store.others_write(100)
+    assert (await store.fence.write(DELETE, 5)).succeeded
+    store.revision = FIRST
+    store.instead = [store.apply]
+    assert await store.fence.write(CREATE, 5) == t.TxnResponse(FIRST + 1, True, [])
