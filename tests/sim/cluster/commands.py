@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import argparse
+import itertools
+import math
 import os
 import subprocess
 import sys
@@ -15,6 +17,7 @@ from tests.sim.cluster import defects, runner, situations
 from tests.sim.cluster.runner import Result, Run
 from tests.sim.cluster.simulation import Simulation, WholeCluster
 from tests.sim.cluster.store_alone import StoreAlone
+from tests.sim.store.services.simulation import Services
 
 _ROOT = Path(__file__).parents[3]
 _DEFECTS = [*defects.OF_CLUSTER, *defects.OF_STORE]
@@ -30,7 +33,7 @@ def main(argv: list[str]) -> int:
     with tempfile.TemporaryDirectory(prefix="balsa-sim-") as work:
         (booted := Path(work, "booted")).mkdir()
         os.chdir(booted)
-        simulation = StoreAlone() if args.store else WholeCluster()
+        simulation = Services() if args.services else StoreAlone() if args.store else WholeCluster()
         simulation.boot()
         is_well = (
             _find_defects(simulation, args) if args.defects is not None else _run_seeds(simulation, args)
@@ -67,6 +70,8 @@ def _parser() -> argparse.ArgumentParser:
     )
     add("--no-shrink", action="store_true", help="do not shrink the plan of a seed that fails")
     add("--store", action="store_true", help="simulate only the store, under the check of `balsa chaos`")
+    add("--services", action="store_true", help="run the scenario `services` of the store's simulation")
+    add("--minutes", type=float, metavar="M", help="begin no seed after so many minutes")
     add("--plant", choices=_DEFECTS, metavar="DEFECT", help="run with this defect")
     add(
         "--defects",
@@ -102,7 +107,8 @@ def _again(args: argparse.Namespace, *flags: str, **options) -> subprocess.Compl
 
 def _runs(simulation: Simulation, args: argparse.Namespace, defect: str | None):
     plant = partial(defects.plant, defect) if defect else None
-    for seed in args.seeds:
+    end_s = os.times().elapsed + 60 * (args.minutes or math.inf)  # the module `time` tells the virtual time
+    for seed in itertools.takewhile(lambda _: os.times().elapsed < end_s, args.seeds):
         steps = [each for each in simulation.draw(seed) if args.steps is None or each.number in args.steps]
         yield Run(seed, steps, plant, args.trace)
 
@@ -147,7 +153,9 @@ def _title(result: Result) -> str:
 
 def _flags(args: argparse.Namespace) -> list[str]:
     """Return the flags that choose what is simulated."""
-    return (["--store"] if args.store else []) + ([f"--plant={args.plant}"] if args.plant else [])
+    return [f"--{each}" for each in ("store", "services") if getattr(args, each)] + (
+        [f"--plant={args.plant}"] if args.plant else []
+    )
 
 
 def _print_replay(shrunk: Result, args: argparse.Namespace) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import errno
+import math
 import random
 from asyncio import sslproto
 from collections import defaultdict, deque
@@ -69,6 +70,7 @@ class Network:
     def __init__(self, loop, rng: random.Random) -> None:
         self.loop, self._rng = loop, rng
         self.grid_s = 0.001
+        self.send_buffer_bytes = math.inf  # a sender is paused while its peer has yet to read so much
         self.links: dict[tuple[str, str], Link] = defaultdict(Link)
         self.ends: dict[Process, list[_End]] = defaultdict(list)
         self._listeners: dict[int, list[_Listener]] = defaultdict(list)
@@ -159,6 +161,7 @@ class _End(asyncio.Transport):
         self.context = context
         self._network, self._link = network, network.links[own.name, other.name]
         self._is_closed = self._is_paused = False
+        self._unread_bytes, self._is_full = 0, False
         self._inbox: deque[list[bytes]] = deque()
         self._packet: list[bytes] = []
         self._sent_at_s = self._arrives_at_s = self._resets_from_s = 0.0
@@ -182,6 +185,10 @@ class _End(asyncio.Transport):
             self._packet.append(bytes(data))
         else:
             self._send([bytes(data)])
+        self._unread_bytes += len(data)
+        if self._unread_bytes > self._network.send_buffer_bytes and not self._is_full:
+            self._is_full = True
+            self._protocol.pause_writing()
         if back_at_s := self.peer._resets_from_s:
             self.peer._resets_from_s = 0.0
             self._network.loop.at(max(back_at_s, self._arrives_at_s), self.context, self._receive, [])
@@ -222,6 +229,16 @@ class _End(asyncio.Transport):
         self._arrives_at_s = max(self._arrives_at_s, self._network.arrival_s(self._link))
         self._network.loop.at(self._arrives_at_s, self.peer.context, self.peer._receive, packet)
 
+    def _was_read(self, size_bytes: int) -> None:
+        self._unread_bytes -= size_bytes
+        if self._is_full and self._unread_bytes <= self._network.send_buffer_bytes / 2:
+            self._network.loop.call_soon(self._resume_writing, context=self.context)
+
+    def _resume_writing(self) -> None:
+        if self._is_full and not self._is_closed:
+            self._is_full = False
+            self._protocol.resume_writing()
+
     def _receive(self, packet: list[bytes]) -> None:
         self._inbox.append(packet)
         self._deliver()
@@ -229,6 +246,7 @@ class _End(asyncio.Transport):
     def _deliver(self) -> None:
         while self._inbox and not self._is_paused and not self._is_closed:
             data = b"".join(self._inbox.popleft())
+            self.peer._was_read(len(data))
             if not data:
                 self._protocol.eof_received()
                 self.close()

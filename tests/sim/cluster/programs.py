@@ -60,13 +60,17 @@ def url_of(name: str) -> str:
     return f"https://127.0.0.1:{_port(name)}"
 
 
+def peer_url_of(member: str) -> str:
+    return url_of(f"peer-of-{member}")
+
+
 def main_of(name: str, members: list[str], as_standby: bool = False, identity: str = "") -> Main:
     """Return the entry point of a member, an API server, a scheduler or a controller manager."""
     kind = name.rpartition("-")[0]
     kubeconfig = [*_candidate_flags(identity or name), *([leased.AS_STANDBY] if as_standby else [])]
     match kind:
         case "store":
-            main, args = store.serve, store_flags.parser().parse(_member_flags(name, members))
+            main, args = store.serve, store_flags.parser().parse(member_flags(name, members))
         case "apiserver":
             flags = server_flags(HOME, ",".join(map(url_of, members)), _port(name))
             # A balsa cluster's servers follow the leader. One that does not also reads from a member that lags.
@@ -137,13 +141,13 @@ def _port(name: str) -> int:
     return {"store": 2370, "peer-of-store": 2380, "apiserver": SHARED_PORT}[kind] + int(number)
 
 
-def _member_flags(name: str, members: list[str]) -> list[str]:
+def member_flags(name: str, members: list[str]) -> list[str]:
     files = f"cert-file={PKI}/{name}.crt", f"key-file={PKI}/{name}.key", f"trusted-ca-file={PKI}/store-ca.crt"
     return [
         f"--name={name}",
         f"--data-dir={HOME}/{name}",
-        "--initial-cluster=" + ",".join(f"{each}={url_of(f'peer-of-{each}')}" for each in members),
+        "--initial-cluster=" + ",".join(f"{each}={peer_url_of(each)}" for each in members),
         f"--listen-client-urls={url_of(name)}",
-        f"--listen-peer-urls={url_of(f'peer-of-{name}')}",
+        f"--listen-peer-urls={peer_url_of(name)}",
         *(f"--{side}{each}" for side in ("", "peer-") for each in files),
     ]

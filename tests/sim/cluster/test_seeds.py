@@ -19,7 +19,11 @@ def _simulate(*flags):
     return done.returncode, done.stdout + done.stderr
 
 
-@pytest.mark.parametrize("flags", [["--seeds=14:16"], ["--store", "--seeds=3:5"]], ids=["cluster", "store"])
+@pytest.mark.parametrize(
+    "flags",
+    [["--seeds=15:17"], ["--store", "--seeds=3:5"], ["--services", "--seeds=0:2"]],
+    ids=["cluster", "store", "services"],
+)
 def test_seeds_pass_and_repeat_themselves(flags):
     status, output = _simulate(*flags, "--twice", "--no-shrink")
     assert status == 0, output

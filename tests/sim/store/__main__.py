@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import subprocess
 import sys
 import time
 from collections import Counter, deque
@@ -11,6 +12,7 @@ from collections.abc import Iterable, Iterator
 from itertools import count
 from multiprocessing import get_context
 from multiprocessing.pool import AsyncResult
+from pathlib import Path
 
 from tests.sim.store import mutations
 from tests.sim.store.exhaustive import command as exhaustive
@@ -21,6 +23,8 @@ SEEDS_PER_TASK = 10
 SHOWN_EVERY = 500
 MUTATION_SEEDS = 1000
 MAX_STATES = 200_000
+_SERVICES = "services"
+_ROOT = Path(__file__).parents[3]
 
 
 def main(argv: list[str]) -> int:
@@ -38,9 +42,9 @@ def main(argv: list[str]) -> int:
     parser.add_argument("--mutations", nargs="*", metavar="NAME", help="find every defect (or these)")
     parser.add_argument(
         "--scenario",
-        choices=SCENARIOS,
-        default="client",
-        help="raft: without the API server's client; hop: only that",
+        choices=[*SCENARIOS, _SERVICES],
+        help="client: Raft with the API server's client; raft: without that client; hop: only that client; "
+        "services: whole members under all of etcd's API. The default is client, and for many seeds then services",
     )
     parser.add_argument(
         "--exhaustive",
@@ -58,13 +62,39 @@ def main(argv: list[str]) -> int:
         return exhaustive.run(args.exhaustive, args.states, args.mutate, args.seed, args.minutes)
     if args.mutations is not None:
         return _hunt(args.mutations, args.seeds, args.jobs)
+    if args.scenario == _SERVICES:
+        if args.mutate or args.raising:
+            parser.error("the scenario services takes neither --mutate nor --raise")
+        return _run_services(args, args.minutes)
+    scenario = args.scenario or "client"
     if args.seed is not None:
-        return _one(args.seed, args.trace, args.raising, args.mutate, args.scenario)
+        return _one(args.seed, args.trace, args.raising, args.mutate, scenario)
+    seeds = _seeds(args) if args.minutes is None else count(args.first)
+    if args.scenario or args.mutate:
+        return _many(seeds, args.minutes, args.jobs, args.mutate, scenario)
+    minutes = None if args.minutes is None else args.minutes / 2
+    return max(_many(seeds, minutes, args.jobs, "", scenario), _run_services(args, minutes))
+
+
+def _seeds(args: argparse.Namespace) -> range:
+    if args.seed is not None:
+        return range(args.seed, args.seed + 1)
     first, _, last = (args.seeds or f"{args.first}-{args.first + 199}").partition("-")
-    seeds: Iterable[int] = range(int(first), int(last or first) + 1)
-    if args.minutes is not None:
-        seeds = count(args.first)
-    return _many(seeds, args.minutes, args.jobs, args.mutate, args.scenario)
+    return range(int(first), int(last or first) + 1)
+
+
+def _run_services(args: argparse.Namespace, minutes: float | None) -> int:
+    """Run the scenario `services` in an interpreter of its own, whose clocks it replaces."""
+    seeds = _seeds(args) if minutes is None else range(args.first, sys.maxsize)
+    flags = ["--services", f"--seeds={seeds.start}:{seeds.stop}", f"--jobs={args.jobs}"]
+    if minutes is not None:
+        flags.append(f"--minutes={minutes}")
+    if args.trace:
+        flags.append("--trace")
+    sys.stdout.flush()
+    return subprocess.run(
+        [sys.executable, "-m", "tests.sim.cluster", *flags], cwd=_ROOT, check=False
+    ).returncode
 
 
 def _one(seed: int, trace: bool, raising: bool, mutate: str, scenario: str) -> int:

@@ -6,6 +6,7 @@ import os
 
 import pytest
 
+from tests.sim.store.__main__ import main
 from tests.sim.store.seeds import assert_holds
 
 pytestmark = pytest.mark.integration
@@ -27,3 +28,9 @@ def test_seeds(first: int) -> None:
 def test_seeds_with_the_api_servers_client() -> None:
     for seed in SEEDS[:SEEDS_PER_TEST]:
         assert_holds(seed, "client")
+
+
+@pytest.mark.long
+@pytest.mark.timeout(900)
+def test_seeds_of_whole_members_with_all_services() -> None:
+    assert main(["--scenario=services", f"--seeds={SEEDS.start}-{SEEDS.stop - 1}", "--jobs=1"]) == 0

@@ -1,0 +1,116 @@
+"""Leases that are renewed, also at the last moment, and then revoked or abandoned. Their IDs are used again.
+
+A lease lasts for its TTL from when its last acknowledged renewal was sent. One that nobody renews expires.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+
+from tests.sim.cluster.cluster import CLOCK_DRIFT
+from tests.sim.cluster.plan import Step
+from tests.sim.cluster.process import now
+from tests.sim.store.services.client import Client, World, says
+from tests.sim.store.services.wire import Lost, Refused
+
+CHECKPOINT_INTERVAL_S = 3.0
+PREFIX = b"lease/"
+_TTLS_S = (2, 3, 5, 8)
+_SHARES_OF_TTL = (0.2, 0.3, 0.5, 0.9, 1.0)  # after which a lease is renewed
+_MOST_ID = 2**63 - 1
+
+
+class Lease:
+    """One grant of a lease, and what its holder may rely on."""
+
+    def __init__(self, client: Client, id: int, ttl_s: int, sent_s: float) -> None:
+        self.id, self.ttl_s = id, ttl_s
+        self.revoked_at_s = math.inf
+        self._client = client
+        self._renewed(sent_s)
+
+    @classmethod
+    async def grant(cls, client: Client, id: int, ttl_s: int) -> Lease:
+        """Grant a lease with one call. Raises Lost, Refused."""
+        sent_s = now.time_s
+        answer = await client.once("LeaseGrant", ID=id, TTL=ttl_s)
+        return cls(client, answer.ID, answer.TTL, sent_s)
+
+    @property
+    def trusted_until_s(self) -> float:
+        return min(self._promised_until_s, self.revoked_at_s)
+
+    async def renew(self) -> bool:
+        """Return whether the lease still exists."""
+        while True:
+            sent_s = now.time_s
+            try:
+                answer = await self._client.once("LeaseKeepAlive", "", None, self.ttl_s / 3, ID=self.id)
+            except Lost:
+                await self._client.back_off()
+                continue
+            if answer.TTL > 0:
+                self._renewed(sent_s)
+            return answer.TTL > 0
+
+    async def revoke(self) -> None:
+        self.revoked_at_s = now.time_s
+        await self._client.insist("LeaseRevoke", says("lease not found"), ID=self.id)
+
+    def _renewed(self, sent_s: float) -> None:
+        self._promised_until_s = sent_s + self.ttl_s * (1 - 2 * CLOCK_DRIFT)
+
+
+async def hold(client: Client, step: Step) -> None:
+    rng, end_s = client.rng, now.time_s + step.length_s
+    id = rng.choice((0, step.number, -step.number, _MOST_ID - step.number, step.number - _MOST_ID - 1))
+    number = 0
+    while now.time_s < end_s:
+        number += 1
+        try:
+            lease = await Lease.grant(client, id, rng.choice(_TTLS_S))
+            await _use(client, lease, PREFIX + b"%d-%d" % (step.number, number), end_s)
+        except Lost:
+            client.has_unsure_call = True
+            await client.back_off()
+        except Refused as error:
+            if not says("lease already exists", "lease not found")(error):
+                raise
+            await asyncio.sleep(0.3)
+        if client.has_unsure_call:  # a late grant or revocation would hit the next lease of this ID
+            id = 0
+
+
+async def _use(client: Client, lease: Lease, key: bytes, end_s: float) -> None:
+    rng = client.rng
+    await client.once("Put", key=key, lease=lease.id)
+    is_alive = True
+    for _ in range(rng.randrange(4)):
+        await asyncio.sleep(lease.ttl_s * rng.choice(_SHARES_OF_TTL) * rng.uniform(0.9, 1.1))
+        if now.time_s > end_s or not (is_alive := await lease.renew()):
+            break
+    if is_alive and rng.random() < 0.6:
+        await asyncio.sleep(lease.ttl_s * rng.choice((0, *_SHARES_OF_TTL)) * rng.uniform(0.9, 1.2))
+        await lease.revoke()
+    else:
+        await asyncio.sleep(lease.trusted_until_s - now.time_s)
+    check_kept(client.world, lease, key, "a lease does not expire early")
+
+
+def check_kept(
+    world: World, lease: Lease, key: bytes, rule: str, after: int = 0, until_s: float = math.inf
+) -> None:
+    """Check that a lease's key was not deleted after a revision, for as long as its holder could rely on it."""
+    deletion = world.ledger.deletion_of(key, after)
+    if deletion is not None and deletion.time_s < (end_s := min(lease.trusted_until_s, until_s)):
+        early = f"{end_s - deletion.time_s:.2f} s early"
+        world.violate(
+            rule, f"{key!r} of lease {lease.id} is deleted at revision {deletion.revision}, {early}"
+        )
+
+
+def unexpired(world: World) -> str:
+    """Describe a key whose lease has yet to expire, or return an empty string."""
+    left = world.ledger.values_at(world.ledger.revision, PREFIX)
+    return f"the lease of {min(left)!r} does not expire" if left else ""
