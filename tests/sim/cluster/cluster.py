@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
@@ -34,6 +35,7 @@ class Cluster:
         self.disks = {name: Disk(loop.rng) for name in programs.MEMBERS}
         self.members: dict[str, RaftNode] = {}
         self.runtimes = {name: nodes.Runtime(name, journal.note) for name in programs.NODES}
+        self.on_node_power_loss: list[Callable[[str], None]] = []
         self._lifecycles: dict[str, Lifecycle] = {}
         self._away_s: dict[str, float] = {}  # for how long a process that was told to stop stays away
         self._releasers: dict[str, Process] = {}  # the helper that gives back a dead candidate's Lease
@@ -91,6 +93,8 @@ class Cluster:
                 self.disks[name].power_lost()
         if name in self.runtimes and loses_power:
             self.runtimes[name].kill_sandbox()
+            for callback in self.on_node_power_loss:
+                callback(name)
         if self._has_standby(victim) and not loses_power:
             helper = self._releasers[name] = Process(f"releaser-of-{name}")
             self.loop.create_task(programs.release_lease(name), context=helper.context)

@@ -18,8 +18,14 @@ from tests.sim.cluster.process import Process, elapsed_s
 
 class Invariants:
     def __init__(
-        self, history: History, runtimes: Mapping[str, Runtime], violate: Callable[[str, str], None]
+        self,
+        history: History,
+        runtimes: Mapping[str, Runtime],
+        violate: Callable[[str, str], None],
+        forced: set[str],
     ) -> None:
+        """`forced` has the UIDs of the objects whose finalizers the user has removed."""
+        self._forced = forced
         self._history, self._runtimes, self._violate = history, runtimes, violate
         self._rules = KubernetesRules()
         self._checks = {
@@ -75,6 +81,8 @@ class Invariants:
             self._violate("a volume is bound once", f"{name} shares {volume}")
 
     def _check_volume(self, old: Object | None, new: Object | None) -> None:
+        if new is None and meta.uid_of(old) in self._forced:
+            return  # the user has deleted it
         before, after = (meta.nested(each or {}, "spec", "claimRef", "uid") for each in (old, new))
         name, claims = meta.name_of(new or old), self._history.list(gvr.PERSISTENT_VOLUME_CLAIMS)
         if new is None and old["spec"]["persistentVolumeReclaimPolicy"] == "Retain":

@@ -29,6 +29,8 @@ _ACTION_WEIGHTS = {
 }  # fmt: skip
 _TENANT_SHARE = 0.4  # of the seeds; they have fewer other steps
 _TENANT_STEPS = ("fill", "redefine", "reinstall", "renew-namespace")
+_DISK_SHARE = 0.45  # of the seeds without a tenant; they too have fewer other steps
+_DISK_STEPS = ("use-disk", "use-disk", "replace-disk", "lose-power")
 _MEMBER_FAULTS = (
     "kill",
     "stop",
@@ -62,10 +64,13 @@ def of_cluster(seed: int) -> list[Step]:
     # Each seed leaves out some kinds of steps and favours others, which finds more than one even mix.
     weights = [each * rng.choice((0, 1, 1, 3)) for each in _ACTION_WEIGHTS.values()]
     has_tenant = rng.random() < _TENANT_SHARE
+    has_disks = not has_tenant and rng.random() < _DISK_SHARE
     kinds = [
         rng.choice(("own", "replace", "expose")),
         *rng.choices(
-            list(_ACTION_WEIGHTS), weights, k=rng.randint(2, 6) if has_tenant else rng.randint(6, 16)
+            list(_ACTION_WEIGHTS),
+            weights,
+            k=rng.randint(2, 6) if has_tenant or has_disks else rng.randint(6, 16),
         ),
     ]
     kinds += rng.choices(_PROBES, k=rng.randint(4, 8))
@@ -73,6 +78,8 @@ def of_cluster(seed: int) -> list[Step]:
     drawn += [(begin_s + rng.uniform(1, span_s), each) for each in kinds]
     if has_tenant:
         drawn += _of_tenant(rng, begin_s, span_s)
+    if has_disks:
+        drawn += _of_disks(rng, begin_s, span_s)
     if rng.random() < (0.6 if has_tenant else 0.15):
         drawn.append((begin_s + rng.uniform(0, span_s / 2), "slow-webhook"))
     moments = [each[0] for each in drawn]
@@ -111,6 +118,12 @@ def of_cluster(seed: int) -> list[Step]:
 def _of_tenant(rng: random.Random, begin_s: float, span_s: float) -> list[tuple]:
     kinds = rng.choices(_TENANT_STEPS, k=rng.randint(4, 8))
     drawn = [(begin_s, "keep-watching"), (begin_s, "fill")]
+    return drawn + [(begin_s + rng.uniform(0.5, span_s), each) for each in kinds]
+
+
+def _of_disks(rng: random.Random, begin_s: float, span_s: float) -> list[tuple]:
+    drawn = [(0.0, "provide-disks"), (begin_s + 0.5, "use-disk"), (begin_s + rng.uniform(0.5, 3), "use-disk")]
+    kinds = rng.choices(_DISK_STEPS, k=rng.randint(3, 6))
     return drawn + [(begin_s + rng.uniform(0.5, span_s), each) for each in kinds]
 
 

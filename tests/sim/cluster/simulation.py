@@ -24,6 +24,8 @@ from tests.sim.cluster import (
 from tests.sim.cluster.author_rules import AuthorRules
 from tests.sim.cluster.caches import Caches
 from tests.sim.cluster.cluster import Cluster, report_unless_dead
+from tests.sim.cluster.csi import Driver
+from tests.sim.cluster.disk_user import DiskUser
 from tests.sim.cluster.facts import Facts, Write
 from tests.sim.cluster.faults import Faults
 from tests.sim.cluster.history import Change, History
@@ -32,6 +34,7 @@ from tests.sim.cluster.job_rules import JobRules
 from tests.sim.cluster.journal import Journal, Violation
 from tests.sim.cluster.ledgers import Budget, Quota
 from tests.sim.cluster.loop import Loop
+from tests.sim.cluster.node_files import NodeFiles
 from tests.sim.cluster.object_rules import ObjectRules
 from tests.sim.cluster.placement_rules import PlacementRules
 from tests.sim.cluster.plan import Step
@@ -64,17 +67,18 @@ class Simulation:
     """The part that a whole cluster and a store by itself have in common."""
 
     grids_s = (0.002, 0.01, 0.02)  # of the network; a seed draws one
+    store_names, history_class, cluster_class, faults_class = MEMBERS, History, Cluster, Faults
 
     def __init__(self) -> None:
         self.loop = Loop()
         self.loop.set_exception_handler(report_unless_dead)
         self.journal = Journal()
         logging.getLogger().handlers[:] = [self.journal]
-        pki.write(programs.PKI, programs.SHARED_URL, MEMBERS, NODES)
-        self.history = History(self.journal)
+        pki.write(programs.PKI, programs.SHARED_URL, self.store_names, NODES)
+        self.history = self.history_class(self.journal)
         self.history.listen()
-        self.cluster = Cluster(self.loop, self.journal)
-        self.faults = Faults(self.cluster, self.history)
+        self.cluster = self.cluster_class(self.loop, self.journal)
+        self.faults = self.faults_class(self.cluster, self.history)
         determinism.hash_by_first_use()
 
     def boot(self) -> None:
@@ -132,15 +136,19 @@ class WholeCluster(Simulation):
         history, violate = self.history, self.journal.violate
         facts = self._facts = Facts(history, self.journal)
         caches = self._caches = Caches(facts)
-        self._invariants = Invariants(history, self.cluster.runtimes, violate)
+        self._invariants = Invariants(history, self.cluster.runtimes, violate, facts.forced)
         self._checkers_of_writes = (
             ObjectRules(facts, caches),
             PlacementRules(facts, caches),
             WorkloadRules(facts),
             JobRules(facts, caches),
         )
+        self._user = User(facts, self.journal, self.cluster.runtimes)
+        self._driver, self._files = Driver(self._user.client, facts, self.loop.rng), NodeFiles(self.loop.rng)
+        self.cluster.on_node_power_loss += (self._driver.power_lost, self._files.power_lost)
         self._checkers = (
             facts,
+            self._driver,
             self._invariants,
             *self._checkers_of_writes,
             PodRules(facts, self.cluster.runtimes),
@@ -151,12 +159,13 @@ class WholeCluster(Simulation):
         history.observer = self._check
         self.faults.on_write_of_candidate = self._check_write
         self.faults.on_unknown_outcome = facts.write_has_failed
-        self._user = User(facts, self.journal, self.cluster.runtimes)
         self._tenant = Tenant(self._user, facts)
+        self._disks = DiskUser(self._user, facts, self.cluster, self._driver)
         self._watchers = Watchers(self.cluster, history, caches)
         self._actors = (
             Probes(self.cluster, history, lambda: self.faults.compacted),
             self._tenant,
+            self._disks,
             self._watchers,
         )
         self._authors = AuthorRules(facts)
@@ -187,6 +196,7 @@ class WholeCluster(Simulation):
         await self._settle()
 
     async def _play(self, seed: int, steps: list[Step]) -> None:
+        self._files.sync_all()
         programs.draw_bounds(random.Random(f"bounds {seed}"))
         await super()._play(seed, steps)
         await self._settle()
@@ -209,10 +219,13 @@ class WholeCluster(Simulation):
         deadline_s = time.monotonic() + (_SETTLE_AFTER_SKEW_S if self._facts.has_skew else _SETTLE_S)
         stable_s, revision = 0, 0
         while True:
-            await tidying.tidy(self._user, self._tenant, self._facts)
+            await tidying.tidy(self._user, chain(self._tenant.repairs(), self._disks.repairs()), self._facts)
             rule = "the cluster converges"
             unfinished = convergence.unfinished(self.history, self.cluster.runtimes)
-            left = next(chain(self._tenant.missing(), unfinished), None)
+            left = next(
+                chain(self._tenant.missing(), self._disks.missing(), unfinished, self._driver.unfinished()),
+                None,
+            )
             stable_s = 0 if left else stable_s + 1
             if stable_s > _STABLE_S:
                 rule, left = (

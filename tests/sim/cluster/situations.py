@@ -66,6 +66,8 @@ _IN_UPDATES = {
     ),
 }
 _IN_RULES = (
+    "a call of the CSI driver fails",
+    "a disk is detached",
     "the creation of a pod has no answer",
     "a finished Job expires",
     "a Job fails",

@@ -12,7 +12,6 @@ from control_plane.api import meta
 from control_plane.api.meta import Object
 from control_plane.client import gvr
 from tests.sim.cluster.facts import Facts, app, node_of, owner_uid, toleration
-from tests.sim.cluster.tenant import Tenant
 from tests.sim.cluster.user import FAILURES, WORKLOADS, User
 from tests.sim.cluster.workloads import BARE, CROWD, HOLD, TAINT
 
@@ -25,8 +24,8 @@ _BRAKES = (
 )
 
 
-async def tidy(user: User, tenant: Tenant, facts: Facts) -> None:
-    for request in tenant.repairs():
+async def tidy(user: User, repairs: Iterator[Awaitable], facts: Facts) -> None:
+    for request in repairs:
         with suppress(*FAILURES):
             await request
     for requests in (_brakes, _taints, _orphans, _users_of_deleted_claims):
