@@ -47,7 +47,7 @@ class LoopbackNetwork:
         self._file.parent.mkdir(parents=True, exist_ok=True)
         try:
             self._addresses = json.loads(self._file.read_bytes())
-        except (FileNotFoundError, json.JSONDecodeError):
+        except (FileNotFoundError, ValueError):
             self._addresses = {}
         self._pool = AddressPool(self.pod_cidr, self._addresses.values())
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from node.network.loopback import LoopbackNetwork, to_loopback, to_loopback_range
+from node.network.loopback import FILE, LoopbackNetwork, to_loopback, to_loopback_range
 
 
 @pytest.fixture
@@ -26,6 +26,13 @@ async def test_each_pod_has_its_own_address(network: LoopbackNetwork, tmp_path: 
     assert await again.allocated() == {"a": pods[0], "b": pods[1]}
     await again.teardown_pod("a")
     assert (await again.setup_pod("c")).ips == ("127.244.7.4",)
+
+
+async def test_it_starts_after_a_power_loss_has_filled_its_file_with_zeros(tmp_path: Path) -> None:
+    (tmp_path / FILE).write_bytes(bytes(21))
+    network = LoopbackNetwork(tmp_path, "node-1", "", "10.244.7.0/24")
+    await network.start()
+    assert await network.allocated() == {}
 
 
 async def test_sockets(network: LoopbackNetwork) -> None:

@@ -180,3 +180,14 @@ def test_the_pause_image_is_a_layout_with_a_static_program(monkeypatch, machine:
     assert segment == (1, 5, 0, 0x400000, 0x400000, len(program), len(program), 4096)
     assert (mode, struct.unpack("<4Q", program[-32:])) == (0o755, (1, 0x04000000, 0, 0))
     assert ((0x400000 + len(program) - 32).to_bytes(8, "little") in program) is (machine == "x86_64")
+
+
+@pytest.mark.parametrize("name", ["sandbox.json", "containers/c/config.json", "containers/c/status.json"])
+def test_a_record_that_a_power_loss_has_filled_with_zeros_counts_as_missing(tmp_path: Path, name) -> None:
+    records, container = Records(tmp_path), ContainerRecord("c", "s", CONTAINER, 6, "image@1")
+    records.save_sandbox(SandboxRecord("s", POD, 5, ()))
+    records.save_container(container, {})
+    (records.sandbox_directory("s") / name).write_bytes(bytes(101))
+    found = [each.id for sandbox in records.load_sandboxes() for each in records.load_containers(sandbox.id)]
+    assert found == (["c"] if name.endswith("status.json") else [])
+    assert records.load_status(container) is None
