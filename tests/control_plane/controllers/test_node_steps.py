@@ -260,6 +260,18 @@ async def test_all_nodes_are_annotated_again_when_the_ttl_changes() -> None:
         assert (await loop.woken(), await loop.step("n1"), loop.writes) == (["n1"], None, [])
 
 
+async def test_the_next_node_of_a_name_does_not_get_the_ttl_that_was_meant_for_the_last() -> None:
+    async with Stepper(ttl.TTLController) as loop:
+        loop.add(NODES, changed(node("n1"), metadata={"uid": "old"}))
+        await loop.woken()
+        loop.hold(NODES)
+        loop.drop(NODES, "n1")
+        loop.add(NODES, changed(node("n1"), metadata={"uid": "new"}))
+        await loop.step("n1")
+        assert loop.writes == ["PATCH nodes n1"]
+        assert meta.annotations(loop.one(NODES, "n1")) == {}
+
+
 async def test_ranges_are_given_once_even_before_the_informer_shows_them() -> None:
     async with Stepper(
         NodeIpamController, allocate_node_cidrs=True, cluster_cidr="10.0.0.0/22,fd00::/60"

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from certs.kubeconfig import KubeConfig
 from component_base.program.process import Lifecycle
 from control_plane.controllers import main
+from control_plane.controllers.validatingadmissionpolicy_status import (
+    ValidatingAdmissionPolicyStatusController,
+)
 from tests.control_plane.api import samples
 from tests.control_plane.apiserver.local import Local
 
@@ -129,6 +134,29 @@ def test_a_policys_expressions_are_checked_against_the_types(api) -> None:
     assert "Kind=Lease" in warning["warning"]
     status = changed(api, f"{path}/p", {"spec": {"validations": validations[:1]}})["status"]
     assert (status["observedGeneration"], status["typeChecking"].get("expressionWarnings")) == (2, None)
+
+
+def test_the_next_policy_of_a_name_does_not_get_the_warnings_about_the_last(api, monkeypatch) -> None:
+    path = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies"
+    rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["secrets"]}
+    spec = {"matchConstraints": {"resourceRules": [rule]}, "validations": [{"expression": "true"}]}
+    released, checked = asyncio.Event(), []
+
+    async def slow_check(_, policy):
+        checked.append(uid := policy["metadata"]["uid"])
+        await released.wait()
+        return [{"fieldRef": "spec.validations[0].expression", "warning": uid}]
+
+    monkeypatch.setattr(ValidatingAdmissionPolicyStatusController, "_type_check_warnings", slow_check)
+    api.create(path, samples.named("reused") | {"spec": spec})
+    api.until(lambda: checked)
+    api.request("DELETE", f"{path}/reused")
+    new = api.create(path, samples.named("reused") | {"spec": spec})
+    released.set()
+    api.wait(5)
+    (warning,) = api.get(f"{path}/reused")["status"]["typeChecking"]["expressionWarnings"]
+    assert warning["warning"] == new["metadata"]["uid"]
+    assert checked.count(new["metadata"]["uid"]) == 1
 
 
 def sets_of(api: Local, name: str) -> dict[str, int]:
