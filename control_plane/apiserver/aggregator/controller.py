@@ -191,9 +191,7 @@ class Controller:
         service = self._cache("", "services").object(f"{remote.namespace}/{remote.service}")
         slices = self._endpoint_slices_of(remote)
         uid = meta.uid_of(self._cache(registration.GROUP, registration.RESOURCE).object(remote.name) or {})
-        seen = orjson.dumps(
-            [uid, repr((remote.base_url, remote.ca_bundle, remote.insecure)), service, slices]
-        )
+        seen = orjson.dumps([uid, _connection_of(remote), service, slices])
         if seen == state.seen and self.core.monotonic() < state.due_s:
             return
         async with gate:
@@ -203,7 +201,7 @@ class Controller:
             # This comes before the condition, since a client that has waited for the condition reads discovery
             # next.
             discovered = is_due and await self._discover(remote)
-            written = await self._write(remote, verdict)
+            written = await self._write(remote, uid, verdict)
             if is_due:
                 fetched = discovered and await self._fetch_openapi(remote)
                 state.fetched_s = self.core.monotonic() if fetched else float("-inf")
@@ -239,12 +237,12 @@ class Controller:
                 why = f"failing or missing response from {url}: bad status from {url}: {answer.status}"
         return availability.failed_check(why)
 
-    async def _write(self, remote: Remote, verdict: Verdict) -> bool:
+    async def _write(self, remote: Remote, uid: str, verdict: Verdict) -> bool:
         """Write an APIService's Available condition, retrying on conflicts, and return whether
         the store has it now."""
         for _ in range(_WRITE_ATTEMPTS):
             try:
-                await self._write_once(remote, verdict)
+                await self._write_once(remote, uid, verdict)
             except (StoreError, errors.StatusError) as error:
                 if not errors.is_conflict(error):
                     log.info("availability not written, looking again", apiservice=remote.name, reason=error)
@@ -253,11 +251,13 @@ class Controller:
                 return True
         return False
 
-    async def _write_once(self, remote: Remote, verdict: Verdict) -> None:
+    async def _write_once(self, remote: Remote, uid: str, verdict: Verdict) -> None:
         storage = SystemStorage(self.core)
         stored = await storage.get(registration.GROUP, registration.RESOURCE, "", remote.name)
-        if stored is None:
+        if stored is None or meta.uid_of(stored) != uid:
             return
+        if (current := parse(stored)) is None or _connection_of(current) != _connection_of(remote):
+            return  # The APIService has changed during the check, so the verdict is about another server.
         changed = availability.with_condition(stored, verdict, meta.rfc3339(self.core.clock()))
         if changed is not None:
             await storage.update(registration.GROUP, registration.RESOURCE, changed)
@@ -295,6 +295,11 @@ class Controller:
         remotes = list(self.remotes.current().values())
         documents.publish(self.discovery, remotes, self._known, set(self.core.registry.groups()))
         self.openapi.change(remotes, self._known)
+
+
+def _connection_of(remote: Remote) -> tuple[str, str, bool]:
+    """Return the fields of an APIService that decide which server is checked, and how."""
+    return remote.base_url, remote.ca_bundle, remote.insecure
 
 
 async def _wait_for_any_change(caches: Sequence[ResourceCache], timeout_s: float) -> None:
