@@ -28,11 +28,13 @@ from control_plane.apiserver.services.ranges import Exhausted, Network, PortRang
 from control_plane.apiserver.storage import codec, keys
 from control_plane.apiserver.storage.objects import Also
 from control_plane.apiserver.watch_cache.feed import Feed
-from store.client.types import Compare, Op, Operation
+from store.client.types import Compare, Op, Operation, prefix_end
 
 PORT_PREFIX = keys.collection(*keys.NODE_PORTS)
 ADDRESS_PREFIX = keys.collection("networking.k8s.io", "ipaddresses")
 MANAGED_BY, ALLOCATOR = "ipaddress.kubernetes.io/managed-by", "ipallocator.k8s.io"
+# A transaction may have 128 comparisons. The others are for the Service, its addresses, its namespace and fencing.
+_MAX_PORT_COMPARES = 120
 
 
 class ServiceAllocator:
@@ -191,12 +193,23 @@ class ServiceAllocator:
             key = ADDRESS_PREFIX + address.encode()
             compares.append(Compare.mod_revision(key, "=", 0))
             operations.append(Op.put(key, codec.encode(self._address_object(service, address))))
-        for port in sorted(now_ports - ports):
+        new_ports = sorted(now_ports - ports)
+        compares.extend(self._still_free(new_ports))
+        for port in new_ports:
             key = PORT_PREFIX + str(port).encode()
-            compares.append(Compare.mod_revision(key, "=", 0))
             operations.append(Op.put(key, codec.encode(_port_object(service, port))))
         operations.extend(_release_operations(addresses - now_addresses, ports - now_ports))
         return Also(compares, operations) if operations else None
+
+    def _still_free(self, ports: Sequence[int]) -> list[Compare]:
+        """Return the comparisons which hold only while all these node ports are free.
+
+        For very many ports, one comparison says that no port at all was taken since the cache showed them free.
+        """
+        if len(ports) > _MAX_PORT_COMPARES and not any(str(port) in self._ports for port in ports):
+            after = self._ports.changed_at + 1
+            return [Compare.mod_revision(PORT_PREFIX, "<", after, prefix_end(PORT_PREFIX))]
+        return [Compare.mod_revision(PORT_PREFIX + str(port).encode(), "=", 0) for port in ports]
 
     def _address_object(self, service: Object, address: str) -> Object:
         metadata = service["metadata"]
