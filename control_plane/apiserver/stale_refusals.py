@@ -19,6 +19,7 @@ from control_plane.apiserver.authz.node import node_name_of
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.messages import Response
 from control_plane.apiserver.storage import keys
+from control_plane.apiserver.storage.parents import Replaced
 from control_plane.apiserver.watch_cache.freshness import briefly
 
 _Route = Callable[[Context], Callable[[Context], Awaitable[Response]]]
@@ -67,7 +68,7 @@ async def handle(route: _Route, ctx: Context) -> Response:
         handler = route(ctx)
         return await handler(ctx)
     except StatusError as error:
-        is_doubtful = handler is None or _may_be_stale(ctx, error.code)
+        is_doubtful = handler is None or isinstance(error, Replaced) or _may_be_stale(ctx, error.code)
         if not is_doubtful or (again := await _if_changed(ctx, revision)) is None:
             raise
     del ctx.warnings[warned:]

@@ -20,7 +20,7 @@ from control_plane.api.registry import Resource
 from control_plane.apiserver.core import Core
 from control_plane.apiserver.crd.conversion import WebhookFor
 from control_plane.apiserver.crd.served import Served, is_served, is_terminating, served, with_creation
-from control_plane.apiserver.storage.parents import Parent
+from control_plane.apiserver.storage.parents import Parent, Replaced
 from control_plane.apiserver.turns import Turns
 from control_plane.apiserver.watch_cache.cache import ResourceCache
 from store.client.errors import Unavailable
@@ -74,8 +74,10 @@ class Follower:
         def check(definition: Object | None) -> None:
             if definition is None:
                 raise errors.path_not_found()
-            if meta.uid_of(definition) != resource.definition_uid or is_terminating(definition):
+            if is_terminating(definition):
                 raise errors.method_not_allowed()
+            if meta.uid_of(definition) != resource.definition_uid:
+                raise Replaced("CustomResourceDefinition", resource.group_resource)
 
         parent = Parent(GROUP, RESOURCE, resource.group_resource, check)
         now = self._served.get(parent.name)

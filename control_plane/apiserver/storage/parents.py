@@ -10,11 +10,23 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
 from control_plane.apiserver.storage import keys
 from store.client.types import Compare
 
 UNCHECKED = -1  # No key has this revision, so the first transaction fails and the object is read.
+
+
+class Replaced(StatusError):
+    """Refuses a create that was checked against an earlier parent of the same name.
+
+    The request may be valid for the new parent. The code is 429, because clients repeat a write after that.
+    """
+
+    def __init__(self, kind: str, name: str) -> None:
+        message = f"the {kind} {name} was deleted and created again, please try again"
+        super().__init__(429, "TooManyRequests", message, {}, retry_after_s=1)
 
 
 @dataclass(slots=True)

@@ -2,14 +2,23 @@
 
 from __future__ import annotations
 
-import pytest
+import asyncio
 
+import pytest
+from aiohttp import web
+
+from certs import tls
 from control_plane.api import namespace_precondition
 from tests.control_plane.apiserver.local import Local
 from tests.control_plane.apiserver.races import CRD, hold_in_webhook, install, replica_of
+from tests.ports import free_port
 
 NAMESPACES = "/api/v1/namespaces"
 TENANT, SECRETS = f"{NAMESPACES}/tenant", f"{NAMESPACES}/tenant/secrets"
+API_SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
+API_SERVICE = f"{API_SERVICES}/v1.example.test"
+LOCAL = {"group": "example.test", "version": "v1", "groupPriorityMinimum": 1, "versionPriority": 1}
+REMOTE = LOCAL | {"service": {"namespace": "tenant", "name": "api"}, "insecureSkipTLSVerify": True}
 
 
 def named(name):
@@ -67,13 +76,91 @@ def test_a_deletion_for_one_namespace_spares_the_next_of_its_name(api, path):
 
 
 def test_a_lagging_server_spares_an_api_service_that_replaced_that_of_a_definition(api):
-    services = "/apis/apiregistration.k8s.io/v1/apiservices"
     install(api)
     with replica_of(api) as replica:
         replica.fall_behind()
         api.request("DELETE", CRD)
-        api.until(lambda: api.request("GET", f"{services}/v1.example.test").status == 404)
-        spec = {"group": "example.test", "version": "v1", "groupPriorityMinimum": 1, "versionPriority": 1}
-        api.create(services, named("v1.example.test") | {"spec": spec})
+        api.until(lambda: api.request("GET", API_SERVICE).status == 404)
+        api.create(API_SERVICES, named("v1.example.test") | {"spec": LOCAL})
         replica.catch_up()
-    assert api.request("GET", f"{services}/v1.example.test").status == 200
+    assert api.request("GET", API_SERVICE).status == 200
+
+
+def availability(api):
+    return [each["reason"] for each in api.get(API_SERVICE).get("status", {}).get("conditions", ())]
+
+
+def replace_api_service(api, spec):
+    api.request("DELETE", API_SERVICE)
+    api.create(API_SERVICES, named("v1.example.test") | {"spec": spec})
+
+
+def test_the_next_api_service_is_checked_at_once_even_if_its_spec_is_the_same(api):
+    api.create(API_SERVICES, named("v1.example.test") | {"spec": REMOTE})
+    api.wait(35)  # The next check of this failing one is far away now.
+    # After a change the controller pauses briefly, so it misses that the name is free in between.
+    api.patch(API_SERVICE, {"metadata": {"labels": {"a": "b"}}})
+    api.wait(0.01)
+    replace_api_service(api, REMOTE)
+    api.wait(1)
+    assert availability(api) == ["ServiceNotFound"]
+
+
+@pytest.mark.parametrize(
+    "make_local",
+    [
+        lambda api: replace_api_service(api, LOCAL),
+        lambda api: api.patch(API_SERVICE, {"spec": {"service": None, "insecureSkipTLSVerify": None}}),
+    ],
+    ids=["replaced", "changed"],
+)
+def test_a_local_api_service_does_not_get_the_verdict_on_an_earlier_server(api, make_local):
+    port, asked, released = free_port(), asyncio.Event(), asyncio.Event()
+
+    async def fail(_):
+        asked.set()
+        await released.wait()
+        return web.Response(status=500)
+
+    api.serve(port, fail, tls.server_context(api.pki / "apiserver.crt", api.pki / "apiserver.key"))
+    api.create(f"{TENANT}/services", named("api") | {"spec": {"ports": [{"port": 443}]}})
+    endpoints = {
+        "metadata": {"name": "api", "labels": {"kubernetes.io/service-name": "api"}},
+        "addressType": "IPv4",
+        "endpoints": [{"addresses": ["127.0.0.1"]}],
+        "ports": [{"name": "", "port": port}],
+    }
+    api.create("/apis/discovery.k8s.io/v1/namespaces/tenant/endpointslices", endpoints)
+    api.create(API_SERVICES, named("v1.example.test") | {"spec": REMOTE})
+    api.until(asked.is_set)
+    make_local(api)
+    released.set()
+    api.wait(60)
+    assert "FailedDiscoveryCheck" not in availability(api)
+
+
+def test_a_lagging_server_asks_for_a_retry_of_a_create_in_the_next_namespace(api):
+    with replica_of(api) as replica:
+        replica.fall_behind()
+        remove_namespace(api)
+        api.create(NAMESPACES, named("tenant"))
+        answer = replica.api.request("POST", SECRETS, named("valid"))
+        assert (answer.status, answer.headers.get("retry-after")) == (429, "1")
+        creating = api.begin(replica.api.send("POST", SECRETS, named("valid")))
+        replica.catch_up(at_once=True)
+        assert api.run(creating).status == 201, "a server that catches up in time tries again by itself"
+
+
+def test_the_condition_on_the_namespace_leaves_room_for_a_service_with_many_node_ports(api):
+    def service(name, first, count):
+        ports = [{"name": f"p{n}", "port": n, "nodePort": n} for n in range(first, first + count)]
+        return named(name) | {"spec": {"type": "NodePort", "ports": ports}}
+
+    services = f"{TENANT}/services"
+    api.create(services, service("first", 30000, 126))
+    with replica_of(api) as replica:
+        replica.fall_behind()
+        api.create(services, service("small", 31005, 1))
+        creating = api.begin(replica.api.send("POST", services, service("overlapping", 31000, 126)))
+        replica.catch_up(at_once=True)
+        assert api.run(creating).status == 422

@@ -10,7 +10,7 @@ from control_plane.api import errors, meta
 from control_plane.api.meta import Object
 from control_plane.apiserver.admission.interface import AdmissionRequest, Operation
 from control_plane.apiserver.admission.plugin import Dependencies, Plugin, forbidden
-from control_plane.apiserver.storage.parents import UNCHECKED, Parent
+from control_plane.apiserver.storage.parents import UNCHECKED, Parent, Replaced
 
 IMMORTAL = frozenset({"default", "kube-system", "kube-public"})
 TERMINATING_CAUSE = "NamespaceTerminating"
@@ -63,8 +63,10 @@ def _check_still_active(group: str, resource: str, name: str, admitted: Object, 
     namespace = meta.name_of(admitted)
     if now is None:
         raise errors.not_found("", "namespaces", namespace)
-    if meta.uid_of(now) != meta.uid_of(admitted) or _is_terminating(now):
+    if _is_terminating(now):
         raise _with_cause(errors.forbidden(group, resource, name, _refusal(namespace)), namespace)
+    if meta.uid_of(now) != meta.uid_of(admitted):
+        raise Replaced("namespace", namespace)
 
 
 def _refusal(namespace: str) -> str:

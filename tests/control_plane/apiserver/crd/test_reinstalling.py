@@ -70,6 +70,16 @@ def test_a_lagging_server_deletes_no_object_of_the_next_definition(api):
     assert names(api) == ["new", "same"]
 
 
+def test_a_lagging_server_asks_for_a_retry_of_a_create_for_the_next_definition(api):
+    install(api)
+    with replica_of(api) as replica:
+        replica.fall_behind()
+        uninstall(api)
+        install(api)
+        answer = replica.api.request("POST", WIDGETS, widget("valid"))
+    assert (answer.status, answer.headers.get("retry-after")) == (429, "1")
+
+
 def test_a_create_in_a_webhook_does_not_outlive_its_definition(api):
     install(api)
     released = hold_in_webhook(api, "CREATE", "widgets")
