@@ -20,11 +20,13 @@ from store.mvcc.messages import RangeRequest
 from store.raft.storage import has_log
 from tests.sim.cluster import programs
 from tests.sim.cluster.plan import Step
+from tests.sim.cluster.process import now
 from tests.sim.store.services.client import Client, World
 from tests.sim.store.services.wire import Lost, Refused
 
 _EVERYTHING = {"key": b"\0", "range_end": b"\0"}
 _BESIDE_OLD_MEMBERS_S = 4.0
+_POLL_S, _OUTAGE_S = 0.02, 0.5
 
 
 async def back_up(client: Client, step: Step) -> None:
@@ -103,8 +105,22 @@ async def restore(client: Client, backup: Path) -> None:
 
 
 async def choose_survivor(client: Client, step: Step) -> None:
-    """Ask which data a reset would keep if the store lost all but some of its disks now."""
-    members, directory = client.world.members, programs.HOME / f"survivors-{step.number}"
+    """Ask which data a reset would keep if the store lost all but some of its disks, now and after each outage."""
+    acknowledged, end_s = client.world.ledger.acknowledged, now.time_s + step.length_s
+    _copy_and_choose(client)
+    while now.time_s < end_s:
+        count = len(acknowledged)
+        await asyncio.sleep(_POLL_S)
+        if (
+            0 < count < len(acknowledged)
+            and acknowledged[count].time_s > acknowledged[count - 1].time_s + _OUTAGE_S
+        ):
+            _copy_and_choose(client)
+
+
+def _copy_and_choose(client: Client) -> None:
+    members, directory = client.world.members, programs.HOME / "survivors"
+    shutil.rmtree(directory, ignore_errors=True)
     having = [name for name in members.serving if has_log(programs.HOME / name, members.disks[name])]
     survivors = client.rng.sample(having, min(len(having), client.rng.choice((2, 2, 3))))
     for name in survivors:

@@ -30,16 +30,15 @@ class World:
     ledger: Ledger
     journal: Journal
     faults_are_over: asyncio.Event = field(default_factory=asyncio.Event)
-    faults: int = 0  # that are under way
-    disturbed_at_s: float = 0.0  # when the last fault ended
+    disturbed_until_s: dict[str, float] = field(default_factory=dict)  # by member
     compacted: int = 0  # the highest revision for which a compaction was requested
     needs_login: bool = False  # authentication may be on
 
     def violate(self, rule: str, detail: str) -> None:
         self.journal.violate(rule, detail)
 
-    def had_no_faults_since(self, time_s: float) -> bool:
-        return not self.faults and self.disturbed_at_s < time_s
+    def had_no_faults_since(self, member: str, time_s: float) -> bool:
+        return self.disturbed_until_s.get(member, 0.0) < time_s
 
 
 class Client:

@@ -29,8 +29,8 @@ def draw(seed: int) -> list[Step]:
     for kind in _mix(rng, _FAULT_WEIGHTS, rng.randint(3, 7)):
         at_s, length_s = rng.uniform(0.5, span_s), rng.choice(_LENGTHS_S)
         drawn.append((at_s, kind, rng.choice((*NAMES, *["leader-of-store"] * 4, "store")), length_s))
-        if rng.random() < 0.3:
-            drawn.append((at_s + rng.uniform(0, length_s), "choose-survivor", "", 0.0))
+        if rng.random() < 0.4:
+            drawn.append((at_s + rng.uniform(0, 0.5), "choose-survivor", "", length_s))
     return [Step(number, *each) for number, each in enumerate(sorted(drawn), start=1)]
 
 

@@ -36,6 +36,9 @@ _STREAMS = {"watch": Watcher, "observe": locks.Observer}
 
 
 class _Faults(Faults):
+    def targets_of(self, step: Step) -> list[str]:
+        return self._targets(step.target)
+
     def _targets(self, target: str) -> list[str]:
         """Return the members that a step names. The name of one that is not there stands for another."""
         names = list(self._cluster.member_names)
@@ -113,9 +116,10 @@ class Services(Simulation):
     async def _take(self, step: Step, rng: random.Random) -> None:
         world = self._world
         if step.target:
-            world.faults += 1
+            for name in self.faults.targets_of(step):
+                until_s = max(now.time_s + step.length_s, world.disturbed_until_s.get(name, 0.0))
+                world.disturbed_until_s[name] = until_s
             await self.faults.inject(step, rng)
-            world.faults, world.disturbed_at_s = world.faults - 1, now.time_s
             return
         self._tasks[step] = asyncio.ensure_future(self._work(Client(world, rng), step))
         await asyncio.sleep(step.length_s)

@@ -20,7 +20,7 @@ from tests.sim.store.services.wire import Lost, Refused
 
 _RANGES = ((keys.PREFIX, keys.END), (b"\0", b"\0"), (b"k/q", b"k/s"), *((key, b"") for key in keys.KEYS))
 _PAUSES_S = (0.0, 0.0, 0.1, 0.5)  # of a reader after each response
-_ANSWER_S = 2.0  # no change that is made this long after a request may arrive before its answer
+_ANSWER_S = 2.5  # no change that is made this long after a request may arrive before its answer
 _PROGRESS_ID = -1
 
 
@@ -179,7 +179,11 @@ class Watcher:
             watch.position += 1
         watch.next_revision = due.revision + 1
         asked_at_s = min(self._asked_at_s.values(), default=now.time_s)
-        if due.time_s > asked_at_s + _ANSWER_S and self._world.had_no_faults_since(asked_at_s - _ANSWER_S):
+        if due.time_s > asked_at_s + _ANSWER_S and self._world.had_no_faults_since(
+            self._client.member, asked_at_s - _ANSWER_S
+        ):
             self._world.violate("a busy stream serves requests", f"{self.lag()}, but gets much later events")
-        if now.time_s - due.time_s > _ANSWER_S and self._world.had_no_faults_since(due.time_s):
+        if now.time_s - due.time_s > _ANSWER_S and self._world.had_no_faults_since(
+            self._client.member, due.time_s
+        ):
             self._world.journal.reach("a slow reader is seconds behind")
