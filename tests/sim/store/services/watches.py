@@ -130,7 +130,8 @@ class Watcher:
 
     def _take(self, response) -> None:
         id, revision = response.watch_id, response.header.revision
-        if response.created and response.canceled:
+        is_unauthorized = "etcdserver:" in response.cancel_reason and self._world.needs_login
+        if response.canceled and (response.created or (is_unauthorized and not response.compact_revision)):
             raise Refused(Code.UNKNOWN, response.cancel_reason)
         if id == _PROGRESS_ID:
             created = (each for id, each in self._watches.items() if (id, False) not in self._asked_at_s)
