@@ -37,6 +37,7 @@ from control_plane.controllers.volumes.binder import BY_CLAIM, claim_keys
 
 NODE = "nodes/"
 BY_VOLUME, BY_ATTACHED_NODE, BY_DRIVER = "volume", "attached node", "driver"
+_BY_DISK = "disk"
 # How soon a volume is looked at again while it depends on an attachment whose events may not wake it.
 _RECHECK_S = 2.0
 
@@ -56,6 +57,9 @@ class AttachDetachController(Controller):
         self.drivers = self.informer(CSI_DRIVERS)
         self.attachments = self.informer(VOLUME_ATTACHMENTS)
         self._ledger = AttachmentLedger()
+        self._outlived: set[str] = (
+            set()
+        )  # the names of deleted or replaced volumes that still have attachments
         self._node_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self.told: dict[str, set[str]] = {}  # by volume: the pods that were told to wait
         self._add_indexes()
@@ -65,11 +69,15 @@ class AttachDetachController(Controller):
         self.pods.add_index(BY_CLAIM, claim_keys)
         pods.index_by_node(self.pods)
         self.volumes.add_index(BY_DRIVER, lambda each: [each["spec"].get("csi", {}).get("driver", "")])
+        self.volumes.add_index(
+            _BY_DISK, lambda each: [attachments.unique_name(each)] if "csi" in each["spec"] else []
+        )
         self.attachments.add_index(BY_VOLUME, lambda each: [_volume_of(each)])
         self.attachments.add_index(BY_ATTACHED_NODE, lambda each: [each["spec"]["nodeName"]])
 
     def _add_handlers(self) -> None:
         self.reconcile_each(self.volumes)
+        _on_any_change(self.volumes, lambda volume: self._note_if_outlived(meta.name_of(volume)))
         _on_any_change(self.claims, self._enqueue_volume_of_claim)
         _on_any_change(self.pods, self._enqueue_volumes_of_pod)
         _on_any_change(self.drivers, self._enqueue_volumes_of_driver)
@@ -88,7 +96,7 @@ class AttachDetachController(Controller):
         users = self._pods_using(volume) if volume is not None and self._is_attachable(volume) else []
         own = list(filter(attachments.is_ours, self.attachments.by_index(BY_VOLUME, key)))
         pending = self._pending_attachments(key, volume)
-        borrowed = self._borrowed_attachments(volume, users, own) if volume is not None else []
+        borrowed = self._borrowed_attachments(volume) if volume is not None and users else []
         for each in (*own, *borrowed):
             if volume is not None and attachments.attaches(each, attachments.unique_name(volume)):
                 self._ledger.hold(each, users)
@@ -128,20 +136,16 @@ class AttachDetachController(Controller):
             or (volume is not None and attachments.attaches(each, attachments.unique_name(volume)))
         ]
 
-    def _borrowed_attachments(self, volume: Object, users: list[Object], own: list[Object]) -> list[Object]:
-        """Return the attachments of a volume's disk that were made for a PersistentVolume of another name.
-
-        They matter only while a pod lacks an attachment, so they are not searched for at other times.
-        """
-        names = {meta.name_of(each) for each in own}
-        wanted = {pod["spec"]["nodeName"] for pod in users if attachments.wants(pod)}
-        if all(attachments.attachment_name(volume, node) in names for node in wanted):
-            return []
-        nodes = (
-            self.attachments.index_values(BY_ATTACHED_NODE) if attachments.is_exclusive(volume) else wanted
-        )
-        others = {attachments.attachment_name(volume, node) for node in nodes} - names
-        return [found for name in sorted(others) if (found := self.attachments.get("", name)) is not None]
+    def _borrowed_attachments(self, volume: Object) -> list[Object]:
+        """Return the attachments of a volume's disk that were made for a PersistentVolume of another name."""
+        unique = attachments.unique_name(volume)
+        twins = {meta.name_of(each) for each in self.volumes.by_index(_BY_DISK, unique)}
+        return [
+            each
+            for name in sorted((twins | self._outlived) - {meta.name_of(volume)})
+            for each in self.attachments.by_index(BY_VOLUME, name)
+            if attachments.attaches(each, unique)
+        ]
 
     def _unwanted_since(self, own: list[Object]) -> list[tuple[Object, float]]:
         """Return the attachments that no pod holds, each with the time since which that is so, the latest last."""
@@ -297,7 +301,16 @@ class AttachDetachController(Controller):
         if _attach_relevant_fields(old) != _attach_relevant_fields(new):
             self._node_seen(new)
 
+    def _note_if_outlived(self, name: str) -> None:
+        volume, found = self._csi_volume(name), self.attachments.by_index(BY_VOLUME, name)
+        unique = attachments.unique_name(volume) if volume is not None else ""
+        if any(attachments.is_ours(each) and not attachments.attaches(each, unique) for each in found):
+            self._outlived.add(name)
+        else:
+            self._outlived.discard(name)
+
     def _attachment_seen(self, found: Object) -> None:
+        self._note_if_outlived(_volume_of(found))
         self.queue.add(_volume_of(found))
         self.queue.add(NODE + found["spec"]["nodeName"])
 

@@ -100,7 +100,10 @@ async def test_a_refused_creation_excludes_no_node(loop):
     assert attached_nodes(loop) == ["n1"]
 
 
-async def test_a_disk_is_exclusive_under_every_name(attached):
+@pytest.mark.parametrize("is_renamed", [False, True], ids=["two volumes", "the first is gone"])
+async def test_a_disk_is_exclusive_under_every_name(attached, is_renamed):
+    if is_renamed:
+        attached.drop(PERSISTENT_VOLUMES, "v")
     add_volume(attached, "twin", "other")
     add_pod(attached, "second", "n2", "other")
     assert await attached.step("twin") > 0
