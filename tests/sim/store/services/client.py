@@ -99,7 +99,8 @@ class Client:
         except TimeoutError as error:
             raise Lost("no answer in time") from error
         except Refused as error:
-            if error.code in _UNSURE or (token is None and _is_about_login(error)):
+            is_learner = "not supported for learner" in error.message  # it has yet to hear of its promotion
+            if error.code in _UNSURE or is_learner or (token is None and _is_about_login(error)):
                 raise Lost(str(error)) from error
             raise
         if answer is None:
