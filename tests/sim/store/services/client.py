@@ -17,6 +17,7 @@ from tests.sim.store.services.wire import GrpcConnection, JsonCall, Lost, Refuse
 
 ROOT_PASSWORD = "root's"
 _DEADLINE_S = 4.0
+_CONNECT_TIMEOUT_S = 20.0
 _RETRY_S = 0.2
 _KEEPALIVE_S = 3.0
 _UNSURE = (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED)
@@ -68,8 +69,9 @@ class Client:
         if token is None:
             token = await self._log_in() if is_json else ""
         try:
-            connection = await self._connect(member, is_json)
-        except OSError as error:
+            async with asyncio.timeout(_CONNECT_TIMEOUT_S):
+                connection = await self._connect(member, is_json)
+        except OSError as error:  # TimeoutError is one too
             raise Lost(str(error)) from error
         call = connection.open(name, token)
         try:

@@ -169,7 +169,7 @@ class Services(Simulation):
         return ""
 
     def _lag(self) -> str:
-        return next(filter(None, (each.lag() for each in self._streams)), "")
+        return self._unfinished() or next(filter(None, (each.lag() for each in self._streams)), "")
 
     async def _until(self, rule: str, what_is_left: Callable[[], str]) -> None:
         deadline_s = now.time_s + _TIMEOUT_S
