@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Sequence
 
 from store.raft import Join, Limits, Member
@@ -25,8 +26,6 @@ LIMITS = Limits(
 
 SUPERVISED_S = 5.0
 """Whoever is dead for so long is started again, whatever the fault that killed it had in mind."""
-_OLD_EXPIRIES_S = 4.0
-"""Until then the leader expires leases as in a cluster with members of an earlier release."""
 
 
 class Cluster:
@@ -47,6 +46,7 @@ class Cluster:
         self.on_booted: list[Callable[[SimMember], None]] = []
         self.on_died: list[Callable[[SimMember, bool], None]] = []
         self.old: set[str] = set()  # the members that run an earlier release
+        self.old_expiries_s = math.inf  # until then the leader expires leases as earlier releases do
         self.served_at = 0.0
         self.faults_to_come = True
         self._first = [chr(ord("A") + number) for number in range(size)]
@@ -85,7 +85,7 @@ class Cluster:
 
     @property
     def may_enable_conditions(self) -> bool:
-        return not self.old and self.world.now > _OLD_EXPIRIES_S
+        return not self.old and self.world.now > self.old_expiries_s
 
     @property
     def alive(self) -> list[SimMember]:

@@ -588,9 +588,9 @@ def _follower_expires(right: Any) -> Any:
     return due
 
 
-@mutation("lease-expiry-ignores-renewals", LeaseTable, "stamp")
+@mutation("lease-expiry-ignores-renewals", LeaseTable, "is_due")
 def _ignores_renewals(right: Any) -> Any:
-    return lambda self, id: (stamp := right(self, id)) and (stamp[0], 0)
+    return lambda self, id, renewals: id in self._leases
 
 
 @mutation("watch-resumed-off-by-one", WatchHub, "create")

@@ -27,6 +27,7 @@ LONGEST_S = 120.0
 REST_S = 40.0
 """Virtual time within which a healed cluster must agree."""
 MILD_SHARE = 0.08
+_OLD_EXPIRIES_S = 4.0
 
 
 @dataclass(slots=True)
@@ -59,6 +60,8 @@ class Simulation:
         self.world = World(seed, trace)
         rng = self.world.rng
         self.cluster = Cluster(self.world, rng.choice(self.SIZES), raising)
+        if seed % 2:
+            self.cluster.old_expiries_s = _OLD_EXPIRIES_S
         self.history: list[Operation] = []
         self.holders: dict[str, float] = {}
         pace_s = rng.choice([0.03, 0.08, 0.15])
