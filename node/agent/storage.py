@@ -11,7 +11,7 @@ from control_plane.client.client import Client
 from control_plane.client.gvr import GVR
 from node.agent.objects import ObjectCache
 from node.agent.options import Options
-from node.agent.own_node import OwnNode
+from node.agent.own_node import OwnNode, attached_volumes
 from node.agent.plugins.hub import Plugins
 from node.agent.pod_certificates import PodCertificates
 from node.agent.tokens import TokenCache
@@ -38,11 +38,12 @@ class Storage:
         on_changed: Callable[[], None],
         on_grown: Callable[[str, bool, str], None],
         warn: Callable[[Object, str, str], None] = lambda *_: None,
-        mountable: Callable[[], set[str]] = set,
+        mountable: Callable[[], set[str]] | None = None,
     ) -> None:
         """Set up the node's volume handling and credential caches. `on_changed` is called when the set of
         volumes in use changes, and `on_grown` when the expansion of a pod's volume has succeeded or failed. `warn`
-        records an event about a pod. `mountable` returns the attached volumes that are safe to mount."""
+        records an event about a pod. `mountable` returns the attached volumes that are safe to mount; without it,
+        all attached volumes count."""
         self._options, self._client, self._node = options, client, node
         self._tokens = TokenCache(client, client.clock)
         self._certificates = PodCertificates(client, client.clock, options.settings.name)
@@ -61,7 +62,7 @@ class Storage:
             now_s=client.clock.wall,
             places=plugins.places,
             storage=plugins.storage,
-            attached=mountable,
+            attached=mountable or (lambda: attached_volumes(node.get())),
             volumes_changed=on_changed,
             # Only a runtime with its own mount namespace has this.
             let_go=getattr(runtime, "let_go", kept_by_nobody),
