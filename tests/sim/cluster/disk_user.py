@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Awaitable, Iterator
-from contextlib import suppress
 
 from control_plane.api import meta
 from control_plane.api.meta import Object
@@ -14,7 +13,7 @@ from tests.sim.cluster.cluster import Cluster
 from tests.sim.cluster.csi import DISK_LABEL, DISKS, DRIVER, EXCLUSIVE, Driver
 from tests.sim.cluster.facts import Facts, is_terminal, node_of, phase
 from tests.sim.cluster.programs import NODES
-from tests.sim.cluster.user import FAILURES, User
+from tests.sim.cluster.user import User, attempt
 from tests.sim.cluster.workloads import BARE, named, template
 
 _VOLUMES, _CLAIMS = gvr.PERSISTENT_VOLUMES, gvr.PERSISTENT_VOLUME_CLAIMS
@@ -35,8 +34,8 @@ class DiskUser:
     async def provide_disks(self, _number: int, rng: random.Random) -> None:
         self._has_begun, self._driver.failing = True, rng.choice((0, 0.15, 0.3))
         for disk in DISKS:
-            await _attempt(self._client.create(_VOLUMES, _volume(disk)))
-            await _attempt(self._client.create(_CLAIMS, _claim(disk)))
+            await attempt(self._client.create(_VOLUMES, _volume(disk)))
+            await attempt(self._client.create(_CLAIMS, _claim(disk)))
 
     async def use_disk(self, _number: int, rng: random.Random) -> None:
         """Run a few pods with a disk, each for a while. The next one may come before the last one has gone."""
@@ -44,7 +43,7 @@ class DiskUser:
         stays = []
         for _ in range(rng.randint(2, 4)):
             pod = _pod(f"on-{disk}-{rng.randrange(_POD_NAMES)}", disk, node)
-            stays.append(asyncio.ensure_future(_attempt(self._stay(pod, rng))))
+            stays.append(asyncio.ensure_future(attempt(self._stay(pod, rng))))
             if rng.random() < 0.6:
                 await stays[-1]
             await asyncio.sleep(rng.choice(_GAPS_S))
@@ -55,13 +54,13 @@ class DiskUser:
         """Delete a volume by force, perhaps with its claim, and create it again."""
         disk, with_claim = rng.choice(DISKS), rng.random() < 0.4
         await self._running(disk)
-        await _attempt(self._force(_VOLUMES, self._history.get(_VOLUMES, disk)))
+        await attempt(self._force(_VOLUMES, self._history.get(_VOLUMES, disk)))
         if with_claim:
-            await _attempt(self._force(_CLAIMS, self._history.get(_CLAIMS, disk, "default")))
+            await attempt(self._force(_CLAIMS, self._history.get(_CLAIMS, disk, "default")))
         await asyncio.sleep(rng.choice(_GAPS_S))
-        await _attempt(self._client.create(_VOLUMES, _volume(disk)))
+        await attempt(self._client.create(_VOLUMES, _volume(disk)))
         if with_claim:
-            await _attempt(self._client.create(_CLAIMS, _claim(disk)))
+            await attempt(self._client.create(_CLAIMS, _claim(disk)))
 
     async def lose_power(self, _number: int, rng: random.Random) -> None:
         """Cut the power of a node on which a pod runs with a disk."""
@@ -151,8 +150,3 @@ def _pod(name: str, disk: str, node: str) -> Object:
     }
     pod["spec"]["containers"][0]["volumeMounts"] = [{"name": "data", "mountPath": "/data"}]
     return pod
-
-
-async def _attempt(request: Awaitable) -> None:
-    with suppress(*FAILURES):
-        await request

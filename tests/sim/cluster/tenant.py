@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Awaitable, Iterator
-from contextlib import suppress
 
 from control_plane.api import meta
 from control_plane.api.meta import Object
@@ -13,7 +12,7 @@ from control_plane.client import gvr
 from control_plane.client.gvr import GVR
 from tests.sim.cluster import webhooks
 from tests.sim.cluster.facts import Facts
-from tests.sim.cluster.user import FAILURES, User
+from tests.sim.cluster.user import User, attempt
 from tests.sim.cluster.workloads import DEFINITION, DEFINITIONS, HOLD, TENANT, WIDGETS, definition, named
 
 _KINDS = (WIDGETS, WIDGETS, WIDGETS, gvr.CONFIGMAPS, gvr.SECRETS)
@@ -31,7 +30,7 @@ class Tenant:
         """Create, change and delete objects for a while, without waiting for the answers."""
         requests = []
         for _ in range(rng.randint(2, 6)):
-            requests.append(asyncio.ensure_future(_attempt(self._write(number, rng))))
+            requests.append(asyncio.ensure_future(attempt(self._write(number, rng))))
             await asyncio.sleep(rng.choice(_GAPS_S))
         await asyncio.gather(*requests)
 
@@ -42,7 +41,7 @@ class Tenant:
                 "spec"
             ]
             patch = {"metadata": {"uid": meta.uid_of(current)}, "spec": spec}
-            await _attempt(self._client.patch(DEFINITIONS, DEFINITION, patch))
+            await attempt(self._client.patch(DEFINITIONS, DEFINITION, patch))
 
     async def reinstall(self, number: int, rng: random.Random) -> None:
         await self._replace_in_use(DEFINITIONS, definition(), number, rng)
@@ -52,9 +51,9 @@ class Tenant:
 
     async def slow_webhook(self, number: int, rng: random.Random) -> None:
         name = f"slow-{number}"
-        await _attempt(self._client.create(webhooks.CONFIGURATIONS, webhooks.configuration(name, rng)))
+        await attempt(self._client.create(webhooks.CONFIGURATIONS, webhooks.configuration(name, rng)))
         await asyncio.sleep(rng.choice((3, 6, 10)))
-        await _attempt(self._client.delete(webhooks.CONFIGURATIONS, name))
+        await attempt(self._client.delete(webhooks.CONFIGURATIONS, name))
 
     def repairs(self) -> Iterator[Awaitable]:
         """Yield the requests that restore the namespace and the definition, and remove what blocks a deletion."""
@@ -100,7 +99,7 @@ class Tenant:
         """Replace the namespace or the definition while writes are under way, and then use the new one."""
         writing = asyncio.ensure_future(self.fill(number, rng))
         await asyncio.sleep(rng.choice(_GAPS_S))
-        await _attempt(self._replace(kind, wanted, rng))
+        await attempt(self._replace(kind, wanted, rng))
         await asyncio.gather(writing, self.fill(number, rng))
 
     async def _replace(self, kind: GVR, wanted: Object, rng: random.Random) -> None:
@@ -118,8 +117,3 @@ class Tenant:
 
 def defaulted_fields(crd: Object) -> list[str]:
     return list(crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"].get("properties", ()))
-
-
-async def _attempt(request: Awaitable) -> None:
-    with suppress(*FAILURES):
-        await request

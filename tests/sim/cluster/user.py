@@ -53,6 +53,12 @@ _PAUSES_S = (0, 0.05, 0.5, 2, 4)
 _POLLS, _POLL_S = 200, 0.1
 
 
+async def attempt(request: Awaitable) -> None:
+    """Send a request that a fault may make fail."""
+    with suppress(*FAILURES):
+        await request
+
+
 class User:
     def __init__(self, facts: Facts, journal: Journal, runtimes: Mapping[str, Runtime]) -> None:
         self.client = Client(KubeConfig.load(PKI / "admin.kubeconfig"), "user")
