@@ -28,6 +28,9 @@ from node.agent.pod_spec import full_name, name, namespace, uid, version
 CONCURRENT_WRITES = 8
 SETTLE_S = 0.1  # how long a status that only says "being created" may wait for a better one
 MAX_RETRY_S = 10.0
+# The answer to a patch can reveal another component's write, which a second patch corrects. Without a limit, a
+# webhook that always changes the status would cause endless patches.
+_MAX_PATCHES_PER_STATUS = 2
 
 log = logs.get("node.status")
 
@@ -83,7 +86,7 @@ class StatusManager:
         """Detect that another component has changed a pod's status since the agent's last write, as happens
         when a node was lost, so that the next write restores it."""
         pod = self._object_of(entry.pod)
-        if pod is not None and entry.written_version and version(pod) > entry.written_version:
+        if pod is not None and version(pod) > entry.written_version:
             entry.written = dict(pod.get("status") or {})
 
     def finish(self, pod: Object) -> None:
@@ -145,22 +148,23 @@ class StatusManager:
                 await self._client.clock.sleep(backoff.next_s())
 
     async def _write_once(self, entry: _Entry) -> bool:
-        """Patch the pod's status once, and return whether nothing is left to write."""
+        """Write the pod's latest status, and return whether nothing is left to write."""
         pod, wanted = self._object_of(entry.pod), entry.wanted
         if pod is None:
             return True
         if entry.written_to not in ("", uid(pod)):
             entry.written = dict(pod.get("status") or {})
         entry.written_to = uid(pod)
-        patch = status_patch.make(uid(pod), entry.written, wanted)
-        if patch is not None:
+        for _ in range(_MAX_PATCHES_PER_STATUS):
+            if (patch := status_patch.make(uid(pod), entry.written, wanted)) is None:
+                break
             # The cause is the version that others wrote after our last write; without one, it is the containers.
             CAUSE.set(str(version(pod)) if version(pod) > entry.written_version else "")
             pod = await self._client.patch(
                 gvr.PODS, name(pod), patch, namespace(pod), patch_type="strategic", subresource="status"
             )
-            entry.written_version = version(pod)
-        entry.written = {**entry.written, **wanted}
+            entry.written, entry.written_version = dict(pod.get("status") or {}), version(pod)
+            self._notice(entry)
         if entry.wanted is not wanted:
             return False
         if entry.finishing:

@@ -34,7 +34,7 @@ def make(pod_uid: str, old: Object, new: Object) -> Object | None:
 def _conditions_patch(old: list[Object], new: list[Object]) -> list[Object]:
     before = {each["type"]: each for each in old}
     changed = [
-        {**_cleared(before.get(each["type"]), each), **each}
+        _changed_fields(before.get(each["type"], {}), each)
         for each in new
         if not same(before.get(each["type"]), each)
     ]
@@ -44,9 +44,14 @@ def _conditions_patch(old: list[Object], new: list[Object]) -> list[Object]:
     ]
 
 
-def _cleared(before: Object | None, now: Object) -> Object:
-    """Return nulls for the fields that a condition no longer has, which a merge would otherwise keep."""
-    return {key: None for key in before or {} if key not in now}
+def _changed_fields(before: Object, now: Object) -> Object:
+    """Return a condition's type and its changed fields, with null for each field that was removed.
+
+    The patch of an agent that has died can arrive after a write of its successor. If the patch repeated unchanged
+    fields, it would undo that write.
+    """
+    changed = {key: now.get(key) for key in before | now if before.get(key) != now.get(key)}
+    return {"type": now["type"], **changed}
 
 
 def same(one: Any, other: Any) -> bool:

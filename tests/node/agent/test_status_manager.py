@@ -10,6 +10,7 @@ from control_plane.api import errors
 from control_plane.api.meta import Object
 from control_plane.client import gvr
 from control_plane.client.errors import ConnectionFailed
+from node.agent import status_patch
 from node.agent.status_manager import StatusManager
 from tests.control_plane.fakeapi import FakeApi
 from tests.node.agent.conftest import make_pod
@@ -123,3 +124,33 @@ async def test_a_terminating_pod_that_has_changed_meanwhile_is_deleted(api: Api)
     api.manager.finish(terminating)
     await settled(api)
     assert api.stored() is None
+
+
+async def _mark_unready(api: Api) -> Object:
+    unready = {"status": {"conditions": [{"type": "Ready", "status": "False"}]}}
+    return await api.client.patch(gvr.PODS, "web", unready, "default", "strategic", subresource="status")
+
+
+async def test_a_foreign_write_is_undone_even_if_our_next_write_overtakes_its_event(api: Api) -> None:
+    api.manager.set(api.pod, RUNNING)
+    await eventually(lambda: api.phase() == "Running")
+    await _mark_unready(api)
+    api.manager.set(api.pod, {**RUNNING, "podIP": "10.244.0.5"})
+    await api.manager.close()
+    assert api.stored()["status"]["conditions"] == RUNNING["conditions"]
+
+
+async def test_a_restarted_agent_that_had_nothing_to_write_undoes_a_foreign_write(api: Api) -> None:
+    running = await api.client.patch(gvr.PODS, "web", {"status": RUNNING}, "default", subresource="status")
+    api.manager.set(running, RUNNING)
+    api.manager.set(await _mark_unready(api), dict(RUNNING))
+    await api.manager.close()
+    assert api.stored()["status"]["conditions"] == RUNNING["conditions"]
+
+
+async def test_a_late_patch_of_another_field_does_not_make_a_pod_ready_again(api: Api) -> None:
+    observed = {**RUNNING, "conditions": [{"type": "Ready", "status": "True", "observedGeneration": 2}]}
+    late = status_patch.make(api.pod["metadata"]["uid"], RUNNING, observed)
+    await _mark_unready(api)
+    pod = await api.client.patch(gvr.PODS, "web", late, "default", "strategic", subresource="status")
+    assert pod["status"]["conditions"] == [{"type": "Ready", "status": "False", "observedGeneration": 2}]
