@@ -7,14 +7,12 @@ the session and numbers by which the proposing member recognises it.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
 from enum import IntEnum
 
 import msgpack
 import msgspec
 
 from store.raft.codec import pack
-from store.raft.interface import MembershipError
 from store.raft.membership import Change, Membership
 
 
@@ -56,9 +54,11 @@ def unpack_change(data: bytes) -> tuple[int, int, Change]:
 def after_changes(
     membership: Membership, entries: Iterable[tuple[bytes, int, int]], after: int, up_to: int
 ) -> Membership:
-    """Return the membership that results from the changes among the entries between two indexes."""
+    """Return the membership that results from the changes among the entries between two indexes.
+
+    `membership` may include some of them already, as it does for a member that has joined and has no snapshot yet.
+    """
     for data, index, _ in entries:
         if after < index <= up_to and data[0] == Kind.CHANGE:
-            with suppress(MembershipError):  # the change was refused when first applied, too
-                membership = membership.apply(unpack_change(data)[2])
+            membership = membership.replay(unpack_change(data)[2])
     return membership

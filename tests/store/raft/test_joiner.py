@@ -2,7 +2,8 @@
 
 from dataclasses import replace
 
-from store.raft import Join, Limits
+from store.raft import Join, Limits, offline
+from store.raft.entry import after_changes
 from store.raft.membership import Change, Operation
 from tests.store.raft.scripted import change
 from tests.store.raft.simulated import SimulatedCluster, ident, url
@@ -28,7 +29,7 @@ def join_after(*changes, **settings):
     return cluster, cluster.boot("J", initial_members=members, join=join, **settings), history
 
 
-def test_it_ends_with_the_same_members_although_urls_were_used_again():
+def join_after_urls_were_used_again():
     cluster, joiner, _ = join_after(
         at(Operation.ADD, "X", "first"),
         at(Operation.UPDATE, "X", "second"),
@@ -39,6 +40,18 @@ def test_it_ends_with_the_same_members_although_urls_were_used_again():
         at(Operation.ADD, "Z", "last-of-z"),
     )
     cluster.run(2)
+    return cluster, joiner
+
+
+def test_its_stopped_directory_yields_the_same_members_although_urls_were_used_again():
+    _, joiner = join_after_urls_were_used_again()
+    remains = offline.read(joiner.disk, joiner.config.data_dir)
+    members = after_changes(remains.membership, remains.log()[1:], 0, remains.state.commit)
+    assert members == joiner.replica.membership
+
+
+def test_it_ends_with_the_same_members_although_urls_were_used_again():
+    cluster, joiner = join_after_urls_were_used_again()
     assert joiner.replica.membership == cluster.leader.replica.membership
     assert joiner.replica.membership.members[ident("X")].peer_urls == tuple(url("last-of-x"))
 
