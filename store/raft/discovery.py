@@ -41,7 +41,7 @@ async def discover(config: RaftConfig) -> Join:
                 if _lists_us_as_unstarted(join, config):
                     return join
                 lagging = join
-            except (OSError, EOFError, ProtocolError) as error:
+            except (OSError, EOFError, ProtocolError, ValueError) as error:
                 why = f"{url}: {str(error) or type(error).__name__}"
         await asyncio.sleep(PAUSE_S)
     if lagging is not None:
@@ -60,7 +60,7 @@ async def who_is_there(urls: Sequence[str], tls: ssl.SSLContext) -> Join:
         try:
             async with asyncio.timeout(stretched(ATTEMPT_TIMEOUT_S)):
                 found.append(await _ask(url, tls))
-        except (OSError, EOFError, ProtocolError) as error:
+        except (OSError, EOFError, ProtocolError, ValueError) as error:
             why = error
     if not found:
         raise OSError(f"no other member answers: {why or 'there is none'}")

@@ -339,7 +339,7 @@ class PeerTransport:
             turn += 1
             try:
                 link = await self._dial(url)
-            except (OSError, ssl.SSLError) as error:
+            except (OSError, ValueError) as error:  # a member may be listed at a URL without a port
                 _log.debug("cannot reach a peer", peer=member.name, url=url, why=str(error))
             else:
                 try:

@@ -54,3 +54,8 @@ async def test_asking_until_the_addition_is_known(
         return
     assert await discovery.discover(config) == expected
     assert asked[:4] == [A, B, A, B][: len(asked)]
+
+
+async def test_a_url_without_a_port_counts_as_a_member_that_does_not_answer() -> None:
+    with pytest.raises(OSError, match="no other member answers"):
+        await discovery.who_is_there(["https://127.0.0.1"], ssl.create_default_context())

@@ -301,3 +301,12 @@ async def test_what_was_sent_before_a_stop_arrives_and_no_timer_is_left(pair) ->
     await asyncio.wait_for(high.stop(), 0.5)
     await asyncio.sleep(0.01)
     assert (pair.low.heard, high._pinging.cancelled()) == (["+2000", 1, 2, "-2000"], True)
+
+
+@pytest.mark.parametrize("malformed", ["https://127.0.0.1", "https://127.0.0.1:99999"])
+async def test_a_malformed_url_does_not_keep_the_next_from_being_dialled(pair, malformed: str) -> None:
+    urls = (malformed, *pair.members[2000].peer_urls)
+    pair.low.transport.set_members(pair.members | {2000: replace(pair.members[2000], peer_urls=urls)})
+    await pair.start()
+    await asyncio.sleep(2 * transport.REDIAL_S)
+    assert pair.low.heard == ["+2000"]
