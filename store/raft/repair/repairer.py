@@ -76,8 +76,12 @@ class Repairer:
     def peers(self) -> dict[str, Sequence[str]]:
         """Return the URLs of the other members by name, as far as the flags and the intact files know them."""
         stored = {each.name: each.peer_urls for each in self._membership.members.values() if each.name}
-        known = {**stored, **self._config.initial_members}
-        return {name: urls for name, urls in known.items() if name != self._config.name}
+        given = self._config.initial_members
+        return {
+            name: list(dict.fromkeys([*stored.get(name, ()), *given.get(name, ())]))
+            for name in {**stored, **given}
+            if name != self._config.name
+        }
 
     @property
     def silent(self) -> list[str]:

@@ -190,3 +190,11 @@ def test_a_damaged_identity_is_put_back_from_its_spare_copy():
     (member := Damaged()).disk.corrupt(Path("/A/member/identity"), 6)
     member.damage().attempt(pieces=[(DATA[5], 5, 1, 1)])
     assert member.finish() == (2, (1, 6), 2)
+
+
+def test_it_asks_a_member_that_has_moved_at_its_new_url_although_the_flags_have_the_old_one():
+    member = Damaged()
+    moved = replace(member.members.members[ident("B")], peer_urls=("https://moved:2380",))
+    meta = SnapshotMeta(3, 1, Membership({**member.members.members, moved.id: moved}))
+    member.running.member.storage.snapshots.write(meta).finish()
+    assert member.damage().repairer.peers == {"B": ["https://moved:2380", "https://B:2380"]}
