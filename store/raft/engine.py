@@ -15,7 +15,7 @@ import asyncio
 import os
 import random
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -167,7 +167,8 @@ class RaftNode:
         self._storage.log.block_files = self._block_files
         replica.on_members = self._members_changed
         replica.greeter.on_expelled = self._expel
-        replica.greeter.on_doubt = self._begin_inquiry
+        replica.greeter.on_doubt = partial(self._begin_inquiry, self._inquire)
+        replica.greeter.on_deferred = partial(self._begin_inquiry, self._hand_over_if_unknown)
         replica.greeter.version = self._version
         self._turns = Turns(replica, self._config, self._clock, lambda: self._background.look(), self._fail)
         self._background = Background(
@@ -346,17 +347,42 @@ class RaftNode:
         if self._replica.removed:
             self._expel(self._replica.greeter.removed())
 
-    def _begin_inquiry(self, peer: Member) -> None:
+    def _begin_inquiry(self, inquire: Callable[[Member], Awaitable[None]], peer: Member) -> None:
         latest = self._inquiries.get(peer.id)
         if not self._stopping and (latest is None or latest.done()):
-            self._inquiries[peer.id] = asyncio.ensure_future(self._inquire(peer))
+            self._inquiries[peer.id] = asyncio.ensure_future(inquire(peer))
 
     async def _inquire(self, peer: Member) -> None:
         """Ask a peer that has refused this member for its members. Its next refusal repeats a failed attempt."""
         if (tls := self._config.client_tls) is not None:
-            with suppress(OSError, ValueError):  # a member may be listed at a URL without a port
+            with suppress(OSError):
                 found = await who_is_there(peer.peer_urls, tls)
                 self._replica.greeter.reconsider(peer.id, found.members)
+
+    async def _hand_over_if_unknown(self, peer: Member) -> None:
+        """Hand leadership to a voter that `peer` knows, if the peer has missed this leader's addition.
+
+        The peer accepts entries only from members that it knows, so it would otherwise never catch up. Its next
+        refusal repeats a failed attempt.
+        """
+        replica, tls, timeout_s = self._replica, self._config.client_tls, self._config.election_timeout_s
+        core = replica.core
+        if tls is None or not core.is_leader:
+            return
+        await asyncio.sleep(timeout_s)  # a peer that has just started may find the addition in its own log
+        with suppress(OSError, RaftError):
+            found = await who_is_there(peer.peer_urls, tls)
+            known = {member.id for member in found.members}
+            if self._storage.member_id in known or replica.leadership.transferring:
+                return
+            heirs = [
+                voter
+                for voter in known & replica.membership.voters
+                if replica.is_connected(voter) and self._clock() - core.heard_from(voter) < timeout_s
+            ]
+            if heirs and core.is_leader:
+                _log.info("handing over, because a member does not know this leader yet", member=peer.name)
+                await self.transfer_leadership(max(heirs, key=core.match))
 
     async def _wait_until_parted(self) -> None:
         while not self._replica.greeter.has_parted:

@@ -12,7 +12,8 @@ one that has lost its votes and acknowledged entries:
   known id is FORGOTTEN, whoever else is there to ask.
 
 A member that is told FORGOTTEN or REMOVED ends. A member that has not yet applied the entry as of which the other
-claims to be a member cannot decide, and answers LATER.
+claims to be a member cannot decide, and answers LATER. A leader that gets this answer cannot send that entry, so it
+hands over to a voter that the member knows.
 
 A member that has data worth keeping does not end on the word of one stranger, that is, of a peer whose data it does
 not know. That may be a member of an earlier cluster with the same ID (see `origin` for when the IDs differ). But it
@@ -59,6 +60,8 @@ class Greeter:
         self.on_founded: Callable[[], None] = lambda: None
         self.on_doubt: Callable[[Member], None] = lambda _: None
         """This is called with a stranger that knows this member by other data. `reconsider` takes its members."""
+        self.on_deferred: Callable[[Member], None] = lambda _: None
+        """This is called with a member that has answered LATER."""
         self.version: Callable[[], int] = lambda: PROTOCOL_VERSION
         """Tells the version that the cluster has agreed on. Programs that do not read it refuse the greeting."""
         self.parted: set[int] = set()
@@ -156,6 +159,8 @@ class Greeter:
         the peer's own hello; without it the peer is believed.
         """
         self._note(peer, verdict)
+        if verdict is Verdict.LATER and peer in self._membership.members:
+            self.on_deferred(self._membership.members[peer])
         if data_id is not None and self._doubts(peer, verdict, data_id):
             if verdict is Verdict.FORGOTTEN and peer in self._membership.members:
                 self.on_doubt(self._membership.members[peer])

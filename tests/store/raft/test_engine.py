@@ -129,3 +129,21 @@ async def test_a_fourth_member_is_added_as_learner_joins_and_is_promoted(
 
 def _member(node: RaftNode, member_id: int) -> Member:
     return next(each for each in node.status().members if each.id == member_id)
+
+
+async def test_a_member_catches_up_although_the_leader_joined_while_it_was_away(cluster: Cluster) -> None:
+    await cluster.start()
+    await (await cluster.leader()).propose(b"before")
+    await cluster.converged()
+    await cluster.stop("c")
+    leader = await cluster.leader()
+    cluster.urls["d"] = [f"https://127.0.0.1:{free_port()}"]
+    await leader.add_member(Member(77, "", tuple(cluster.urls["d"]), (), is_learner=True))
+    await cluster.start("d", existing=True)
+    await eventually(lambda: _member(leader, 77).started, "the learner has started")
+    await cluster.nodes["d"].promote_member(77)
+    await leader.transfer_leadership(77)
+    await cluster.nodes["d"].propose(b"meanwhile")
+    assert cluster.leader_name == "d"
+    await cluster.start("c")
+    assert await cluster.converged() == [b"before", b"meanwhile"]
