@@ -47,6 +47,7 @@ from store.mvcc.messages import (
 from store.mvcc.query import check_range, plain, read_range, read_revision, reading_range
 from store.mvcc.slices import Steps, finished
 from store.mvcc.txn import (
+    MAX_TXN_OPS,
     Leases,
     Plan,
     check_delete,
@@ -117,16 +118,16 @@ class MvccStore:
         self._advance_revision()
         return response
 
-    def txn(self, request: TxnRequest) -> TxnResponse:
-        response = self.start_txn(request)
+    def txn(self, request: TxnRequest, max_ops: int = MAX_TXN_OPS) -> TxnResponse:
+        response = self.start_txn(request, max_ops)
         return response if isinstance(response, TxnResponse) else finished(response)
 
-    def start_txn(self, request: TxnRequest) -> TxnResponse | Steps[TxnResponse]:
+    def start_txn(self, request: TxnRequest, max_ops: int = MAX_TXN_OPS) -> TxnResponse | Steps[TxnResponse]:
         """Execute a transaction and return its response. If it has key ranges, return a generator that executes it
         in slices instead.
         """
-        if check_txn(request):
-            return self.transacting(request)
+        if check_txn(request, max_ops):
+            return self.transacting(request, max_ops)
         plan = Plan(self.index, request)
         check_operations(self.index, self.leases, plan, self.revision, self.compact_revision)
         response = self._execute(plan, self.revision + 1)
@@ -160,9 +161,9 @@ class MvccStore:
         finally:
             self._read_floors.remove(floor)
 
-    def reading_txn(self, request: TxnRequest) -> Steps[TxnResponse]:
+    def reading_txn(self, request: TxnRequest, max_ops: int = MAX_TXN_OPS) -> Steps[TxnResponse]:
         """Answer a read-only transaction as of the current revision, yielding between slices of the work."""
-        check_txn(request)
+        check_txn(request, max_ops)
         assert is_read_only(request)
         now, floor = self.revision, self.compact_revision
         self._read_floors.append(floor)
@@ -186,9 +187,9 @@ class MvccStore:
         self._advance_revision()
         return self.revision
 
-    def transacting(self, request: TxnRequest) -> Steps[TxnResponse]:
+    def transacting(self, request: TxnRequest, max_ops: int = MAX_TXN_OPS) -> Steps[TxnResponse]:
         """Run a transaction as one revision, yielding between slices."""
-        check_txn(request)
+        check_txn(request, max_ops)
         plan = yield from planning(self.index, self.log, request, self.revision)
         check_operations(self.index, self.leases, plan, self.revision, self.compact_revision)
         response = yield from self._execute_in_steps(plan, self.revision + 1)
@@ -255,21 +256,25 @@ class MvccStore:
         if self._to_free and self._to_free[0][0].mod_revision < self.log.first_revision:
             del self._to_free[0]
             return True
-        end = self.log.position(self.compact_revision)
-        if end == 0:
+        # The changes of the compact revision also make the earlier records of their keys unreadable.
+        first_kept = self.log.position(self.compact_revision)
+        end = self.log.position(self.compact_revision + 1)
+        if first_kept == 0 and self._released == end:
             return self._repack_some(limit)
         batch = self.log.slice(self._released, min(limit, end - self._released))
         for key in {record.key for record in batch}:
             self.size_bytes -= self.index.compact(key, self.compact_revision)
         self._released += len(batch)
         # The log begins with a whole revision, as a snapshot needs it.
-        whole = end if self._released == end else self.log.position(self.log.revision_at(self._released))
+        is_done = self._released == end
+        whole = first_kept if is_done else self.log.position(self.log.revision_at(self._released))
         self.log.drop_first(whole)
         self._released -= whole
-        if not whole:
+        if is_done:
+            if self._repacking is None and self._is_wasteful():
+                self._repacking = repacking.repacking(self.index, self.compact_revision, self.kept)
+        elif not whole:
             self._to_free.append(batch)
-        if whole == end and self._repacking is None and self._is_wasteful():
-            self._repacking = repacking.repacking(self.index, self.compact_revision, self.kept)
         return True
 
     def _is_wasteful(self) -> bool:

@@ -36,6 +36,7 @@ from store.mvcc.query import check_range, in_range, read_revision, walk
 from store.mvcc.slices import Steps
 
 MAX_TXN_OPS = 128
+_MAX_NESTING = 128  # this bounds the recursion, however many operations are allowed
 
 
 class Leases(Protocol):
@@ -74,9 +75,9 @@ def check_txn(request: TxnRequest, max_ops: int = MAX_TXN_OPS) -> bool:
     return has_ranges
 
 
-def _check_shape(request: TxnRequest, max_ops: int) -> bool:
+def _check_shape(request: TxnRequest, max_ops: int, depth: int = 0) -> bool:
     ops = max(len(request.compare), len(request.success), len(request.failure))
-    if ops > max_ops:
+    if ops > max_ops or depth > _MAX_NESTING:
         raise TooManyOps
     has_ranges = False
     for compare in request.compare:
@@ -87,12 +88,12 @@ def _check_shape(request: TxnRequest, max_ops: int) -> bool:
     for op in request.success + request.failure:
         if op.request_put:
             check_put(op.request_put)
-        elif _check_op(op, max_ops - ops):
+        elif _check_op(op, max_ops - ops, depth):
             has_ranges = True
     return has_ranges
 
 
-def _check_op(op: RequestOp, max_ops: int) -> bool:
+def _check_op(op: RequestOp, max_ops: int, depth: int) -> bool:
     """Validate a transaction's read, delete or nested transaction, and return whether it covers a range of keys."""
     if op.request_range:
         check_range(op.request_range)
@@ -101,7 +102,7 @@ def _check_op(op: RequestOp, max_ops: int) -> bool:
         check_delete(op.request_delete_range)
         return op.request_delete_range.range_end != b""
     if op.request_txn:
-        return _check_shape(op.request_txn, max_ops)
+        return _check_shape(op.request_txn, max_ops, depth + 1)
     raise KeyNotFound  # etcd's answer to an operation that says nothing
 
 

@@ -80,3 +80,12 @@ def test_a_store_is_taken_apart_until_nothing_is_left(keys):
     if len(store.index) > 1:
         release(store)
     assert [store.dismantle(2) for _ in range(3)] == [True, True, False]
+
+
+def test_a_compaction_at_a_deletion_frees_keys_that_are_older_than_the_last_compaction():
+    store = filled(b"a", b"b", b"c", b"d", b"e")
+    release(store)
+    store.delete_range(DeleteRangeRequest(b"a", b"z"))
+    release(store)
+    assert store.size_bytes == 0
+    assert len(store.history(store.revision, 10)) == 5, "a watch can still start at the deletion"

@@ -84,8 +84,8 @@ async def compact(client: Client, _step: Step) -> None:
 async def free_space(client: Client) -> None:
     """Delete the large keys, compact, and wait until every member is about as small as the keys that are left."""
     world = client.world
-    await client.insist("DeleteRange", key=PREFIX, range_end=END)
-    revision = world.compacted = (await client.insist("Put", key=b"last")).header.revision
+    deletion = await client.insist("DeleteRange", key=PREFIX, range_end=END)
+    revision = world.compacted = deletion.header.revision
     await client.insist("Compact", says("compacted"), revision=revision, physical=True)
     most_bytes = _MOST_LEFTOVER_BYTES * (1 + len(world.ledger.values_at(revision)))
     for member in world.members.serving:
