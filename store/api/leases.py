@@ -34,6 +34,10 @@ class LeaseKeeper:
         self._clock = LeaseClock()
         self._leading = False
         self._led_at = now()  # when there last was a leader, as far as this member knows
+        self._is_leaderless = False
+        self._outages_s = (
+            0.0  # the time without a leader before `_led_at` that the deadlines do not include yet
+        )
 
     # -- LeaseObserver --
 
@@ -57,7 +61,19 @@ class LeaseKeeper:
         self._leading = leading
         if leading:
             now = self._now()
-            self._clock.take_office(table, now, now - self._led_at + RECONNECT_S)
+            self._clock.take_office(table, now, self._outages_s + now - self._led_at + RECONNECT_S)
+            self._led_at, self._is_leaderless, self._outages_s = now, False, 0.0
+
+    def _note_leader(self, has_leader: bool) -> None:
+        """Add up the outages. One may end well before this member takes office, because another member leads
+        first, or because this one still has entries to apply after its election.
+        """
+        if has_leader:
+            now = self._now()
+            if self._is_leaderless:
+                self._outages_s += now - self._led_at
+            self._led_at = now
+        self._is_leaderless = not has_leader
 
     async def run(self, engine: Engine, table: Callable[[], LeaseTable]) -> None:
         """Revoke expired leases and checkpoint the others' remaining time while this member leads, until
@@ -65,8 +81,7 @@ class LeaseKeeper:
         checkpoint_at = self._now() + CHECKPOINT_INTERVAL_S
         while True:
             await tick(EXPIRY_INTERVAL_S if self._is_due_soon() else QUIET_INTERVAL_S)
-            if engine.status().leader_id:
-                self._led_at = self._now()
+            self._note_leader(engine.status().leader_id != 0)
             if not self._leading:
                 continue
             if table() and can_enable_conditions(engine, table()):

@@ -133,3 +133,29 @@ async def test_many_leases_are_checkpointed_in_several_commands(member, monkeypa
     await asyncio.sleep(CHECKPOINT_INTERVAL_S + 5)
     assert all(each.remaining_s for each in member.machine.leases)
     assert member.engine.index == 6
+
+
+async def lose_the_leader(member, seconds):
+    """End an outage with a leader that is known for a while before this member takes office."""
+    member.engine.has_leader = False
+    await asyncio.sleep(seconds)
+    member.engine.has_leader = True
+    await asyncio.sleep(QUIET_INTERVAL_S)
+
+
+async def test_an_outage_is_given_back_even_if_a_leader_was_known_in_between(member):
+    await member.grant(30)
+    await lose_the_leader(member, 60)
+    member.lead()
+    assert await member.leases_after(25) == [30]
+    assert await member.leases_after(6) == []
+
+
+async def test_an_outage_is_given_back_only_once(member):
+    await lose_the_leader(member, 60)
+    member.lead()
+    await member.grant(30)
+    await asyncio.sleep(20)
+    member.lead(False)
+    member.lead()
+    assert await member.leases_after(11 + RECONNECT_S + QUIET_INTERVAL_S) == []
