@@ -17,6 +17,7 @@ from __future__ import annotations
 from collections.abc import Generator, Iterable, Iterator, Sequence
 from contextlib import closing
 from itertools import islice
+from sys import maxsize
 from types import GeneratorType
 from typing import Protocol
 
@@ -43,6 +44,7 @@ from store.mvcc.messages import (
 )
 from store.mvcc.slices import Steps
 from store.mvcc.store import MvccStore
+from store.mvcc.txn import MAX_TXN_OPS
 from store.raft.codec import LATEST_VERSION, PROTOCOL_VERSION
 from store.raft.interface import Loading
 from store.watch.hub import WatchHub
@@ -224,7 +226,9 @@ class StoreMachine:
             if isinstance(command, PutRequest):  # nearly all are one of these two, and `match` is slow
                 return self.store.put(command)
             if isinstance(command, TxnRequest):
-                return self.store.start_txn(command)
+                # The proposer has checked its own limit. Members of earlier releases also apply the default one.
+                max_ops = maxsize if self.version >= c.CONDITIONS_VERSION else MAX_TXN_OPS
+                return self.store.start_txn(command, max_ops)
             return self._execute(command)
         except RequestError as error:
             return error

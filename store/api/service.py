@@ -278,8 +278,10 @@ class StoreService:
             if self.machine.auth.enabled:
                 await self._authorize_read(request, _is_serializable(request))
             if self.machine.is_midway or has_ranges:
-                return await self.paced(self.machine.store.reading_txn(request))
-            return self.machine.store.txn(request)
+                return await self.paced(self.machine.store.reading_txn(request, self.limits.txn_ops))
+            return self.machine.store.txn(request, self.limits.txn_ops)
+        if self.limits.txn_ops > MAX_TXN_OPS:
+            await self._enable_conditions()  # until then, the state machine applies the default limit
         response: TxnResponse = await self._write(request, name)
         return response
 
@@ -573,6 +575,5 @@ def _is_serializable(request: TxnRequest) -> bool:
 
 
 def _op_is_serializable(op: RequestOp) -> bool:
-    if op.request_range is not None:
-        return op.request_range.serializable
-    return op.request_txn is not None and _is_serializable(op.request_txn)
+    """Tell whether an operation accepts stale data. As in etcd, a nested transaction never does."""
+    return op.request_range is not None and op.request_range.serializable

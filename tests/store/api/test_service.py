@@ -10,9 +10,10 @@ from store.api.errors import from_raft
 from store.api.leases import LeaseKeeper
 from store.api.machine import StoreMachine
 from store.api.service import Limits, StoreService
-from store.mvcc.errors import Code, NoSpace, RequestError
+from store.mvcc.errors import Code, NoSpace, RequestError, TooManyOps
 from store.mvcc.messages import (
     CompactionRequest,
+    Compare,
     DeleteRangeRequest,
     PutRequest,
     RangeRequest,
@@ -20,6 +21,7 @@ from store.mvcc.messages import (
     TxnRequest,
 )
 from store.raft import interface as raft
+from store.raft.codec import SESSIONS_VERSION
 
 from .doubles import MEMBER_ID, InstantEngine
 
@@ -258,3 +260,45 @@ async def test_revision_0_can_be_compacted_only_before_any_other(fixture) -> Non
 async def test_activating_the_alarm_none_raises_none(fixture) -> None:
     assert (await fixture.service.alarm(m.AlarmRequest("ACTIVATE", 1))).alarms == []
     assert not fixture.machine.alarms
+
+
+async def test_a_nested_comparison_is_not_answered_without_a_quorum(fixture: Fixture) -> None:
+    fixture.engine.read_failure = raft.ReadTimeout()
+    is_absent = TxnRequest([Compare("EQUAL", "CREATE", b"k")])
+    with pytest.raises(RequestError, match="timed out"):
+        await fixture.service.txn(TxnRequest(success=[RequestOp(request_txn=is_absent)]))
+
+
+@pytest.mark.parametrize(
+    "operation",
+    [
+        RequestOp(request_range=RangeRequest(b"a")),
+        RequestOp(request_range=RangeRequest(b"a", b"z")),
+        RequestOp(request_delete_range=DeleteRangeRequest(b"a")),
+        RequestOp(request_delete_range=DeleteRangeRequest(b"a", b"z")),
+    ],
+    ids=["read a key", "read a range", "delete a key", "delete a range"],
+)
+async def test_the_limit_of_operations_can_be_raised(operation: RequestOp) -> None:
+    service = Fixture(Limits(txn_ops=200)).service
+    answer = await service.txn(TxnRequest(success=[operation] * 200))
+    assert len(answer.responses) == 200
+    with pytest.raises(TooManyOps):
+        await service.txn(TxnRequest(success=[operation] * 201))
+
+
+async def test_a_long_transaction_is_refused_while_an_older_member_would_refuse_it() -> None:
+    fixture = Fixture(Limits(txn_ops=200))
+    fixture.engine.version = SESSIONS_VERSION
+    puts = [RequestOp(request_put=PutRequest(b"%d" % number)) for number in range(129)]
+    with pytest.raises(TooManyOps):
+        await fixture.service.txn(TxnRequest(success=puts))
+
+
+async def test_a_raised_limit_of_operations_allows_no_deeper_nesting() -> None:
+    service, request = Fixture(Limits(txn_ops=200)).service, TxnRequest()
+    for _ in range(128):
+        request = TxnRequest(success=[RequestOp(request_txn=request)])
+    assert (await service.txn(request)).succeeded
+    with pytest.raises(TooManyOps):
+        await service.txn(TxnRequest(success=[RequestOp(request_txn=request)]))
