@@ -19,7 +19,7 @@ from store.api.service import MAX_REQUEST_BYTES, QUOTA_BYTES
 from store.auth.tokens import TOKEN_TTL_S
 from store.mvcc.txn import MAX_TXN_OPS
 from store.raft.disk import OsDisk
-from store.raft.storage import has_log
+from store.raft.storage import has_log, is_newly_restored
 
 _LOG_LEVELS = ("debug", "info", "warn", "error", "panic", "fatal")
 _LARGEST_REQUEST_BYTES = 10 * 1024 * 1024  # what etcd recommends at most
@@ -380,7 +380,9 @@ def _has_peer_files(args: argparse.Namespace) -> bool:
 
 def joins(args: argparse.Namespace) -> bool:
     """Tell whether this is the first start of a member that was added to a running cluster."""
-    return args.initial_cluster_state == "existing" and not has_log(data_dir(args), OsDisk())
+    if args.initial_cluster_state != "existing":
+        return False
+    return not (has_log(data_dir(args), OsDisk()) or is_newly_restored(data_dir(args), OsDisk()))
 
 
 def data_dir(args: argparse.Namespace) -> Path:

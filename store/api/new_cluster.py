@@ -88,7 +88,7 @@ def _write(config: RaftConfig, view: EtcdView) -> None:
     membership = Membership.initial(config.initial_members, config.cluster_token)
     write_member(draft, snapshot_file.load(snapshot), membership)
     snapshot.unlink()
-    # A member without a log takes its identity from its flags, which name the previous cluster.
+    # A member without a log finds itself by the peer URLs in its flags, which may be out of date.
     open_storage(config, OsDisk()).log.wal.close()
     (draft / "member").rename(data_dir / _READY)
     draft.rmdir()

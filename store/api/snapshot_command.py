@@ -35,10 +35,10 @@ from store.raft.disk import OsDisk
 from store.raft.errors import StorageError
 from store.raft.membership import Membership
 from store.raft.snapshot import SnapshotMeta, SnapshotStore
+from store.raft.storage import RESTORED_INDEX, RESTORED_TERM
 
 TIMEOUT_S = 60.0
 _MAX_BUMP = 2**53  # leaves room below the 63 bits of a revision
-RESTORED_INDEX, RESTORED_TERM = 2, 1  # of the log's first entry, which the snapshot stands for
 
 _TEXT = """\
 Save, check and restore snapshots of a store. They have etcd's format: `etcdctl snapshot restore` reads them, and

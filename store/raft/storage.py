@@ -34,10 +34,11 @@ from store.raft.errors import Corrupted, DataDirLocked, Forgotten, Incomplete, W
 from store.raft.identity import Identity
 from store.raft.log import FIRST, RaftLog
 from store.raft.membership import Membership, member_id
-from store.raft.snapshot import SnapshotMeta, SnapshotStore
+from store.raft.snapshot import SnapshotMeta, SnapshotStore, StoppedSnapshots
 from store.raft.wal import Wal, WalState
 
 DATA_ID_BITS = 63
+RESTORED_INDEX, RESTORED_TERM = 2, 1  # of the log's first entry, which a restored snapshot stands for
 
 
 @dataclass(slots=True)
@@ -195,17 +196,34 @@ def _identity_of_older_log(
 
 
 def _bootstrap_metadata(config: RaftConfig, disk: Disk) -> bytes:
-    membership = Membership.initial(config.initial_members, config.cluster_token)
-    cluster, identifier = (
-        origin.cluster_id(disk, config.data_dir / "member", membership.cluster_id),
-        member_id(config.initial_members[config.name], config.cluster_token),
-    )
+    membership, identifier = _first_members(config, disk)
+    cluster = origin.cluster_id(disk, config.data_dir / "member", membership.cluster_id)
     if config.join is not None:
         cluster = config.join.cluster_id
         membership = Membership({each.id: each for each in config.join.members})
         identifier = _own_id(config, membership)
     packed: bytes = msgpack.packb((cluster, identifier, config.name, membership.pack()))
     return packed
+
+
+def is_newly_restored(data_dir: Path, disk: Disk) -> bool:
+    """Tell whether a directory without a log was written by a restore, and no member has started on it since."""
+    snapshots = StoppedSnapshots(disk, data_dir / "member" / "snap")
+    is_restored = snapshots.latest() == snapshots.path(RESTORED_INDEX, RESTORED_TERM)
+    return is_restored and identities.NAME not in disk.list(data_dir / "member")
+
+
+def _first_members(config: RaftConfig, disk: Disk) -> tuple[Membership, int]:
+    """Return the members of a new cluster and this member's ID. A restore that has named this member's peer URLs
+    takes precedence over the flags. Raises Corrupted."""
+    urls, token = config.initial_members[config.name], config.cluster_token
+    if is_newly_restored(config.data_dir, disk):
+        snapshots = StoppedSnapshots(disk, config.data_dir / "member" / "snap")
+        restored = snapshots.read_meta(snapshots.path(RESTORED_INDEX, RESTORED_TERM)).membership
+        for member in restored.members.values():
+            if set(member.peer_urls) == set(urls):
+                return restored, member.id
+    return Membership.initial(config.initial_members, token), member_id(urls, token)
 
 
 def _own_id(config: RaftConfig, membership: Membership) -> int:

@@ -124,3 +124,14 @@ async def test_a_member_that_loses_its_data_afterwards_is_told_so_and_can_rejoin
     await emptied.start()
     await eventually(lambda: sum(bool(each.data_id) for each in m1.engine.status().members) == 3)
     assert emptied.engine.status().cluster_id == m1.engine.status().cluster_id
+
+
+@pytest.mark.parametrize("flag", ["--initial-cluster-token=another", "--initial-cluster-state=existing"])
+async def test_the_restore_decides_on_the_cluster_and_not_the_first_start(
+    stopped: Cluster, flag: str
+) -> None:
+    m1, m2, _ = stopped.members
+    restore(stopped, m1, m2)
+    m1.flags = [flag]
+    await start_and_write(stopped, m1, m2)
+    assert m1.engine.status().cluster_id == m2.engine.status().cluster_id
