@@ -10,14 +10,17 @@ from contextlib import asynccontextmanager, closing, suppress
 from functools import partial
 from weakref import WeakSet
 
+import msgpack
+
 from component_base.program import logs
 from component_base.program.overload import stretched
 from component_base.transport.tls_layer import HANDSHAKE_TIMEOUT_S, TlsLayer
-from store.raft.codec import FrameReader, Message, decode, encode
+from store.raft.codec import PROTOCOL_VERSION, FrameReader, Message, decode, encode
 from store.raft.config import RaftConfig
 from store.raft.disk import Disk
 from store.raft.errors import Corrupted, EndLost, EntriesLost, ProtocolError, StorageError
 from store.raft.interface import Member
+from store.raft.membership import Membership
 from store.raft.repair.repairer import Repairer
 from store.raft.transport import address, check_member, listen_places
 
@@ -28,6 +31,14 @@ _TIMEOUT_S = 10.0
 _HASH_TIMEOUT_S = 120.0
 _REPLIES = {"repair_request": "repair_reply", "hash_request": "hash_reply"}
 _READ_BYTES = 256 * 1024
+_NO_HELP: Message = {
+    "type": "repair_reply",
+    "end_term": 0,
+    "end_index": 0,
+    "pieces": (),
+    "snapshot": 0,
+    "data": b"",
+}
 
 _log = logs.get("store.raft")
 
@@ -71,7 +82,7 @@ async def _run_attempt(config: RaftConfig, repairer: Repairer) -> bool:
         with closing(repairer.attempt()) as steps:
             while True:
                 name, request = steps.send(reply)
-                reply = await _ask(repairer.peers[name], config.client_tls, request)
+                reply = await _ask(repairer.peers[name], config.client_tls, request, _TIMEOUT_S, repairer)
     except StopIteration as ended:
         return bool(ended.value)
 
@@ -94,7 +105,11 @@ async def ask_hash(
 
 
 async def _ask(
-    urls: Sequence[str], tls: ssl.SSLContext | None, request: Message, timeout_s: float = _TIMEOUT_S
+    urls: Sequence[str],
+    tls: ssl.SSLContext | None,
+    request: Message,
+    timeout_s: float = _TIMEOUT_S,
+    repairer: Repairer | None = None,
 ) -> Message | None:
     for url in urls if tls is not None else ():
         with suppress(OSError, ProtocolError, ValueError):  # a member may be listed at a URL without a port
@@ -102,20 +117,27 @@ async def _ask(
             async with asyncio.timeout(stretched(timeout_s)):
                 reader, writer = await asyncio.open_connection(host, port, ssl=tls, server_hostname=host)
                 try:
+                    if repairer is not None:  # a peer that is under repair itself ignores this
+                        writer.write(encode({"type": "members_request", "version": PROTOCOL_VERSION}))
                     writer.write(encode(request))
-                    return await _receive(reader, _REPLIES[request["type"]])
+                    return await _receive(reader, _REPLIES[request["type"]], repairer)
                 finally:
                     writer.transport.abort()
     return None
 
 
-async def _receive(reader: asyncio.StreamReader, kind: str) -> Message:
-    """Return a peer's first message of this kind, skipping its greeting. Raises OSError, ProtocolError."""
+async def _receive(reader: asyncio.StreamReader, kind: str, repairer: Repairer | None = None) -> Message:
+    """Return a peer's first message of this kind, skipping its greeting. A `repairer` gets an empty reply from a
+    peer whose members show that it belongs to another cluster. Raises OSError, ProtocolError."""
     frames = FrameReader()
     while data := await reader.read(_READ_BYTES):
         for message in map(decode, frames.feed(data)):
             if message["type"] == kind:
                 return message
+            if repairer is not None and message["type"] == "members_reply":
+                membership = Membership.unpack(msgpack.unpackb(message["members"]))
+                if repairer.is_other_cluster(membership):
+                    return _NO_HELP
     raise ConnectionResetError
 
 

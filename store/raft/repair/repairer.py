@@ -54,6 +54,8 @@ class Repairer:
         member could supply what is lost."""
         self._config, self._disk, self._directory = config, disk, config.data_dir / "member"
         self._spare_identity = identity.replacement(disk, self._directory)
+        own = [self._spare_identity] if self._spare_identity else identity.copies(disk, self._directory)
+        self._data_ids = {each.data_id for each in own}
         self._found = salvage.read(disk, self._directory / "wal")
         assert self._found.end is not None
         self._own_end = self._found.end
@@ -87,6 +89,12 @@ class Repairer:
     def silent(self) -> list[str]:
         """Return the names of the members that have never answered."""
         return sorted(self.peers.keys() - self._ends.keys())
+
+    def is_other_cluster(self, membership: Membership) -> bool:
+        """Tell whether a peer's membership lists this member with other data. The peer's log may then be from
+        before a restore that kept the cluster's ID, and have other entries at the same terms and indexes."""
+        own = membership.members.get(self._member_id)
+        return own is not None and bool(self._data_ids) and own.data_id not in {0, *self._data_ids}
 
     def missing(self) -> str:
         """Return a text that names the log entry which the repair still lacks."""

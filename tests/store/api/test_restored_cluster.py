@@ -135,3 +135,20 @@ async def test_the_restore_decides_on_the_cluster_and_not_the_first_start(
     m1.flags = [flag]
     await start_and_write(stopped, m1, m2)
     assert m1.engine.status().cluster_id == m2.engine.status().cluster_id
+
+
+async def test_a_repair_takes_nothing_from_an_old_member_with_the_same_cluster_id(stopped: Cluster) -> None:
+    """The old log begins with an entry that has the term and the index of the restored snapshot."""
+    old, damaged, intact = stopped.members
+    restore(stopped, damaged, intact)
+    for member in (damaged, intact):
+        (member.data_dir / "member" / "origin").unlink()  # 0.6.0 did not write it
+    await start_and_write(stopped, damaged, intact)
+    await damaged.kill()
+    (snapshot,) = damaged.data_dir.glob("member/snap/*.snap")
+    snapshot.write_bytes(snapshot.read_bytes()[:-20])
+    await old.start()
+    await damaged.start()
+    async with stopped.client(damaged.url) as client:
+        await ready(client)
+        assert [each.version for each in (await client.range(b"key")).kvs] == [2]
