@@ -215,8 +215,11 @@ def _ledgers(history: History, pods: list[Object]) -> Iterator[str]:
     truth = {"pods": str(count), "requests.cpu": f"{sum(map(millicores, limited))}m" if count else "0"}
     if not min(wanted, QUOTA_PODS) <= count <= wanted or used != truth:
         yield f"the namespace {LIMITED} wants {wanted} pods and has {count}, and its quota counts {used}"
+    if (budget := history.get(gvr.POD_DISRUPTION_BUDGETS, GUARDED, "default")) is None:
+        yield "the disruption budget is missing"
+        return
     yield from _counters(
-        history.get(gvr.POD_DISRUPTION_BUDGETS, GUARDED, "default"),
+        budget,
         currentHealthy=GUARDED_REPLICAS,
         disruptionsAllowed=GUARDED_REPLICAS - MIN_AVAILABLE,
     )

@@ -41,15 +41,18 @@ class Facts:
         self.in_doubt: set[str] = set()  # owners, for whose pods a write had an unknown outcome
         self.has_binding_in_doubt = False
         self.has_skew = False  # whether a wall clock has been wrong
+        self._nodes: dict[str, list[Object]] = defaultdict(list)
         self._made: dict[str, list[str]] = defaultdict(list)
 
-    def changed(self, _kind: str, change: Change) -> None:
+    def changed(self, kind: str, change: Change) -> None:
         if not (uid := meta.uid_of(change.new or change.old)):
             return
         if change.new is None:
             self.gone.add(uid)
             return
         self.versions.setdefault(uid, []).append(change.new)
+        if kind == "Node":
+            self._nodes[meta.name_of(change.new)].append(change.new)
         if change.old is None:
             self._made[owner_uid(change.new)].append(uid)
 
@@ -69,6 +72,10 @@ class Facts:
 
     def past(self, obj: Object) -> list[Object]:
         return self.versions[meta.uid_of(obj)]
+
+    def node_states(self, name: str) -> list[Object]:
+        """List the states of all Nodes that have had this name, oldest first."""
+        return self._nodes[name]
 
     def exists(self, obj: Object) -> bool:
         return bool(obj) and meta.uid_of(obj) not in self.gone

@@ -1,7 +1,7 @@
 """Checks the two limits that the API server and a controller keep together: quotas and disruption budgets.
 
 In Kubernetes neither is exact, because the controller counts from a cache. Each check allows what that explains,
-and no more.
+and no more. A limit that was deleted is checked only at rest, because an API server may not know its successor yet.
 """
 
 from __future__ import annotations
@@ -26,8 +26,12 @@ class Quota:
         self._history, self._violate = history, violate
         self._charged = 0  # pods that were charged and may yet be created
         self._overlooked = 0
+        self._was_deleted = False
 
     def changed(self, kind: str, change: Change) -> None:
+        self._was_deleted |= kind == "ResourceQuota" and change.new is None
+        if self._was_deleted:
+            return
         if kind == "ResourceQuota" and change.old and change.new:
             before, used = (
                 int(meta.nested(each, "status", "used", "pods", default=0))
@@ -54,8 +58,12 @@ class Budget:
     def __init__(self, history: History, violate: Callable[[str, str], None]) -> None:
         self._history, self._violate = history, violate
         self._failed_at_s: list[float] = []
+        self._was_deleted = False
 
     def changed(self, kind: str, change: Change) -> None:
+        self._was_deleted |= kind == "PodDisruptionBudget" and change.new is None
+        if self._was_deleted:
+            return
         if kind != "Pod" or not _is_healthy(change.old) or _is_healthy(change.new):
             return
         if not _is_evicted(change.new):

@@ -60,10 +60,12 @@ class PlacementRules:
         if not (pod := self._facts.latest(write.deleted_uid)):
             return
         if write.author == "pod-garbage-collector" and self._facts.stays(pod):
-            self._violate("only garbage is collected", f"the node of {title(pod)} exists")
+            first_node = self._facts.node_states(node_of(pod))[0]
+            if self._facts.exists(first_node):
+                self._violate("only garbage is collected", f"the node of {title(pod)} exists")
         if write.author == "taint-eviction":
             self._facts.reach("a taint evicts a pod")
-            states = self._facts.past(self._facts.history.get(gvr.NODES, node_of(pod)))
+            states = self._facts.node_states(node_of(pod))
             if not any(
                 self._evicts(taint, pod) for each in states for taint in each["spec"].get("taints", ())
             ):
@@ -85,7 +87,7 @@ class PlacementRules:
             self._violate("a scheduler's cache equals its informers", f"{now.process.name} {each}")
         placed = {meta.name_of(each): [] for each in scheduler._nodes.list()}
         for each in cache._pods.values():
-            placed[each.node_name].append(each.pod)
+            placed.get(each.node_name, []).append(each.pod)
         for why in _objections(chosen.pod, scheduler._nodes.get("", chosen.node_name), placed):
             self._violate("a pod's constraints hold", f"{chosen.node_name} {why} for {chosen.name}")
         promised = [

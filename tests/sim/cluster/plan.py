@@ -112,6 +112,7 @@ def of_cluster(seed: int) -> list[Step]:
         drawn += [(at_s, kind, rng.choice(CANDIDATES), 6.0), (at_s + 0.1, "delete-leases")]
     if rng.random() < 0.12:
         drawn.append((moment(-1, 0), NAMESAKE, rng.choice(_WRITERS[:5]), rng.choice((3.0, 8.0))))
+    drawn += [(moment(-0.5, 0.5), kind) for kind in ("force-node", "force-limit") if rng.random() < 0.15]
     return _numbered(drawn)
 
 

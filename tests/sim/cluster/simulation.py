@@ -10,6 +10,7 @@ from collections import Counter
 from itertools import chain
 from typing import NamedTuple
 
+from control_plane.client import gvr
 from tests.sim.cluster import (
     convergence,
     determinism,
@@ -213,12 +214,21 @@ class WholeCluster(Simulation):
             await getattr(actor, method)(step.number, rng)
         else:
             await self._user.act(step, rng)
+        if step.kind == "force-node":
+            self._restart_unregistered_agents(rng.choice((0.1, 1.0, 3.0)))
+
+    def _restart_unregistered_agents(self, away_s: float) -> None:
+        """Like a kubelet, an agent registers its Node only when it starts."""
+        for name in NODES:
+            if self.history.get(gvr.NODES, name) is None:
+                self.cluster.kill(name, away_s)
 
     async def _settle(self) -> None:
         """Wait until the cluster is as specified and stays so, and every cache has caught up."""
         deadline_s = time.monotonic() + (_SETTLE_AFTER_SKEW_S if self._facts.has_skew else _SETTLE_S)
         stable_s, revision = 0, 0
         while True:
+            self._restart_unregistered_agents(0.1)
             await tidying.tidy(self._user, chain(self._tenant.repairs(), self._disks.repairs()), self._facts)
             rule = "the cluster converges"
             unfinished = convergence.unfinished(self.history, self.cluster.runtimes)

@@ -12,8 +12,9 @@ from control_plane.api import meta
 from control_plane.api.meta import Object
 from control_plane.client import gvr
 from tests.sim.cluster.facts import Facts, app, node_of, owner_uid, toleration
-from tests.sim.cluster.user import FAILURES, WORKLOADS, User
-from tests.sim.cluster.workloads import BARE, CROWD, HOLD, TAINT
+from tests.sim.cluster.programs import NODES
+from tests.sim.cluster.user import FAILURES, LIMITS, WORKLOADS, User
+from tests.sim.cluster.workloads import BARE, CROWD, HOLD, POOL, TAINT, furniture
 
 _BRAKES = (
     (gvr.NODES, "unschedulable"),
@@ -28,10 +29,21 @@ async def tidy(user: User, repairs: Iterator[Awaitable], facts: Facts) -> None:
     for request in repairs:
         with suppress(*FAILURES):
             await request
-    for requests in (_brakes, _taints, _orphans, _users_of_deleted_claims):
+    for requests in (_furniture, _brakes, _taints, _orphans, _users_of_deleted_claims):
         for request in requests(user, facts):
             with suppress(*FAILURES):
                 await request
+
+
+def _furniture(user: User, facts: Facts) -> Iterator[Awaitable]:
+    """Restore a deleted quota or budget, and the labels and devices of a Node that has registered again."""
+    for kind, manifest in furniture(NODES):
+        stored = facts.history.get(kind, meta.name_of(manifest), meta.namespace_of(manifest))
+        if stored is None and kind in (*LIMITS, gvr.RESOURCE_SLICES):
+            yield user.client.create(kind, manifest)
+    for node in facts.history.list(gvr.NODES):
+        if "pool" not in meta.labels(node):
+            yield user.patch(gvr.NODES, node, {"metadata": {"labels": POOL}})
 
 
 def _brakes(user: User, facts: Facts) -> Iterator[Awaitable]:

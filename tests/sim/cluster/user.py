@@ -47,6 +47,7 @@ _FORCED = (
     gvr.SERVICE_ACCOUNTS,
     gvr.LEASES,
 )
+LIMITS = (gvr.RESOURCE_QUOTAS, gvr.POD_DISRUPTION_BUDGETS)
 _POLICIES = ("Foreground", "Background", "Orphan")
 _DRAIN_ROUNDS = 3
 _PAUSES_S = (0, 0.05, 0.5, 2, 4)
@@ -111,7 +112,7 @@ class User:
 
     async def set_taint(self, name: str, effect: str = "") -> None:
         """Give a node the user's taint with an effect, or without one remove it."""
-        node = self._history.get(gvr.NODES, name)
+        node = self._facts.node_states(name)[-1]
         taints = [each for each in node["spec"].get("taints", ()) if each["key"] != TAINT]
         taints += [{"key": TAINT, "effect": effect, "timeAdded": meta.now_rfc3339()}] if effect else []
         await self.client.update(gvr.NODES, {**node, "spec": {**node["spec"], "taints": taints}})
@@ -337,6 +338,13 @@ class User:
             elif kind in WORKLOADS and meta.name_of(obj) in self._manifests:
                 await self.client.create(kind, self._manifests[meta.name_of(obj)])
 
+    async def _force_limit(self, _number: int, rng: random.Random) -> None:
+        """Delete the quota or the disruption budget, and create it again."""
+        kind, manifest = rng.choice([pair for pair in workloads.furniture(NODES) if pair[0] in LIMITS])
+        await self.client.delete(kind, meta.name_of(manifest), meta.namespace_of(manifest))
+        await asyncio.sleep(rng.choice(_PAUSES_S))
+        await self.client.create(kind, manifest)
+
     async def _delete_leases(self, _number: int, _rng: random.Random) -> None:
         """Delete the Leases of the leaders, as users do to force new elections."""
         programs = ("scheduler", "controller-manager")
@@ -355,8 +363,12 @@ class User:
 
     # ---- nodes
 
+    async def _force_node(self, _number: int, rng: random.Random) -> None:
+        """Delete a Node while its pods run. Its agent registers it again after a restart."""
+        await self.client.delete(gvr.NODES, rng.choice(NODES))
+
     async def _label_node(self, _number: int, rng: random.Random) -> None:
-        node = self._history.get(gvr.NODES, rng.choice(NODES[1:]))
+        node = named(rng.choice(NODES[1:]))
         for pool in ("b", rng.choice("ab")):
             await self.patch(gvr.NODES, node, {"metadata": {"labels": {"pool": pool}}})
             await asyncio.sleep(rng.choice(_PAUSES_S))
@@ -407,10 +419,6 @@ class User:
 
 
 async def _try_all(requests: Iterable[Awaitable]) -> None:
-    async def attempt(request: Awaitable) -> None:
-        with suppress(*FAILURES):
-            await request
-
     await asyncio.gather(*map(attempt, requests))
 
 

@@ -219,7 +219,9 @@ class WorkloadRules:
         if self._facts.has_skew or not node_of(pod):
             return False
         readiness = [is_ready(each) for each in self._facts.past(pod) if not meta.is_deleting(each)]
-        states = self._facts.past(self._history.get(gvr.NODES, node_of(pod)))
+        states = self._facts.node_states(node_of(pod))
+        if not self._facts.exists(states[0]):
+            return False
         fits = [not each["spec"].get("taints") and meta.labels(each).get("pool") == "a" for each in states]
         since = {
             meta.condition(each, "Ready")["lastTransitionTime"]
