@@ -7,7 +7,6 @@ from collections.abc import Mapping
 from control_plane.api import meta
 from control_plane.api.meta import Object
 from control_plane.client import gvr
-from control_plane.client import gvr
 from node.runtime.interface import SandboxState
 from tests.sim.cluster.facts import Facts, is_ready, is_terminal, millicores, node_of, phase, title
 from tests.sim.cluster.history import Change
