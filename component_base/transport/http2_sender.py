@@ -183,8 +183,10 @@ class Sender:
         self.queued_bytes -= size
         self.spoke = True
         self.output.append(f.frame(f.DATA, 0, stream.id, piece))
-        if not stream.queue:
-            del self._waiting[stream.id]
+        del self._waiting[stream.id]
+        if stream.queue:
+            self._waiting[stream.id] = stream  # Its next turn comes after those of the other streams.
+        else:
             self.drained.append(stream.id)
             if stream.trailers is not None:
                 self._end(stream, stream.trailers)

@@ -13,6 +13,7 @@ from __future__ import annotations
 from component_base.transport import http2_frames as f
 from component_base.transport.http2_endpoint import Http2Endpoint
 from component_base.transport.http2_frames import ErrorCode, Http2Error
+from store.api.grpc.call import MAX_MESSAGE_BYTES, PREFIX_BYTES
 from store.api.grpc.events import (
     ConnectionFailed,
     DataReceived,
@@ -27,6 +28,8 @@ from store.api.grpc.header_block import MAX_BLOCK_BYTES, HeaderDecoder, Malforme
 
 MAX_STREAMS = 4096  # calls on one connection, those included whose client has given up
 STREAM_WINDOW_BYTES = 2560 * 1024  # holds any request (1.5 MiB and its overhead), so none waits half sent
+# Only whole messages are consumed, so the rest of a window must always have room for the largest one.
+_REFILL_BYTES = STREAM_WINDOW_BYTES - PREFIX_BYTES - MAX_MESSAGE_BYTES
 _MEASURING_PING = bytes([2, 4, 16, 16, 9, 14, 7, 7])
 """Go's gRPC sends this ping after each answer, to size its window, unless the last one is still unanswered."""
 
@@ -38,7 +41,7 @@ class Connection(Http2Endpoint):
             f.SETTING_INITIAL_WINDOW_SIZE: STREAM_WINDOW_BYTES + extra_bytes,
             f.SETTING_MAX_HEADER_LIST_SIZE: MAX_BLOCK_BYTES,
         }
-        super().__init__(True, MAX_BLOCK_BYTES, settings, refill_bytes=STREAM_WINDOW_BYTES // 2)
+        super().__init__(True, MAX_BLOCK_BYTES, settings, refill_bytes=_REFILL_BYTES)
         self.running = 0  # calls that the application still works on, reset ones too
         self.held_pong = b""  # it is sent by `release_pong`
         self._decoder = HeaderDecoder()

@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 from component_base.transport import http2_frames as f
 from component_base.transport.http2_endpoint import CONNECTION_WINDOW_BYTES
 from store.api.grpc import connection as c
+from store.api.grpc.call import MAX_MESSAGE_BYTES, PREFIX_BYTES
 from store.api.grpc.connection import Connection
 from store.api.grpc.events import ConnectionFailed, DataReceived, Event, RequestStarted, StreamReset
 from store.api.grpc.header_block import RESPONSE, TRAILERS_OK
@@ -274,3 +275,26 @@ def test_no_header_block_breaks_it(block: bytes) -> None:
     server.receive(PREFACE)
     for event in server.receive(f.frame(f.HEADERS, f.END_HEADERS, 1, block)):
         assert isinstance(event, RequestStarted | ConnectionFailed)
+
+
+def test_a_long_answer_does_not_take_every_small_window_update(pair: Pair) -> None:
+    long, short = pair.request(b"x"), pair.request(b"x")
+    pair.client.increment_flow_control_window(1_000_000, long)
+    pair.exchange()
+    pair.server.answer(long, RESPONSE, bytes(1_000_000), TRAILERS_OK)
+    pair.server.answer(short, RESPONSE, b"renewed", TRAILERS_OK)
+    for _ in range(2):
+        pair.client.increment_flow_control_window(f.MAX_FRAME_BYTES)
+    _, events = pair.exchange()
+    assert [event.stream_id for event in events if isinstance(event, h2.events.StreamEnded)] == [short]
+
+
+@pytest.mark.parametrize("frame_count", [31, 32, 80])
+def test_the_largest_message_fits_the_window_after_others_were_read(pair: Pair, frame_count: int) -> None:
+    stream_id = pair.request(end=False)
+    for _ in range(frame_count):
+        pair.client.send_data(stream_id, bytes(f.MAX_FRAME_BYTES))
+    pair.exchange()
+    pair.server.consume(stream_id, frame_count * f.MAX_FRAME_BYTES)
+    pair.exchange()
+    assert pair.client.local_flow_control_window(stream_id) >= PREFIX_BYTES + MAX_MESSAGE_BYTES

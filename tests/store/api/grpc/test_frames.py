@@ -188,14 +188,15 @@ def test_only_its_own_last_plain_data_comes_with_a_head(kind: int, flags: int, s
     assert (started.ended, started.body) == (False, b"")
 
 
-def test_a_streams_window_is_given_back_when_half_of_it_was_read() -> None:
+def test_a_streams_window_is_given_back_before_the_largest_message_would_not_fit() -> None:
     server = opened()
+    spare_bytes = WINDOW_BYTES - (5 + 2 * 1024 * 1024)
     for _ in range(3):
-        assert len(server.receive(FULL * 80 + frame(DATA, 8, 3, b"\0"))) == 81  # padding needs no reader
-        server.consume(3, WINDOW_BYTES // 2 - 1)
+        assert len(server.receive(FULL * 32 + frame(DATA, 8, 3, b"\0"))) == 33  # padding needs no reader
+        server.consume(3, spare_bytes - 1)
         assert server.take_output() == b""
         server.consume(3, 1)
-        assert server.take_output() == frame(WINDOW, 0, 3, WINDOW_BYTES // 2 + 1)
+        assert server.take_output() == frame(WINDOW, 0, 3, spare_bytes + 1)
 
 
 def test_the_connections_window_is_given_back_when_half_of_it_has_come() -> None:
