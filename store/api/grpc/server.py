@@ -210,7 +210,8 @@ class GrpcConnection(asyncio.Protocol):
 
     async def _run(self, call: Call, method: Method) -> None:
         try:
-            await method(call)
+            if not call.reset:  # A reset that came before this task began has not cancelled it.
+                await method(call)
         except RequestError as error:
             call.fail(error)
         except CallReset:
@@ -297,7 +298,7 @@ class GrpcConnection(asyncio.Protocol):
             transport.close()
         elif http.sender.more and http.sender.writable:
             self._schedule()
-        elif self._server.stopping and not http.running:
+        elif self._server.stopping and not http.running and not http.sender.queued_bytes:
             transport.close()
 
     # -- for the server --

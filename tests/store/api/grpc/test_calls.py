@@ -10,12 +10,14 @@ import pytest
 from aetcd.rpc import rpc_pb2 as pb
 
 from store.api.grpc import server
+from store.api.grpc.header_block import TRAILERS_OK
 from store.api.grpc.keepalive import PingPolicy
 from store.api.service import StoreService
 from tests.ports import free_port
 from tests.store.api.grpc.peer import Peer, Refused, framed
 from tests.store.api.grpc.test_methods import refusal
 from tests.store.members import Cluster
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.usefixtures("in_process")
 GET = framed(pb.RangeRequest(key=b"k"))
@@ -239,3 +241,28 @@ async def test_a_member_that_stops_ends_its_streams_and_says_so(member, peer) ->
     assert received.startswith(b"\0\0\x08\x07\0\0\0\0\0" + watch.to_bytes(4, "big") + bytes(4))
     assert b"etcdserver: server stopped" in received
     assert peer.is_closed
+
+
+async def test_a_member_that_stops_sends_the_rest_of_an_answer(member, peer) -> None:
+    await peer.call("Put", key=b"k", value=bytes(80_000))
+    peer.answers = False  # This holds back the client's window updates.
+    stream = peer.open("Range", GET, end=True)
+    await eventually(lambda: peer.data[stream])
+    received = bytearray()
+    peer.data_received = received.extend  # h2 accepts nothing after a GOAWAY.
+    stopping = asyncio.create_task(member.terminate())
+    await eventually(lambda: received)
+    peer.flush()
+    await stopping
+    await eventually(lambda: peer.is_closed)
+    assert received.endswith(TRAILERS_OK)
+
+
+async def test_a_lock_call_that_arrives_with_its_cancellation_does_not_queue(peer, monkeypatch) -> None:
+    await peer.call("Put", key=b"l/holder")
+    with monkeypatch.context() as patch:
+        patch.setattr(peer, "flush", lambda: None)
+        stream = peer.open("/v3lockpb.Lock/Lock", framed(b"\x0a\x01l"), end=True)
+    peer.cancel(stream)
+    await asyncio.sleep(1)
+    assert (await peer.call("Range", key=b"l/", range_end=b"l0")).count == 1
