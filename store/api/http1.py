@@ -26,6 +26,7 @@ SERVER = f"Balsa {PROTOCOL.decode()}"  # this tells Balsa's client which protoco
 IDLE_TIMEOUT_S = 300.0
 REQUEST_TIMEOUT_S = 30.0  # from the first byte of a request to its last
 _WRITE_BYTES = 1024 * 1024  # this much is encrypted before other connections are served
+_PIPELINED_BYTES = 64 * 1024  # reading pauses while more than this waits behind the current request
 
 
 def head(status: int, content_type: str, length: int | None, keep_alive: bool = True) -> bytes:
@@ -165,19 +166,16 @@ class HttpConnection(asyncio.Protocol):
         self._last_active = self._loop.time()
         self._server.received_bytes += len(data)
         self._parser.feed(data)
-        if self._task is None or self._stream is not None:
-            self._advance()
-        elif self._reading and self._transport is not None:
-            # The peer pipelines its requests, so reading pauses until this one is answered.
-            self._reading = False
-            self._transport.pause_reading()
+        self._advance()
 
     # -- requests --
 
     def _advance(self) -> None:
         """Parse buffered HTTP input, and start the next complete request or feed the open stream its body."""
         try:
-            while self._transport is not None and (self._task is None or self._stream is not None):
+            while self._transport is not None and (
+                self._task is None or (self._stream is not None and not self._stream.ended)
+            ):
                 event = self._parser.next_event()
                 if event is None:
                     self._on_incomplete()
@@ -185,6 +183,11 @@ class HttpConnection(asyncio.Protocol):
                 self._on_event(event)
         except BadMessage as error:
             self._refuse(error.status, str(error))
+            return
+        # Below the bound, reading continues, because a paused transport does not notice that its client has gone.
+        if self._parser.buffered_bytes > _PIPELINED_BYTES and self._reading and self._transport is not None:
+            self._reading = False
+            self._transport.pause_reading()
 
     def _on_incomplete(self) -> None:
         if self._transport is not None and self._parser.take_expectation():
@@ -368,6 +371,7 @@ class Stream:
         self.lost.set()
 
     async def finish(self) -> None:
-        if self._started and not self.lost.is_set():
+        if not self.lost.is_set():
+            start = b"" if self._started else head(200, self.content_type, None)
             with contextlib.suppress(ConnectionResetError):
-                await self._connection.write(LAST_CHUNK)
+                await self._connection.write(start + LAST_CHUNK)

@@ -59,6 +59,10 @@ class RequestParser:
     def in_request(self) -> bool:
         return self._request is not None or bool(self._buffer)
 
+    @property
+    def buffered_bytes(self) -> int:
+        return len(self._buffer)
+
     def take_expectation(self) -> bool:
         """Tell whether the client waits for `100 Continue` before it sends its body. This is True once per
         request."""

@@ -152,6 +152,7 @@ class JsonGateway:
             pass
         except Exception:
             log.exception("a stream failed", path=request.path.decode("latin-1"))
+            stream.lost.set()  # This closes the connection, so that the answer does not look complete.
 
     async def _unary(self, request: HttpRequest, row: Row) -> Response:
         if self._in_flight >= MAX_IN_FLIGHT:

@@ -11,6 +11,7 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from contextlib import aclosing
 from functools import partial
+from itertools import islice
 
 from store.api import json_encode as encode
 from store.api import messages as m
@@ -76,7 +77,7 @@ class Messages:
     def _feed(self, data: bytes) -> None:
         if self._failure is not None:
             return
-        self._messages.extend(self._splitter.feed(data))
+        self._messages.extend(islice(self._splitter.feed(data), MAX_MESSAGES_WAITING + 1))
         if self._splitter.partial_bytes > MAX_MESSAGE_BYTES or len(self._messages) > MAX_MESSAGES_WAITING:
             self._failure = BadRequest("too many or too long messages on one stream")
         self.wake.set()
@@ -150,6 +151,7 @@ class JsonStreams:
             await stream.write(error_line(error))
 
     async def snapshot(self, request: HttpRequest, stream: Stream) -> None:
+        stream.attach(lambda _: None, lambda: None)  # Otherwise the stream would keep the request's body.
         await self._for_caller(request).admit_maintenance()
         async for blob, remaining in blobs(self._service):
             await stream.write(self._blob(blob, remaining))

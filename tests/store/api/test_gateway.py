@@ -317,3 +317,16 @@ async def test_a_member_without_quorum_says_so(tmp_path: Path, tls: TlsFiles) ->
             response = await ask(cluster, "GET", "/health")
             assert response.status == 503
             assert (await ask(cluster, "GET", "/health?serializable=true")).status == 200
+
+
+@pytest.mark.parametrize("body", [b'{"ID":"7"}', b""], ids=["one renewal", "no renewal"])
+async def test_a_request_behind_a_stream_is_answered_after_it(cluster: Cluster, body: bytes) -> None:
+    port = cluster.members[0].port
+    reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=cluster.tls.client_context())
+    renewal = b"POST /v3/lease/keepalive HTTP/1.1\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body)
+    writer.write(renewal + b"GET /livez HTTP/1.1\r\nConnection: close\r\n\r\n")
+    received = await asyncio.wait_for(reader.read(), DEADLINE_S)
+    writer.close()
+    _, first, second = received.split(b"HTTP/1.1 200 OK\r\n")
+    assert first.endswith(b"\r\n0\r\n\r\n")
+    assert second.endswith(b"ok\n")

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -16,6 +17,7 @@ from store.api.auth import TokenKeeper
 from store.api.calls import Calls
 from store.api.errors import BadRequest, TooManyLeases, TooManyRequests
 from store.api.grpc import watch as grpc_watch
+from store.api.http1 import Response, Server, Stream
 from store.api.http1_parser import Request as HttpRequest
 from store.api.json_gateway import JsonGateway
 from store.api.json_streams import JsonStreams, Messages
@@ -151,3 +153,35 @@ async def test_connections_through_both_transports(tls: TlsFiles, tmp_path: Path
         await eventually(one_more)
         for _, writer in (*held, plain):
             writer.close()
+
+
+def test_a_json_stream_stops_splitting_messages_at_its_bound() -> None:
+    body: Any = Body()
+    messages = Messages(body)
+    body.feed(b"{}" * 10_000)
+    assert len(messages._messages) == json_streams.MAX_MESSAGES_WAITING + 1
+
+
+async def test_the_body_of_a_snapshot_request_is_not_kept(service: StoreService) -> None:
+    stream = Stream(Mock(write=AsyncMock(side_effect=lambda _: stream.body(b"more of the body"))))
+    request = HttpRequest(b"POST", b"/v3/maintenance/snapshot", {})
+    await JsonStreams(service, TokenKeeper(lambda: 0.0)).snapshot(request, stream)
+    assert stream._early == []
+
+
+async def test_pipelined_requests_are_read_no_faster_than_they_are_served() -> None:
+    reading = asyncio.Event()
+    reading.set()
+    application = Mock(streams=(), cancellable=(), handle=AsyncMock(return_value=Response(200, b"")))
+    connection = Server(application, 1).protocol()
+    connection.connection_made(Mock(pause_reading=reading.clear, resume_reading=reading.set))
+    request = b"POST / HTTP/1.1\r\nContent-Length: 10000\r\n\r\n" + bytes(10_000)
+    sent = 0
+    for _ in range(50):
+        if reading.is_set():
+            connection.data_received(request * 10)
+            sent += 10
+        await asyncio.sleep(0)
+    assert sent - application.handle.await_count <= 20
+    await eventually(lambda: application.handle.await_count == sent)
+    assert reading.is_set()

@@ -7,6 +7,7 @@ import orjson
 import pytest
 
 from tests.store.members import running_cluster
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.usefixtures("in_process")
 
@@ -56,3 +57,12 @@ async def test_a_stream_leaves_no_task_behind(cluster, path, message, field):
         writer.close()
         await asyncio.sleep(1)
         assert asyncio.all_tasks() <= tasks
+
+
+async def test_a_watch_with_a_request_behind_it_leaves_no_task_behind(cluster):
+    tasks = asyncio.all_tasks()
+    _, writer = await begin(cluster, "watch", {"create_request": {"key": NAME}})
+    writer.write(b"POST /v3/watch HTTP/1.1\r\nContent-Length: 2\r\n\r\n{}")
+    await asyncio.sleep(1)
+    writer.close()
+    await eventually(lambda: asyncio.all_tasks() <= tasks)
