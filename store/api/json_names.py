@@ -30,7 +30,7 @@ def decode(kind: type[R], body: bytes) -> R:
         decoder = _decoders[kind] = msgspec.json.Decoder(kind, strict=False)
     try:
         request: R = decoder.decode(body or b"{}")
-    except msgspec.MsgspecError:
+    except (msgspec.MsgspecError, RecursionError):
         return _decode_slowly(kind, body)
     return request
 
@@ -44,7 +44,7 @@ def _decode_slowly(kind: type[R], body: bytes) -> R:
         raise BadRequest("the request is no JSON object")
     try:
         return msgspec.convert(_rewrite(kind, document), kind, strict=False)
-    except msgspec.MsgspecError as error:
+    except (msgspec.MsgspecError, RecursionError) as error:
         raise BadRequest(f"invalid request: {error}") from error
 
 

@@ -67,3 +67,13 @@ REFUSED = {
 def test_refused(body: bytes) -> None:
     with pytest.raises(BadRequest):
         decode(RangeRequest, body)
+
+
+@pytest.mark.parametrize(
+    "body",
+    [b'{"\xff":1}', b'{"success":[{"request_txn":' * 5000],
+    ids=["a name that is not UTF-8", "endless nesting"],
+)
+def test_an_unreadable_transaction_is_a_bad_request(body: bytes) -> None:
+    with pytest.raises(BadRequest):
+        decode(TxnRequest, body)
