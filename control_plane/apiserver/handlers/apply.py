@@ -17,12 +17,10 @@ from control_plane.api.meta import Object
 from control_plane.api.schema import Node
 from control_plane.api.strategy import strategy_for
 from control_plane.apiserver import conversion, patch_schema
-from control_plane.apiserver.authz.forbidden import forbidden_error
-from control_plane.apiserver.authz.interface import Attributes, Decision
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers import body, write
 from control_plane.apiserver.handlers.body import GVK
-from control_plane.apiserver.handlers.create import create_object
+from control_plane.apiserver.handlers.create import check_may_create, create_object
 from control_plane.apiserver.handlers.options import IGNORE, STRICT, WriteOptions
 from control_plane.apiserver.patch import apply as server_side
 from control_plane.apiserver.patch.apply import declared
@@ -61,7 +59,7 @@ async def applied(ctx: Context, patch_body: bytes, live: Object | None, options:
 
 async def create(ctx: Context, patch_body: bytes, options: WriteOptions) -> Object:
     """Create the object that an apply configuration describes, and return it as stored. Raises StatusError."""
-    await _check_may_create(ctx)
+    await check_may_create(ctx)
     made = await applied(ctx, patch_body, None, options)
     uid = meta.uid_of(made)
     if uid:
@@ -166,19 +164,3 @@ def _reset(ctx: Context) -> Paths:
 def _unowned_paths(ctx: Context) -> Paths:
     paths = strategy_for(ctx.stored_resource).unowned(ctx.info.subresource)
     return frozenset(tuple(f"f:{name}" for name in path) for path in paths)
-
-
-async def _check_may_create(ctx: Context) -> None:
-    info = ctx.info
-    asked = Attributes(
-        ctx.user,
-        "create",
-        ctx.resource.group,
-        ctx.resource.version,
-        ctx.resource.resource,
-        namespace=ctx.namespace,
-        name=info.name,
-    )
-    decision, reason = await ctx.core.authorizer.authorize(asked)
-    if decision is not Decision.ALLOW:
-        raise forbidden_error(asked, reason)

@@ -6,11 +6,15 @@ deleted. So whoever empties them afterwards finds every object.
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
+
 from control_plane.api import empty_values, errors, field_order
 from control_plane.api.copying import copied
 from control_plane.api.meta import Object
 from control_plane.apiserver import conversion, hooks, rules
 from control_plane.apiserver.admission.interface import Operation
+from control_plane.apiserver.authz.forbidden import forbidden_error
+from control_plane.apiserver.authz.interface import Attributes, Decision
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers import body, lifecycle, managers, respond, write
 from control_plane.apiserver.handlers.options import WriteOptions, write_options
@@ -22,7 +26,50 @@ MAX_NAME_ATTEMPTS = 8
 MAX_ALSO_ATTEMPTS = 16
 
 
+class _NameTaken(errors.StatusError):
+    """A create found its name taken, but the request may succeed if it is handled again."""
+
+    def __init__(self, error: errors.StatusError) -> None:
+        super().__init__(error.code, error.reason, error.message, error.details, error.retry_after_s)
+
+
+async def repeat_if_name_taken(ctx: Context, handle: Callable[[Context], Awaitable[Response]]) -> Response:
+    """Handle a request that may create an object, and start over if another object has the name.
+
+    A POST then generates another name, and a PUT or an apply updates the other object. Nothing of the first attempt
+    is kept, since defaults and admission depend on the name.
+    """
+    warned = len(ctx.warnings)
+    for _ in range(MAX_NAME_ATTEMPTS - 1):
+        try:
+            return await handle(ctx)
+        except _NameTaken:
+            del ctx.warnings[warned:]
+    return await handle(ctx)
+
+
+async def check_may_create(ctx: Context) -> None:
+    """Authorize the create that a PUT or an apply turns into. Raises StatusError Forbidden."""
+    info = ctx.info
+    asked = Attributes(
+        ctx.user,
+        "create",
+        ctx.resource.group,
+        ctx.resource.version,
+        ctx.resource.resource,
+        namespace=ctx.namespace,
+        name=info.name,
+    )
+    decision, reason = await ctx.core.authorizer.authorize(asked)
+    if decision is not Decision.ALLOW:
+        raise forbidden_error(asked, reason)
+
+
 async def create(ctx: Context) -> Response:
+    return await repeat_if_name_taken(ctx, _create_once)
+
+
+async def _create_once(ctx: Context) -> Response:
     options = write_options(ctx.request, "CreateOptions")
     respond.target_of(ctx)
     obj = await body.read_object(ctx, ctx.resource.gvk, options.field_validation)
@@ -72,11 +119,10 @@ async def create_object(ctx: Context, obj: Object, options: WriteOptions) -> Obj
 async def _insert(ctx: Context, obj: Object, base: str, dry_run: bool, parents: list[Parent]) -> Object:
     """Write a new object to the store, and return it with its resourceVersion.
 
-    Retry with another generated name, or another allocated address, if the first is taken.
+    Retry with another allocated address if the first is taken.
     """
     core, metadata = ctx.core, obj["metadata"]
     prepare = hooks.on_create(ctx.resource)
-    names = 1
     for _ in range(MAX_ALSO_ATTEMPTS):
         attempt = copied(obj) if prepare else obj  # each try chooses again
         also = with_parents(await prepare(core, attempt) if prepare else None, parents)
@@ -87,15 +133,13 @@ async def _insert(ctx: Context, obj: Object, base: str, dry_run: bool, parents: 
             stored = await conversion.storable(ctx.resource, attempt)
             revision = await core.objects.create(ctx.resource, ctx.namespace, metadata["name"], stored, also)
         except Changed as error:
-            if not base:
-                raise _already_exists_error(ctx, metadata["name"], error) from error
-            if names == MAX_NAME_ATTEMPTS:
-                resource = ctx.resource
-                raise errors.generate_name_conflict(
-                    resource.group, resource.resource, metadata["name"]
+            resource, name = ctx.resource, metadata["name"]
+            if base:
+                raise _NameTaken(
+                    errors.generate_name_conflict(resource.group, resource.resource, name)
                 ) from error
-            names += 1
-            metadata["name"] = lifecycle.generated_name(base)
+            refusal = _already_exists_error(ctx, name, error)
+            raise (refusal if ctx.info.verb == "create" else _NameTaken(refusal)) from error
         except AlsoFailed:
             if not await core.objects.recheck(parents):
                 await core.freshness.caught_up()

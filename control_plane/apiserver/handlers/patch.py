@@ -17,6 +17,7 @@ from control_plane.apiserver import conversion, patch_schema, rules
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers import apply as server_side
 from control_plane.apiserver.handlers import body, respond, update, write
+from control_plane.apiserver.handlers.create import repeat_if_name_taken
 from control_plane.apiserver.handlers.managers import is_apply
 from control_plane.apiserver.handlers.options import IGNORE, STRICT, WriteOptions, write_options
 from control_plane.apiserver.handlers.update import Prepare
@@ -27,6 +28,10 @@ from control_plane.apiserver.storage.objects import Stored
 
 
 async def patch(ctx: Context) -> Response:
+    return await repeat_if_name_taken(ctx, _patch_once)
+
+
+async def _patch_once(ctx: Context) -> Response:
     options = write_options(ctx.request, "PatchOptions")
     respond.target_of(ctx)
     patch_body = await body.read_body(ctx)

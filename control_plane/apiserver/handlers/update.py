@@ -16,7 +16,7 @@ from control_plane.apiserver import hooks, rules
 from control_plane.apiserver.admission.interface import Operation
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers import body, lifecycle, managers, respond, write
-from control_plane.apiserver.handlers.create import create_object
+from control_plane.apiserver.handlers.create import check_may_create, create_object, repeat_if_name_taken
 from control_plane.apiserver.handlers.options import WriteOptions, write_options
 from control_plane.apiserver.messages import Response
 from control_plane.apiserver.storage.objects import Stored
@@ -27,6 +27,10 @@ _TAINT_RULES = ("resource.k8s.io", "v1", "devicetaintrules")  # its beta version
 
 
 async def update(ctx: Context) -> Response:
+    return await repeat_if_name_taken(ctx, _update_once)
+
+
+async def _update_once(ctx: Context) -> Response:
     options = write_options(ctx.request, "UpdateOptions")
     respond.target_of(ctx)
     obj = await body.read_object(ctx, ctx.resource.gvk, options.field_validation)
@@ -36,6 +40,7 @@ async def update(ctx: Context) -> Response:
     except StatusError as error:
         if not _may_create(ctx, obj, error):
             raise
+        await check_may_create(ctx)
         return respond.stored_object(ctx, await create_object(ctx, obj, options), 201)
     return respond.stored_object(ctx, outcome.object)
 

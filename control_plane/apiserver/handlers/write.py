@@ -22,7 +22,9 @@ from control_plane.apiserver.core import Context
 from control_plane.apiserver.storage import codec, keys
 from control_plane.apiserver.storage.objects import Also, AlsoFailed, Changed, Stored, with_parents
 
-MAX_RETRIES = 30
+MAX_RETRIES = 30  # This limits the attempts that fail on a condition other than the object's revision.
+# Of N concurrent writers of one object, the last needs N attempts. So this is more than a server admits at once.
+_MAX_ATTEMPTS = 1000
 _REPEATED_OWNERS = (
     ".metadata.ownerReferences contains duplicate entries{}; API server dedups owner references in 1.20+, and may "
     "reject such requests as early as 1.24; please fix your requests; duplicate UID(s) observed: "
@@ -147,8 +149,10 @@ async def guaranteed_update(
     or what `change` raises.
     """
     name = ctx.info.name
-    current, certain = (start, False) if start else await current_object(ctx, name, start_live)
-    for _ in range(MAX_RETRIES):
+    # A dry run has no transaction that would notice an outdated cache.
+    current, certain = (start, False) if start else await current_object(ctx, name, start_live or dry_run)
+    failed_conditions = 0
+    for _ in range(_MAX_ATTEMPTS):
         if current is None:
             raise errors.not_found(ctx.resource.group, ctx.resource.resource, name)
         try:
@@ -179,6 +183,9 @@ async def guaranteed_update(
             current = await conversion.working(ctx.resource, winner) if winner is not None else None
             certain = True
         except AlsoFailed:
+            failed_conditions += 1
+            if failed_conditions == MAX_RETRIES:
+                break
             if not await ctx.core.objects.recheck(ctx.parents):
                 await ctx.core.freshness.caught_up()
             current, certain = await current_object(ctx, name, live=True)
