@@ -83,7 +83,11 @@ async def read_options(ctx: Context) -> DeleteOptions:
     raw = await body.read_body(ctx)
     if not raw.strip():
         return delete_options(ctx.request, None)
-    return delete_options(ctx.request, body.parse_delete_options(ctx, raw))
+    fields = body.parse_delete_options(ctx, raw)
+    for name, value in (fields.get("preconditions") or {}).items():
+        if value == "":
+            ctx.warn(f"preconditions.{name} is empty: Balsa ignores it, but Kubernetes refuses the deletion")
+    return delete_options(ctx.request, fields)
 
 
 def _require_namespace(ctx: Context) -> None:

@@ -31,6 +31,9 @@ _SUFFIX_LENGTH = 5
 _MAX_GENERATED_BASE = 63 - _SUFFIX_LENGTH
 # These kinds get a deletionTimestamp, but neither a grace period nor a new generation.
 _MARKED_ONLY = (("v1", "Namespace"), ("apiextensions.k8s.io/v1", "CustomResourceDefinition"))
+# The garbage collector does not watch these resources, so nobody would remove its finalizers.
+_NOT_COLLECTED = ("events", "events.events.k8s.io")
+_MAX_GRACE_S = 2**63 // 10**9  # Go's longest duration, 292 years, still ends at a valid timestamp.
 DELETION = ("deletionTimestamp", "deletionGracePeriodSeconds")
 _KEPT = ("uid", "creationTimestamp", *DELETION)
 _SET_BY_SERVER = ("selfLink", *_KEPT)
@@ -97,7 +100,11 @@ def deletion(obj: Object, strategy: Strategy, options: DeleteOptions, now_s: flo
     finalizers = _finalizers(obj, strategy, options)
     was_marked = bool(metadata.get("deletionTimestamp"))
     changed = finalizers != (metadata.get("finalizers") or [])
-    grace_s = strategy.grace_period_s(obj, options.grace_period_s)
+    pending_s = metadata.get("deletionGracePeriodSeconds") if was_marked else None
+    requested_s = options.grace_period_s
+    grace_s = strategy.grace_period_s(obj, pending_s if requested_s is None else requested_s)
+    if pending_s and grace_s >= pending_s:
+        return Deletion(obj, remove=False, changed=False)
     held = bool(finalizers) or _has_spec_finalizers(obj)
     if not held and grace_s == 0:
         changed = bool(strategy.hooks.grace) and metadata.get("deletionGracePeriodSeconds") != 0
@@ -117,8 +124,12 @@ def deletion(obj: Object, strategy: Strategy, options: DeleteOptions, now_s: flo
     return Deletion(obj, remove=False, changed=changed)
 
 
+def _is_namespace(obj: Object) -> bool:
+    return (obj.get("apiVersion"), obj["kind"]) == ("v1", "Namespace")
+
+
 def _has_spec_finalizers(obj: Object) -> bool:
-    return obj["kind"] == "Namespace" and bool((obj.get("spec") or {}).get("finalizers"))
+    return _is_namespace(obj) and bool((obj.get("spec") or {}).get("finalizers"))
 
 
 def _mark_for_deletion(obj: Object, grace_s: int, now_s: float) -> None:
@@ -126,7 +137,7 @@ def _mark_for_deletion(obj: Object, grace_s: int, now_s: float) -> None:
     is_first = not metadata.get("deletionTimestamp")
     until_s, grace_s = _end_of_grace(metadata, grace_s, now_s)
     metadata["deletionTimestamp"] = meta.rfc3339(until_s)
-    if obj["kind"] == "Namespace":
+    if _is_namespace(obj):
         obj.setdefault("status", {})["phase"] = "Terminating"
     if (obj.get("apiVersion"), obj["kind"]) in _MARKED_ONLY:
         return
@@ -138,9 +149,9 @@ def _mark_for_deletion(obj: Object, grace_s: int, now_s: float) -> None:
 def _end_of_grace(metadata: Object, grace_s: int, now_s: float) -> tuple[float, int]:
     """Return when a deleted object's grace period ends, and its length.
     A shortened one begins when the first did."""
-    before_s = metadata.get("deletionGracePeriodSeconds") or 0
+    before_s = min(metadata.get("deletionGracePeriodSeconds") or 0, _MAX_GRACE_S)
     ends_s = meta.parse_time(metadata.get("deletionTimestamp")) if before_s else None
-    until_s = (ends_s - before_s if ends_s else now_s) + grace_s
+    until_s = (ends_s - before_s if ends_s else now_s) + min(grace_s, _MAX_GRACE_S)
     if until_s < now_s:  # The grace period is over, but the node must still end the pod.
         return now_s, min(grace_s, 1)
     return until_s, grace_s
@@ -156,6 +167,8 @@ def _finalizers(obj: Object, strategy: Strategy, options: DeleteOptions) -> list
     current: list[str] = obj["metadata"].get("finalizers") or []
     policy = options.propagation or _default_policy(current, strategy)
     others = [each for each in current if each not in (ORPHAN_FINALIZER, FOREGROUND_FINALIZER)]
+    if strategy.resource.group_resource in _NOT_COLLECTED:
+        return others
     if policy == ORPHAN:
         return [*others, ORPHAN_FINALIZER]
     if policy == FOREGROUND:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from copy import deepcopy
 from random import Random
 from typing import Any
 
@@ -160,3 +161,44 @@ def test_some_kinds_orphan_by_default(group: str, resource: str) -> None:
 )
 def test_when_the_last_holder_lets_go(subject: Any, removable: bool) -> None:
     assert lifecycle.may_be_removed(subject) is removable
+
+
+@pytest.mark.parametrize("policy", [FOREGROUND, ORPHAN])
+@pytest.mark.parametrize("group", ["", "events.k8s.io"])
+def test_an_event_does_not_wait_for_the_garbage_collector(group: str, policy: str) -> None:
+    options = DeleteOptions(propagation=policy)
+    assert lifecycle.deletion(obj("Event"), strategy(group, "events"), options, NOW_S).remove
+
+
+def test_a_custom_kind_called_namespace_is_not_held_by_its_spec() -> None:
+    custom = obj("Namespace", {"finalizers": ["x"]}) | {"apiVersion": "example.test/v1"}
+    assert lifecycle.deletion(custom, strategy(), DeleteOptions(), NOW_S).remove
+
+
+def test_a_custom_kind_called_namespace_gets_no_phase() -> None:
+    custom = obj("Namespace", finalizers=["x"]) | {"apiVersion": "example.test/v1"}
+    assert "status" not in lifecycle.deletion(custom, strategy(), DeleteOptions(), NOW_S).object
+
+
+@pytest.mark.parametrize(
+    ("first", "second"),
+    [
+        (DeleteOptions(grace_period_s=60), DeleteOptions()),
+        (DeleteOptions(grace_period_s=60, propagation=ORPHAN), DeleteOptions(propagation=BACKGROUND)),
+    ],
+    ids=["grace period", "finalizer"],
+)
+def test_a_second_deletion_leaves_a_terminating_pod_alone(
+    first: DeleteOptions, second: DeleteOptions
+) -> None:
+    pod = obj("Pod", POD | {"terminationGracePeriodSeconds": 0})
+    lifecycle.deletion(pod, strategy("", "pods"), first, NOW_S)
+    decided = lifecycle.deletion(deepcopy(pod), strategy("", "pods"), second, NOW_S)
+    assert decided == lifecycle.Deletion(pod, remove=False, changed=False)
+
+
+def test_the_longest_grace_period_can_begin_and_be_shortened() -> None:
+    pod = obj("Pod", POD | {"terminationGracePeriodSeconds": 2**63 - 1})
+    for options in (DeleteOptions(), DeleteOptions(grace_period_s=20)):
+        lifecycle.deletion(pod, strategy("", "pods"), options, NOW_S)
+    assert pod["metadata"]["deletionTimestamp"] == "2023-11-14T22:13:40Z"
