@@ -15,6 +15,7 @@ changed since. Otherwise the store is read at that revision. Neither serves a co
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
@@ -141,7 +142,7 @@ async def _from_cache(ctx: Context, limit: int, chosen: Selection, revision: int
         items = list(there)
         shown = await conversion.working_entries(resource, [entry for _, entry in items])
         there = zip((item for item, _ in items), shown, strict=True)
-    taken = await chosen.matching(there, limit + 1 if limit else 0)
+    taken = await chosen.matching(there, min(limit + 1, sys.maxsize) if limit else 0)
     page = Page([], revision)
     if limit and len(taken) > limit:
         following = taken.pop()[0]

@@ -203,3 +203,7 @@ def test_other_versions_of_one_resource(api: Harness, namespace: str) -> None:
     listing = api.get(v1)
     assert listing["apiVersion"] == "autoscaling/v1"
     assert listing["items"][0]["spec"]["targetCPUUtilizationPercentage"] == 60
+
+
+def test_the_largest_limit_lists_everything(api: Harness, path: str) -> None:
+    assert len(names(api.get(f"{path}?limit={2**63 - 1}"))) == 10
