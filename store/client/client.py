@@ -27,7 +27,7 @@ from store.client.login import Login
 from store.client.outage import Outage
 from store.client.prefix import Renaming
 from store.client.refusals import error_of
-from store.client.transport import Transport
+from store.client.transport import KEEP_ALIVE_PATH, Transport
 from store.client.watch import CHECK_S, Watch
 from store.mvcc.messages import CompactionRequest
 
@@ -194,7 +194,7 @@ class StoreClient:
 
     async def lease_keep_alive(self, id: int) -> int:
         """Renew a lease once, and return its TTL in seconds. Raises LeaseNotFound."""
-        body = await self._read("/v3/lease/keepalive", {"ID": str(id)})
+        body = await self._read(KEEP_ALIVE_PATH, {"ID": str(id)})
         line = codec.decode(codec.LeaseKeepAliveLine, body.split(b"\n", 1)[0])
         if line.result is None or line.result.TTL <= 0:
             raise LeaseNotFound("etcdserver: requested lease not found")

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from pathlib import Path
+from weakref import WeakValueDictionary
 
 import msgspec
 
@@ -39,11 +40,14 @@ class Token:
     def __init__(self, login: Login) -> None:
         self.header: bytes | None = None
         self._request = codec.encode({"name": login.user, "password": login.password})
-        self._one_at_a_time = asyncio.Lock()
+        self._login_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
-    async def get(self, post: Callable[[str, bytes], Awaitable[bytes]]) -> bytes:
-        """Return the HTTP header line with the auth token, logging in first if there is none. Raises StoreError."""
-        async with self._one_at_a_time:
+    async def get(self, post: Callable[[str, bytes], Awaitable[bytes]], member_url: str = "") -> bytes:
+        """Return the HTTP header line with the auth token, logging in first if there is none. Raises StoreError.
+
+        Only calls to the same member share a login, so that a member that hangs delays no call to another.
+        """
+        async with self._login_locks.setdefault(member_url, asyncio.Lock()):
             if self.header is None:
                 self.header = await self._log_in(post)
             return self.header

@@ -37,6 +37,7 @@ LEADER_HEADERS = HEADERS + b"Grpc-Metadata-hasleader: true\r\n"
 EXTRA_HEADERS: ContextVar[bytes] = ContextVar("extra_headers", default=b"")
 
 MAX_IN_FLIGHT = 512  # calls of one client by HTTP; more wait for their turn
+KEEP_ALIVE_PATH = "/v3/lease/keepalive"
 
 
 class Transport:
@@ -58,6 +59,8 @@ class Transport:
         self._failover = Failover(self.endpoints, request_timeout_s, longest_timeout_s)
         self._failover.outage = outage
         self._slots = asyncio.Semaphore(MAX_IN_FLIGHT)
+        # Renewals have their own slots, because a lease would expire behind a long queue of other calls.
+        self._renewal_slots = asyncio.Semaphore(MAX_IN_FLIGHT)
         self._check: asyncio.Task[None] | None = None
         self.session = Session(
             self.endpoints, self._open_session, self._write_named, named_writes and not login
@@ -117,10 +120,17 @@ class Transport:
             return b""
         if is_renewed:
             self._token.header = None
+        if self._token.header is not None:
+            return self._token.header
         connect_s = min(self.endpoints.connect_timeout_s(len(self.endpoints.all) * 2), timeout_s)
-        return await self._token.get(
-            lambda path, body: self._exchange(endpoint, path, body, LEADER_HEADERS, connect_s, timeout_s)
+        post = partial(
+            self._exchange, endpoint, headers=LEADER_HEADERS, connect_s=connect_s, timeout_s=timeout_s
         )
+        try:
+            async with asyncio.timeout(timeout_s):  # This includes the wait for the logins of other calls.
+                return await self._token.get(post, endpoint.url)
+        except TimeoutError as error:
+            raise Unavailable(f"{endpoint.url}: no answer in time") from error
 
     # -- named writes --
 
@@ -207,7 +217,7 @@ class Transport:
     ) -> bytes:
         """Make one attempt at a POST. Time spent waiting for a free slot does not count against the member."""
         headers = (LEADER_HEADERS if needs_leader else HEADERS) + EXTRA_HEADERS.get()
-        async with self._slots:
+        async with self._renewal_slots if path == KEEP_ALIVE_PATH else self._slots:
             connect_s = min(self.endpoints.connect_timeout_s(number), limit - now)
             token = await self.authorization(endpoint, limit - now)
             try:

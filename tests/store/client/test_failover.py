@@ -17,8 +17,11 @@ from store.client import (
     Unavailable,
     endpoints,
     failover,
+    transport,
 )
+from store.client.client import REQUEST_TIMEOUT_S
 from store.client.errors import from_status
+from store.client.login import Login
 from tests.waiting import eventually, stretched
 
 Handler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Coroutine[None, None, None]]
@@ -252,3 +255,38 @@ async def test_a_watch_stays_with_a_member_that_is_slow_to_give_a_sign_of_life(
         watch._endpoint = client._transport.endpoints.all[0]
         assert not await is_alive()
         await eventually(is_alive)
+
+
+RENEWED = answer(200, b'{"result":{"ID":"7","TTL":"3"}}')
+
+
+@pytest.mark.usefixtures("virtual_time")
+async def test_a_login_at_a_hanging_member_costs_no_lease(monkeypatch) -> None:
+    monkeypatch.setattr(endpoints.random, "randrange", lambda _: 0)
+    hanging, healthy = Member(None), Member(answer(200, b'{"token":"t"}'), RENEWED)
+    async with serving(hanging, healthy) as urls, StoreClient(urls, login=Login("ann", "secret")) as client:
+        keeper = client.lease_keeper(7, 3)
+        with pytest.raises(Unavailable):
+            await client.put(b"k", b"v")
+        await keeper.close()
+        assert not keeper.is_lost
+
+
+@pytest.mark.usefixtures("virtual_time")
+async def test_calls_that_wait_for_a_login_keep_their_timeout() -> None:
+    async with serving(Member(None)) as urls, StoreClient(urls, login=Login("ann", "secret")) as client:
+        async with asyncio.timeout(REQUEST_TIMEOUT_S + 1):
+            errors = await asyncio.gather(*(client.put(b"k", b"") for _ in range(9)), return_exceptions=True)
+    assert {type(error) for error in errors} == {Unavailable}
+
+
+@pytest.mark.usefixtures("virtual_time")
+async def test_a_lease_is_renewed_ahead_of_a_backlog_of_calls(monkeypatch) -> None:
+    monkeypatch.setattr(transport, "MAX_IN_FLIGHT", 2)
+    member = Member(RENEWED)
+    member.delay_s = 0.1
+    async with serving(member) as urls, StoreClient(urls) as client:
+        keeper = client.lease_keeper(7, 3)
+        await asyncio.gather(*(client.put(b"k", b"v") for _ in range(100)))
+        await keeper.close()
+        assert not keeper.is_lost
