@@ -12,7 +12,9 @@ errors: `ConnectionLost` (the request was, at least in part, handed to the socke
 from __future__ import annotations
 
 import asyncio
+import socket
 from collections import deque
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import cast
 
@@ -25,6 +27,8 @@ MAX_RESPONSE_BYTES = 512 * 1024 * 1024
 STREAM_HIGH_WATER_BYTES = 4 * 1024 * 1024  # reading pauses above it, so a slow consumer holds the server back
 STREAM_LOW_WATER_BYTES = 1024 * 1024
 MAX_STREAM_LINE_BYTES = 256 * 1024 * 1024
+# A silent connection is probed after 15 seconds, and ends after three probes, 5 seconds apart, get no answer.
+_TCP_KEEPALIVE = {"TCP_KEEPIDLE": 15, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3}
 
 
 class ConnectionLost(Exception):
@@ -126,6 +130,16 @@ class Connection(asyncio.Protocol):
             raise ConnectionClosed
         start = f"{method} {path}".encode() + self._prefix + headers + framing
         self._transport.write(start + body)
+
+    def enable_tcp_keepalive(self) -> None:
+        """Have the kernel end this connection if its peer, or a router on the way, has silently dropped it."""
+        if self._transport is None or (sock := self._transport.get_extra_info("socket")) is None:
+            return
+        with suppress(OSError):  # The socket may have been closed already.
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+            for option, value in _TCP_KEEPALIVE.items():
+                if hasattr(socket, option):  # macOS has no TCP_KEEPIDLE.
+                    sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), value)
 
     def write(self, data: bytes) -> None:
         if self._transport is None:

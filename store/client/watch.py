@@ -147,6 +147,8 @@ class Watch:
         if self._closed:
             connection.close()
             return
+        # Checks of the member use other connections, so they cannot notice that only this one is broken.
+        connection.enable_tcp_keepalive()
         request = codec.encode({"create_request": self._create_request()}) + b"\n"
         headers = LEADER_HEADERS + token + (_ACCEPT_FRAMES if endpoint.duplex else b"")
         self._stream = connection.open_stream("/v3/watch", request, headers, endpoint.duplex, WATCH_TYPE)
@@ -252,11 +254,11 @@ class Watch:
     # -- responses --
 
     def _accept(self, body: codec.WatchBody) -> WatchResponse | None:
-        self._failures = 0
-        if body.created and not body.canceled:
-            return self._accept_created(body)
         if body.canceled:
             return self._accept_canceled(body)
+        self._failures = 0
+        if body.created:
+            return self._accept_created(body)
         revision = body.header.revision
         if not body.events:
             # A member that lags behind this watch's position has no progress to report.

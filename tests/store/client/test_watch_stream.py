@@ -5,9 +5,12 @@ from __future__ import annotations
 import asyncio
 import json
 import re
+import socket
+from asyncio.trsock import TransportSocket
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -331,3 +334,19 @@ async def test_what_a_stream_has_delivered_is_read_before_the_watch_leaves_it() 
         await asyncio.sleep(0.5)
         it.move()
         assert shown(await asyncio.wait_for(anext(unread), 1)) == "8"
+
+
+async def test_a_watch_that_is_canceled_again_and_again_backs_off() -> None:
+    first, second = (Member(OK + line(result=created(7) | CANCELED)) for _ in range(2))
+    async with watching(first, second):
+        for _ in range(500):  # Virtual time stands still during these turns of the loop.
+            await asyncio.sleep(0)
+    assert len(first.times_s(WATCH)) == 1
+
+
+async def test_the_kernel_checks_that_a_silent_stream_is_still_connected(monkeypatch) -> None:
+    """An etcd's watch sends nothing, so only TCP can notice that a router has forgotten its connection."""
+    monkeypatch.setattr(TransportSocket, "setsockopt", set_option := Mock())
+    async with watching(Member()):
+        await asyncio.sleep(0.1)
+    set_option.assert_any_call(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
