@@ -25,6 +25,7 @@ class _Changes(AsyncIterator[Change]):
         self._link, self._key, self._range_end = link, key, range_end
         self._pid = os.getpid()
         self._one_reader = asyncio.Lock()
+        self._receiving: asyncio.Task[library.WatchResponse | None] | None = None
         self._is_closed = False
         self._is_from_now = after is None
         self._seen = max(_int64(after or 0), 0)  # no change up to this revision is due
@@ -70,14 +71,26 @@ class _Changes(AsyncIterator[Change]):
         self._is_closed = True
         if self._pid == os.getpid():
             await self._watch.close()
+            if self._receiving is not None and self._receiving.cancel():
+                await asyncio.wait([self._receiving])
 
     async def _receive_next_events(self) -> None:
         self._link.client()  # this raises once the connection has ended
-        with _translated():
-            response = await anext(self._watch, None)
+        # The task outlives a reader that times out. Otherwise each timeout would interrupt a failover.
+        if self._receiving is None:
+            self._receiving = asyncio.create_task(self._next_response())
+            self._receiving.add_done_callback(lambda task: task.cancelled() or task.exception())
+        if not self._receiving.done():
+            await asyncio.wait([self._receiving])
+        received, self._receiving = self._receiving, None
+        response = None if received.cancelled() else received.result()
         if response is not None and response.events:
             self.unread.extend(_change(each) for each in response.events if each.kv.mod_revision > self._seen)
             self._seen = max(self._seen, response.events[-1].kv.mod_revision)
+
+    async def _next_response(self) -> library.WatchResponse | None:
+        with _translated():
+            return await anext(self._watch, None)
 
     async def _resume_if_unchanged(self) -> bool:
         """Watch from the present on if the compacted history cannot have had a change, and return whether that is

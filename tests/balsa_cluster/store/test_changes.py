@@ -65,3 +65,15 @@ async def test_a_forked_child_neither_reads_nor_closes_its_parents_watch():
         with pytest.raises(StoreError, match="belongs to the process"):
             await anext(changes)
     client.watch().close.assert_not_awaited()
+
+
+async def test_a_reader_with_a_short_timeout_does_not_keep_its_watch_from_resuming():
+    async def resume_at_another_member():
+        await asyncio.sleep(1)
+        return events(8)
+
+    async with Store(client := scripted(CREATED)).watch("k") as changes:
+        client.watch().__anext__.side_effect = resume_at_another_member
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(anext(changes), 0.6)
+        assert (await asyncio.wait_for(anext(changes), 0.6)).revision == 8
