@@ -144,7 +144,7 @@ def _refuse_overlap(new: set[bytes], puts: set[bytes], deletes: Sequence[Interva
 
 def is_read_only(request: TxnRequest) -> bool:
     return all(
-        op.request_range is not None or (op.request_txn is not None and is_read_only(op.request_txn))
+        isinstance(step := op.request, RangeRequest) or (isinstance(step, TxnRequest) and is_read_only(step))
         for op in (*request.success, *request.failure)
     )
 

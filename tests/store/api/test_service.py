@@ -302,3 +302,18 @@ async def test_a_raised_limit_of_operations_allows_no_deeper_nesting() -> None:
     assert (await service.txn(request)).succeeded
     with pytest.raises(TooManyOps):
         await service.txn(TxnRequest(success=[RequestOp(request_txn=request)]))
+
+
+@pytest.mark.parametrize(
+    "operation",
+    [
+        RequestOp(request_put=PutRequest(b"k"), request_range=RangeRequest(b"k")),
+        RequestOp(request_put=PutRequest(b"k"), request_txn=TxnRequest()),
+        RequestOp(request_delete_range=DeleteRangeRequest(b"k"), request_txn=TxnRequest()),
+    ],
+)
+async def test_a_write_that_shares_its_operation_with_a_read_is_replicated(
+    fixture: Fixture, operation: RequestOp
+) -> None:
+    await fixture.service.txn(TxnRequest(success=[operation]))
+    assert fixture.engine.index == 1
