@@ -14,7 +14,7 @@ The chunks of version, sessions and serials are left out until all members read 
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import closing
 from itertools import islice
 from sys import maxsize
@@ -107,6 +107,7 @@ class StoreMachine:
         self._retired: list[MvccStore] = []  # replaced by snapshots; large ones are freed in steps
         self._observer = observer
         self._auth_observer = auth_observer
+        self.on_auth_command: Callable[[], None] = lambda: None
 
     # -- StateMachine --
 
@@ -382,6 +383,7 @@ class StoreMachine:
     def _change_auth(self, command: auth.AuthCommand) -> auth.AuthResult:
         known_revision = self.auth.revision
         self.auth.apply(command)
+        self.on_auth_command()
         if self.auth.revision != known_revision:
             self.hub.notify(self.store.take_events())
             self.hub.pause_unconfirmed()
@@ -411,6 +413,7 @@ _ALLOWED_UNDER_ALARM = (
     | c.LeaseRenew
     | c.LeaseCheckpoint
     | c.CheckpointIfUnchanged
+    | auth.AssignToken  # an administrator has to log in to clear the alarm
 )
 _NEEDS_USER = (
     PutRequest

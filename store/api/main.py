@@ -147,6 +147,7 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     service = StoreService(engine, machine, leases, _limits(args))
     hashes: HashCheck = HashCheck(service, engine.ask_hash)
     engine.on_leadership(lambda leading: leases.on_leadership(machine.leases, leading))
+    machine.on_auth_command = engine.save_commit_index  # a crash must not bring revoked access back
     sockets = _listen(args)
     if not await _ends_before_stop(lifecycle, _start(engine, [sock for sock, _ in sockets])):
         return  # stopped during the start, in which a repair may wait long for other members
@@ -168,6 +169,7 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         if addresses := flags.metrics_addresses(args):
             tasks.append(asyncio.create_task(metrics_listener.serve(args, addresses, _bind, probes)))
         await lifecycle.until_stopped(*tasks, asyncio.create_task(engine.begun()))
+        tokens.replaced()  # the log does not show which of the replayed tokens have expired
         for sock, has_tls in sockets if not lifecycle.stopping.is_set() else ():
             accept = _accepting(server, methods, client_tls if has_tls else None)
             listeners.append(await loop.create_server(accept, sock=sock, backlog=BACKLOG))

@@ -212,9 +212,12 @@ class RaftNode:
         self._stopped.set()
 
     async def begun(self) -> None:
-        """Wait until this member takes part in the cluster, or stops. In a new cluster all members must meet
-        first."""
-        while not (self._replica.greeter.takes_part or self._stopping or self._failure):
+        """Wait until this member takes part in the cluster and has applied the entries that it now knows to be
+        committed, or until it stops. In a new cluster all members must meet first."""
+        replica, commit = self._replica, self._replica.core.commit
+        while not (self._stopping or self._failure):
+            if replica.greeter.takes_part and replica.core.applied >= commit:
+                return
             with suppress(Stopped):
                 await self._turns.next()
 
@@ -266,6 +269,14 @@ class RaftNode:
     def common_version(self) -> int:
         transport = self.transport
         return transport.common_version() if isinstance(transport, PeerTransport) else PROTOCOL_VERSION
+
+    def save_commit_index(self) -> None:
+        """Sync the commit index in the next pass of the Raft loop, so that a restart reaches the current state even
+        without a quorum. Only the state machine may call this, while it applies an entry.
+        """
+        log = self._storage.log
+        if not log.require_commit(log.commit):
+            self._turns.wake()
 
     def shrink_log_if_quiet(self, state_bytes: int) -> None:
         self._replica.compaction.shrink_if_quiet(state_bytes)

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import math
+import shutil
 from base64 import b64encode
 from pathlib import Path
 from typing import Any
@@ -10,8 +12,15 @@ from typing import Any
 import orjson
 import pytest
 
+from store.api import main
+from store.api.auth import TokenKeeper
+from store.api.commands import encode
+from store.auth.errors import InvalidToken, UserEmpty
+from store.auth.tokens import TOKEN_TTL_S
 from store.client.errors import PermissionDenied, StoreError
 from store.client.login import Login
+from store.mvcc.messages import PutRequest
+from store.raft.applier import Applier
 from tests.store.members import Cluster, client_context_of, running_cluster
 from tests.store.tls_files import TlsFiles
 from tests.waiting import eventually
@@ -248,3 +257,58 @@ async def test_a_client_that_still_sends_its_expired_token_gets_a_new_one(
         assert "authentication failed" in wrong["error"]
         right = await gateway.post("/v3/auth/authenticate", {"name": "alice", "password": "a"}, expired)
         assert "error" not in await gateway.post("/v3/kv/range", read, right["token"])
+
+
+async def test_a_restart_does_not_revive_an_expired_token(
+    tls: TlsFiles, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    now = 0.0
+    monkeypatch.setattr("store.api.main.TokenKeeper", lambda _, ttl_s: TokenKeeper(lambda: now, ttl_s))
+    async with running_cluster(tmp_path, tls) as cluster:
+        gateway, put = Gateway(cluster.urls[0], tls), {"key": b("k")}
+        await _prepare(gateway)
+        expired = await gateway.token("alice", "a")
+        now += TOKEN_TTL_S
+        assert (await gateway.post("/v3/kv/put", put, expired)).get("message") == InvalidToken.message
+        await _restart(cluster)
+        assert "header" in await gateway.post("/v3/kv/put", put, await gateway.token("alice", "a"))
+        assert (await gateway.post("/v3/kv/put", put, expired)).get("message") == InvalidToken.message
+
+
+async def test_a_member_serves_nobody_while_it_replays_its_log(
+    tls: TlsFiles, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with running_cluster(tmp_path, tls) as cluster:
+        gateway, member = Gateway(cluster.urls[0], tls), cluster.members[0]
+        for _ in range(100):
+            await member.engine.propose(encode(PutRequest(b"k", b"secret")))
+        await _prepare(gateway)
+        enabled_at = member.engine.status().applied_index
+        await member.kill()
+        # Each pass of the Raft loop applies only one entry, so the replay takes many passes.
+        apply = Applier.apply
+        monkeypatch.setattr(Applier, "apply", lambda applier, last, _: apply(applier, last, -math.inf))
+        accepting, applied_when_listening = main._accepting, []
+
+        def record_applied_index(*arguments: Any) -> Any:
+            applied_when_listening.append(member.engine.status().applied_index)
+            return accepting(*arguments)
+
+        monkeypatch.setattr(main, "_accepting", record_applied_index)
+        await member.start()
+        assert applied_when_listening[0] >= enabled_at
+
+
+async def test_authentication_stays_on_after_a_crash_without_a_quorum(tls: TlsFiles, tmp_path: Path) -> None:
+    async with running_cluster(tmp_path, tls, size=3) as cluster:
+        gateway, survivor = Gateway(cluster.urls[0], tls), cluster.members[0]
+        await _prepare(gateway)
+        await survivor.engine.read_index()
+        # Unlike a crash, `kill` flushes the log, so the member restarts from an earlier copy.
+        crashed = shutil.copytree(survivor.data_dir, tmp_path / "crashed")
+        for member in cluster.members:
+            await member.kill()
+        shutil.copytree(crashed, survivor.data_dir, dirs_exist_ok=True)
+        await survivor.start()
+        answer = await gateway.post("/v3/kv/range", {"key": b("k"), "serializable": True})
+        assert answer.get("message") == UserEmpty.message
