@@ -16,6 +16,7 @@ A watch outlasts its check, and has rules of its own (see `watch_admission`).
 from __future__ import annotations
 
 import asyncio
+from base64 import b64decode
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -32,6 +33,7 @@ from store.auth.tokens import TOKEN_TTL_S, TokenTable, digest, new_token
 MAX_PASSWORD_CHECKS = 2  # this many run at a time, since each takes 16 MiB and 50 ms of a core
 MAX_PASSWORD_BYTES = 1024
 MAX_ATTEMPTS = 3  # for a command that changes of users or roles keep overtaking
+_UNMATCHABLE_HASH = b"*"  # an empty hash would mean a user who was created without a password
 
 T = TypeVar("T")
 
@@ -170,8 +172,17 @@ class AuthService:
         password_hash = b"" if no_password else await self._hashing(passwords.hash_password, password)
         return await self.change(m.UserAdd(name, password_hash))
 
-    async def change_password(self, name: str, password: str) -> m.AuthResult:
-        password_hash = await self._hashing(passwords.hash_password, password)
+    async def change_password(self, name: str, password: str, hashed_password: str = "") -> m.AuthResult:
+        """Set a user's password, or else its hash, which is given in base64. As in etcd, no password is accepted
+        afterwards if both are empty.
+        """
+        if password:
+            password_hash = await self._hashing(passwords.hash_password, password)
+        else:
+            try:
+                password_hash = b64decode(hashed_password, validate=True) or _UNMATCHABLE_HASH
+            except ValueError:
+                raise e.NoPassword from None
         return await self.change(m.UserChangePassword(name, password_hash))
 
     async def user_roles(self, name: str) -> list[str]:

@@ -172,7 +172,7 @@ AUTH: dict[str, tuple[type[Request], Handler]] = {
     "UserDelete": (NameRequest, lambda s, r: s.auth.change(auth.UserDelete(r.name))),
     "UserChangePassword": (
         ChangePasswordRequest,
-        lambda s, r: s.auth.change_password(r.name, r.password),
+        lambda s, r: s.auth.change_password(r.name, r.password, r.hashed_password),
     ),
     "UserGrantRole": (GrantRoleRequest, lambda s, r: s.auth.change(auth.UserGrantRole(r.user, r.role))),
     "UserRevokeRole": (RevokeRoleRequest, lambda s, r: s.auth.change(auth.UserRevokeRole(r.name, r.role))),

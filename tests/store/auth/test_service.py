@@ -2,6 +2,7 @@
 
 import argparse
 import ssl
+from base64 import b64encode
 
 import pytest
 
@@ -9,10 +10,12 @@ from component_base.program.process import FatalError
 from store.api import commands as c
 from store.api import credentials
 from store.api.auth import MAX_PASSWORD_BYTES, TokenKeeper
+from store.api.auth_messages import AUTH
 from store.api.leases import LeaseKeeper
 from store.api.machine import StoreMachine
 from store.auth import errors as e
 from store.auth import messages as m
+from store.auth.passwords import hash_password
 from store.auth.tokens import digest
 from store.mvcc.errors import RequestError
 from store.raft import ReadTimeout
@@ -91,3 +94,43 @@ def test_a_command_trusts_only_the_authority_that_it_is_given(tls):
     context = credentials.context(argparse.Namespace(cacert=tls.ca, cert=None, key=None))
     assert (context.verify_mode, context.check_hostname) == (ssl.CERT_REQUIRED, True)
     assert len(context.get_ca_certs()) == 1
+
+
+@pytest.fixture
+async def root(service):
+    """Turn authentication on, and return the service in the name of root, whose password is "old"."""
+    await service.auth.add_user("root", "old", no_password=False)
+    await service.auth.change(m.UserGrantRole("root", "root"))
+    await service.auth.change(m.Enable())
+    return service.on_behalf_of("root")
+
+
+async def change_password(root, **fields):
+    request_type, handler = AUTH["UserChangePassword"]
+    await handler(root, request_type(name="root", **fields))
+
+
+async def test_root_can_log_in_under_the_corrupt_alarm(service, root):
+    await root.propose(c.SetAlarm(1, "CORRUPT", active=True))
+    assert await service.auth.authenticate("root", "old")
+
+
+@pytest.mark.parametrize("attempt", ["", "old"])
+async def test_a_change_to_an_empty_password_lets_nobody_log_in(service, root, attempt):
+    await change_password(root, password="")
+    with pytest.raises(e.AuthFailed):
+        await service.auth.authenticate("root", attempt)
+
+
+async def test_a_password_can_be_changed_by_its_hash(service, root):
+    await change_password(root, hashed_password=b64encode(hash_password("new")).decode())
+    with pytest.raises(e.AuthFailed):
+        await service.auth.authenticate("root", "")
+    assert await service.auth.authenticate("root", "new")
+
+
+@pytest.mark.parametrize("malformed", ["?", "é"])
+async def test_a_malformed_hash_leaves_the_password_unchanged(service, root, malformed):
+    with pytest.raises(e.NoPassword):
+        await change_password(root, hashed_password=malformed)
+    assert await service.auth.authenticate("root", "old")
