@@ -88,7 +88,7 @@ class StorageVersionMigrator(Controller):
         try:
             await self._rewrite_all_objects(served)
         except StatusError as error:
-            if error.code >= 500 or is_conflict(error) or is_gone(error):
+            if error.code >= 500 or error.code == 429 or is_conflict(error) or is_gone(error):
                 raise  # the migration starts again from the beginning
             if definition is not None:
                 await self._set_crd_condition(definition, "MigrationFailed", "The migration has failed")
@@ -169,7 +169,9 @@ class StorageVersionMigrator(Controller):
         try:
             await self.client.patch(served.gvr, meta.name_of(obj), patch, meta.namespace_of(obj))
         except StatusError as error:
-            if not (is_not_found(error) or is_conflict(error)):
+            # A 404 that names no object means that the version is no longer served.
+            is_deleted = is_not_found(error) and "name" in (error.details or {})
+            if not (is_deleted or is_conflict(error)):
                 raise
 
     async def _write(self, migration: Object, type_: str, reason: str, message: str) -> Object:

@@ -143,6 +143,27 @@ async def test_what_broke_is_begun_again(world: tuple[FakeApi, VirtualClock]) ->
     assert conditions(api)["Succeeded"] == "True"
 
 
+@pytest.mark.parametrize(
+    ("refusal", "outcome"),
+    [
+        (errors.StatusError(429, "TooManyRequests", "busy", {}), "Succeeded"),
+        (errors.not_found("", "configmaps", "c"), "Succeeded"),
+        (errors.path_not_found(), "Failed"),
+    ],
+    ids=["throttled", "object deleted", "version no longer served"],
+)
+async def test_the_outcome_after_a_refused_rewrite(
+    world: tuple[FakeApi, VirtualClock], refusal: errors.StatusError, outcome: str
+) -> None:
+    api, clock = world
+    api.create(CONFIGMAPS, {"metadata": {"name": "c", "namespace": "default"}})
+    api.fail_next(lambda method, target: method == "PATCH" and "configmaps" in target, lambda: refusal, 12)
+    api.create(STORAGE_VERSION_MIGRATIONS, migration())
+    await clock.advance(600)
+    await settle()
+    assert conditions(api) == {"Running": "False", outcome: "True"}
+
+
 # ---- a real apiserver
 
 
