@@ -58,6 +58,20 @@ async def working(resource: Resource, stored: Stored) -> Stored:
     return Stored(obj, stored.revision, stale=before != custom.stored_api_version)
 
 
+async def working_for_update(resource: Resource, stored: Stored) -> Stored:
+    """Do as `working` does for an object that was read from the store, and also mark it as stale if the current
+    schema prunes or defaults it. An update then stores that result, even if it changes nothing else.
+    """
+    custom = resource.custom_kind
+    if custom is None or (version := custom.version(stored.object["apiVersion"])) is None:
+        return await working(resource, stored)
+    normalized = copied(stored.object)
+    version.normalize(normalized)
+    is_stale = normalized != stored.object or normalized["apiVersion"] != version.stored_api_version
+    [converted] = await custom.convert([normalized])
+    return Stored(converted, stored.revision, is_stale)
+
+
 async def storable(resource: Resource, obj: Object) -> Object:
     """Return an object in the form in which it is to be stored. Raises StatusError.
 
@@ -70,7 +84,6 @@ async def storable(resource: Resource, obj: Object) -> Object:
     stored = await custom.store(obj)
     if stored is not obj:
         [read] = await custom.convert([copied(stored)])
-        read["metadata"] = obj["metadata"]
         obj.clear()
         obj.update(read)
     return stored

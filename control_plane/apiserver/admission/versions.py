@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 from control_plane.api import defaults
 from control_plane.api.decode import decode
+from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object, api_version
 from control_plane.api.registry import Registry, Resource
 from control_plane.api.schema import lookup
@@ -90,7 +91,12 @@ async def _converted(obj: Object, resource: Resource) -> Object:
 
 def _scale_of(resource: Resource, obj: Object) -> Object:
     custom = resource.custom_kind
-    return to_scale(resource, obj) if custom is None else custom.scale_of(obj)
+    if custom is None:
+        return to_scale(resource, obj)
+    try:
+        return custom.scale_of(obj)
+    except StatusError:  # An object that has no replicas yet is shown with zero.
+        return custom.scale_of(custom.scaled(obj, {}))
 
 
 def _with_scale_applied(resource: Resource, obj: Object, scale: Object) -> Object:

@@ -137,7 +137,7 @@ async def current_object(ctx: Context, name: str = "", live: bool = False) -> tu
             cached = Stored(entry.object(), entry.revision)
             return await conversion.working(ctx.resource, cached), False
     found = await ctx.core.objects.read(ctx.resource, ctx.namespace, name)
-    return await conversion.working(ctx.resource, found) if found is not None else None, True
+    return await conversion.working_for_update(ctx.resource, found) if found is not None else None, True
 
 
 async def guaranteed_update(
@@ -172,7 +172,7 @@ async def guaranteed_update(
             if certain:
                 return Outcome(_set_revision(plan.new, current.revision))
             fresh, certain = await current_object(ctx, name, live=True)
-            if fresh is not None and fresh.revision == current.revision:
+            if fresh is not None and fresh.revision == current.revision and not fresh.stale:
                 return Outcome(_set_revision(plan.new, current.revision))
             current = fresh
             continue
@@ -180,7 +180,9 @@ async def guaranteed_update(
             revision = await _commit_plan(ctx, name, plan, current.revision)
         except Changed as error:
             winner = error.current
-            current = await conversion.working(ctx.resource, winner) if winner is not None else None
+            current = (
+                await conversion.working_for_update(ctx.resource, winner) if winner is not None else None
+            )
             certain = True
         except AlsoFailed:
             failed_conditions += 1
