@@ -45,6 +45,17 @@ def finish(definition: Object, established: bool, now: str) -> None:
         terminating(definition, "False", "InstanceDeletionCompleted", "removed all instances", now)
     else:
         terminating(definition, "False", "NeverEstablished", "resource was never established", now)
+    _remove_finalizer(definition)
+
+
+def skip_built_in(definition: Object, now: str) -> None:
+    """End the clean-up of a CRD that has the name of a built-in resource, whose objects have to stay."""
+    why = "instances overlap with built-in resources in storage"
+    terminating(definition, "False", "OverlappingBuiltInResource", why, now)
+    _remove_finalizer(definition)
+
+
+def _remove_finalizer(definition: Object) -> None:
     kept = [each for each in meta.finalizers(definition) if each != FINALIZER]
     if kept:
         definition["metadata"]["finalizers"] = kept

@@ -1,7 +1,7 @@
 """Writes the status of CustomResourceDefinitions, and deletes the instances of those that are deleted.
 
 It runs in every replica. Each decides by the same rules from the same cache, in the order in which definitions were
-created, and writes by compare-and-swap: the second replica finds nothing left to do. Only changed definitions and
+written, and writes by compare-and-swap: the second replica finds nothing left to do. Only changed definitions and
 those that wait for a name are examined, so a definition costs the same however many there are.
 
 A clean-up belongs to one UID. It ends when that definition is gone, and each of its deletions is conditional on it,
@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from copy import deepcopy
+from dataclasses import replace
 
 from component_base.program import logs
 from control_plane.api import errors, field_order, meta
@@ -23,7 +24,7 @@ from control_plane.apiserver import patch_schema
 from control_plane.apiserver.core import Core
 from control_plane.apiserver.crd import cleanup, naming
 from control_plane.apiserver.crd.follower import GROUP, RESOURCE, Follower
-from control_plane.apiserver.crd.served import NAMES_ACCEPTED, is_served, storage_resource
+from control_plane.apiserver.crd.served import NAMES_ACCEPTED, is_served, overlaps_built_in, storage_resource
 from control_plane.apiserver.patch.apply import track
 from control_plane.apiserver.storage.objects import Changed
 from control_plane.apiserver.storage.parents import Parent
@@ -82,7 +83,7 @@ class Controller:
         all writes succeeded."""
         await self._notice()
         settled = True
-        for definition in sorted(self._waiting.values(), key=_creation_order):
+        for definition in sorted(self._waiting.values(), key=_write_order):
             self._meter.taken(meta.name_of(definition))
             settled = await self._sync_definition(definition) and settled
             self._meter.done(meta.name_of(definition))
@@ -107,8 +108,11 @@ class Controller:
             self._waiting.pop(name, None)
             self._taken.forget(name)
         for name, entry in there.items():
-            if self._seen.get(name) != entry.revision and (definition := self._current(name)) is not None:
-                self._seen[name] = int(meta.resource_version_of(definition))
+            if self._seen.get(name) != entry.revision:
+                definition = (
+                    entry.object()
+                )  # The cache may have moved on, but names are decided at one revision.
+                self._seen[name] = entry.revision
                 self._waiting[name] = _without_schemas(definition)
                 self._meter.added(name)
                 self._taken.forget(name)
@@ -162,6 +166,9 @@ class Controller:
             await asyncio.sleep(RETRY_DELAY_S)
 
     async def _delete_instances(self, definition: Object) -> None:
+        if overlaps_built_in(definition, self._core.registry):
+            await self._say(definition, lambda held: cleanup.skip_built_in(held, self._now()))
+            return
         established = is_served(definition)
         if established:
             await self._say(definition, lambda held: cleanup.in_progress(held, self._now()))
@@ -174,7 +181,9 @@ class Controller:
         Return early if the definition no longer awaits its clean-up.
         """
         await self._core.freshness.caught_up()
-        resource, parent = storage_resource(definition), _while_due(definition)
+        # Without a custom kind, each object is marked in the version in which it is stored. It keeps its fields
+        # for its finalizers, and the conversion webhook, which may be uninstalled already, is not needed.
+        resource, parent = replace(storage_resource(definition), custom_kind=None), _while_due(definition)
         cache = self._core.cache(resource)
         asked: dict[str, int] = {}
         while len(cache) and _is_due(self._current(parent.name), resource.definition_uid):
@@ -249,5 +258,9 @@ def _without_schemas(definition: Object) -> Object:
     return {**definition, "spec": spec}
 
 
-def _creation_order(definition: Object) -> tuple[str, str]:
-    return meta.metadata(definition).get("creationTimestamp", ""), meta.uid_of(definition)
+def _write_order(definition: Object) -> int:
+    """Return a CRD's rank among those that want the same name.
+
+    A server that knows one revision knows all earlier ones, so all choose the same CRD however far they lag.
+    """
+    return int(meta.resource_version_of(definition))

@@ -19,7 +19,14 @@ from control_plane.api.meta import Object
 from control_plane.api.registry import Resource
 from control_plane.apiserver.core import Core
 from control_plane.apiserver.crd.conversion import WebhookFor
-from control_plane.apiserver.crd.served import Served, is_served, is_terminating, served, with_creation
+from control_plane.apiserver.crd.served import (
+    Served,
+    is_served,
+    is_terminating,
+    overlaps_built_in,
+    served,
+    with_creation,
+)
 from control_plane.apiserver.storage.parents import Parent, Replaced
 from control_plane.apiserver.turns import Turns
 from control_plane.apiserver.watch_cache.cache import ResourceCache
@@ -108,7 +115,7 @@ class Follower:
         self._seen_at = changed_at  # only now, since the request that waits for this may be cancelled
 
     def _serve_definition(self, name: str, definition: Object, raw: bytes) -> None:
-        if not is_served(definition):
+        if not is_served(definition) or overlaps_built_in(definition, self._core.registry):
             self._replace_served(name, None)
             return
         before, digest = self._served.get(name), serves(definition)

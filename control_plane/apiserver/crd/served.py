@@ -9,7 +9,7 @@ from typing import Any
 import orjson
 
 from control_plane.api import meta
-from control_plane.api.registry import Resource
+from control_plane.api.registry import Registry, Resource
 from control_plane.api.resources import ALL_VERBS, SCALE, STATUS, definition_name
 from control_plane.apiserver.crd.conversion import Converter, WebhookFor
 from control_plane.apiserver.crd.kind import CustomVersion
@@ -46,6 +46,13 @@ def with_creation(before: Served, allowed: bool) -> Served:
 
 def is_served(definition: Mapping[str, Any]) -> bool:
     return meta.condition_is_true(definition, ESTABLISHED)
+
+
+def overlaps_built_in(definition: Mapping[str, Any], registry: Registry) -> bool:
+    """Tell whether a CRD has the group and plural of a built-in resource, and so also its keys in the store."""
+    spec = definition["spec"]
+    resource = registry.find(spec["group"], spec["names"]["plural"])
+    return resource is not None and not resource.custom
 
 
 def served(definition: Mapping[str, Any], raw: bytes, serves: str, webhook_for: WebhookFor) -> Served:

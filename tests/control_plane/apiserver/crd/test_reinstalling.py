@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 
 import pytest
 
+from control_plane.api import meta
+from control_plane.apiserver.crd.webhook import ConversionWebhook
+from control_plane.apiserver.storage.objects import Objects
 from tests.control_plane.apiserver.local import Local
 from tests.control_plane.apiserver.races import (
     CRD,
+    CRDS,
     WIDGETS,
     hold_in_webhook,
     install,
@@ -160,3 +165,112 @@ def test_a_lagging_server_does_not_deny_that_a_resource_exists(api):
         assert replica.api.request("GET", "/apis").status == 200
         replica.catch_up()
         assert replica.api.request("GET", f"{WIDGETS}/owner").status == 200
+
+
+def define(api, plural, kind, group="example.test"):
+    """Create a cluster-scoped definition, and return its path."""
+    metadata = {"name": f"{plural}.{group}", "annotations": {"api-approved.kubernetes.io": "unapproved"}}
+    spec = {"group": group, "scope": "Cluster", "versions": schema_with()}
+    api.create(CRDS, {"metadata": metadata, "spec": spec | {"names": {"plural": plural, "kind": kind}}})
+    return f"{CRDS}/{plural}.{group}"
+
+
+def store_as_v2(api, monkeypatch):
+    """Add a storage version in which `size` is called `length`. Its webhook also notes the value in a label."""
+
+    async def convert(_, objects, api_version):
+        source, target = ("size", "length") if api_version.endswith("v2") else ("length", "size")
+        return [
+            {
+                "apiVersion": api_version,
+                "kind": "Widget",
+                "metadata": obj["metadata"] | {"labels": {"converted": str(obj.get(source))}},
+                target: obj.get(source),
+            }
+            for obj in objects
+        ]
+
+    monkeypatch.setattr(ConversionWebhook, "convert", convert)
+    (first,), (second,) = schema_with(size=SIZE), schema_with(length=SIZE)
+    webhook = {"clientConfig": {"url": api.url("/unused").human_repr()}, "conversionReviewVersions": ["v1"]}
+    versions = [first | {"storage": False}, second | {"name": "v2"}]
+    api.patch(
+        CRD, {"spec": {"versions": versions, "conversion": {"strategy": "Webhook", "webhook": webhook}}}
+    )
+    api.wait(1)
+
+
+def test_a_clean_up_keeps_the_fields_of_an_object_in_an_earlier_storage_version(api, monkeypatch):
+    install(api, size=SIZE)
+    api.create(WIDGETS, widget("a", finalizers=["example.test/operator"]) | {"size": 7})
+    store_as_v2(api, monkeypatch)
+    api.request("DELETE", CRD)
+    api.until(lambda: meta.is_deleting(api.get(f"{WIDGETS}/a")))
+    assert api.get(f"{WIDGETS}/a")["size"] == 7
+
+
+def test_the_response_to_a_write_has_the_labels_that_the_conversion_set(api, monkeypatch):
+    install(api, size=SIZE)
+    store_as_v2(api, monkeypatch)
+    assert meta.labels(api.create(WIDGETS, widget("a"))) == {"converted": "3"}
+    assert meta.labels(api.patch(f"{WIDGETS}/a", {"size": 7})) == {"converted": "7"}
+
+
+def test_a_definition_with_the_name_of_a_built_in_resource_leaves_its_objects_alone(api):
+    classes = "/apis/node.k8s.io/v1/runtimeclasses"
+    created = api.create(classes, {"metadata": {"name": "a"}, "handler": "runc"})
+    path = define(api, "runtimeclasses", "RuntimeClass", "node.k8s.io")
+    api.wait(1)
+    while_defined = api.get(f"{classes}/a")
+    api.request("DELETE", path)
+    api.until(lambda: api.request("GET", path).status == 404)
+    assert api.get(f"{classes}/a") == created
+    assert while_defined == created
+
+
+def test_two_servers_do_not_give_a_name_to_two_definitions(api, monkeypatch):
+    older = define(api, "olders", "Older")
+    api.wait(2)
+    newer = define(api, "newers", "Newer")
+    swap, held = Objects.swap, {}
+
+    async def hold_first_grant(self, resource, namespace, name, revision, obj, also=None):
+        if meta.nested(obj, "status", "acceptedNames", "shortNames") and self not in held:
+            await held.setdefault(self, asyncio.Event()).wait()
+        return await swap(self, resource, namespace, name, revision, obj, also)
+
+    monkeypatch.setattr(Objects, "swap", hold_first_grant)
+    with replica_of(api) as replica:
+        replica.fall_behind()
+        for path in (newer, older):
+            api.patch(path, {"spec": {"names": {"shortNames": ["same"]}}})
+            api.wait(1)
+        replica.catch_up(at_once=True)
+        api.until(lambda: len(held) == 2)
+        for released in held.values():
+            released.set()
+        api.wait(5)
+    accepted = [meta.condition_is_true(api.get(path), "NamesAccepted") for path in (newer, older)]
+    assert accepted == [True, False]
+
+
+def test_an_empty_patch_stores_a_new_default_once(api):
+    install(api)
+    api.create(WIDGETS, widget("a"))
+    api.patch(CRD, {"spec": {"versions": schema_with(size=SIZE)}})
+    api.wait(1)
+    rewritten = api.patch(f"{WIDGETS}/a", {})
+    assert api.patch(f"{WIDGETS}/a", {}) == rewritten
+    api.patch(CRD, {"spec": {"versions": schema_with(size={"type": "integer"})}})
+    api.wait(1)
+    assert api.get(f"{WIDGETS}/a").get("size") == 3
+
+
+def test_an_object_without_replicas_can_be_scaled_through_an_admission_webhook(api):
+    install(api)
+    api.create(WIDGETS, widget("a"))
+    (version,) = schema_with(spec={"type": "object", "properties": {"replicas": {"type": "integer"}}})
+    scale = {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
+    api.patch(CRD, {"spec": {"versions": [version | {"subresources": {"scale": scale}}]}})
+    hold_in_webhook(api, "UPDATE", "widgets/scale").set()
+    assert api.patch(f"{WIDGETS}/a/scale", {"spec": {"replicas": 2}})["spec"] == {"replicas": 2}
