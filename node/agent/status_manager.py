@@ -42,6 +42,7 @@ class _Entry:
     wanted: Object
     written_to: str = ""  # the UID of the pod that was written to
     written_version: int = 0  # its resourceVersion after our last write
+    is_in_doubt: bool = False  # a patch has failed, but may have been applied
     finishing: bool = False
     urgent: asyncio.Event = field(default_factory=asyncio.Event)
     task: asyncio.Task[None] | None = None
@@ -88,6 +89,12 @@ class StatusManager:
         pod = self._object_of(entry.pod)
         if pod is not None and version(pod) > entry.written_version:
             entry.written = dict(pod.get("status") or {})
+
+    def _take_stored(self, entry: _Entry, stored: Object) -> None:
+        """Base the next patch on the API's answer, unless the informer has delivered a later version meanwhile."""
+        entry.written, entry.written_version = dict(stored.get("status") or {}), version(stored)
+        entry.is_in_doubt = False
+        self._notice(entry)
 
     def finish(self, pod: Object) -> None:
         """Mark a pod as finished, and write its status without delay."""
@@ -155,16 +162,19 @@ class StatusManager:
         if entry.written_to not in ("", uid(pod)):
             entry.written = dict(pod.get("status") or {})
         entry.written_to = uid(pod)
+        if entry.is_in_doubt:
+            stored = await self._client.get(gvr.PODS, name(pod), namespace(pod))
+            self._take_stored(entry, stored)
         for _ in range(_MAX_PATCHES_PER_STATUS):
             if (patch := status_patch.make(uid(pod), entry.written, wanted)) is None:
                 break
             # The cause is the version that others wrote after our last write; without one, it is the containers.
             CAUSE.set(str(version(pod)) if version(pod) > entry.written_version else "")
+            entry.is_in_doubt = True
             pod = await self._client.patch(
                 gvr.PODS, name(pod), patch, namespace(pod), patch_type="strategic", subresource="status"
             )
-            entry.written, entry.written_version = dict(pod.get("status") or {}), version(pod)
-            self._notice(entry)
+            self._take_stored(entry, pod)
         if entry.wanted is not wanted:
             return False
         if entry.finishing:

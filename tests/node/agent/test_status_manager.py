@@ -154,3 +154,20 @@ async def test_a_late_patch_of_another_field_does_not_make_a_pod_ready_again(api
     await _mark_unready(api)
     pod = await api.client.patch(gvr.PODS, "web", late, "default", "strategic", subresource="status")
     assert pod["status"]["conditions"] == [{"type": "Ready", "status": "False", "observedGeneration": 2}]
+
+
+async def test_a_patch_whose_answer_was_lost_does_not_leave_a_failed_pod_ready(api: Api, monkeypatch) -> None:
+    pod, patch, stored = await _mark_unready(api), api.client.patch, []
+    failed = {"phase": "Failed", "conditions": [{"type": "Ready", "status": "False"}]}
+
+    async def lose_first_answer(*arguments, **options):
+        stored.append(await patch(*arguments, **options))
+        if len(stored) == 1:
+            api.manager.set(pod, failed)
+            raise ConnectionFailed("gone")
+        return stored[-1]
+
+    monkeypatch.setattr(api.client, "patch", lose_first_answer)
+    api.manager.set(pod, RUNNING)
+    await eventually(lambda: len(stored) > 1)
+    assert stored[1]["status"]["conditions"] == failed["conditions"]
