@@ -71,8 +71,11 @@ def _check_scope(ctx: Context) -> None:
             raise errors.method_not_allowed()
         if info.name and info.verb not in _OF_COLLECTIONS:
             raise errors.path_not_found()
-    if info.namespace and not resource.namespaced and resource.resource != "namespaces":
-        raise errors.path_not_found()
+    if info.namespace and not resource.namespaced:
+        # The request was authorized within that namespace, so it may reach only the Namespace itself.
+        is_own_namespace = resource.resource == "namespaces" and info.name == info.namespace
+        if not is_own_namespace:
+            raise errors.path_not_found()
 
 
 def _names_one(info: RequestInfo) -> bool:
