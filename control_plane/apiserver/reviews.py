@@ -69,7 +69,7 @@ async def _review_access(ctx: Context, user: UserInfo, review: Object) -> Respon
     return _respond_with_status(ctx, review, status)
 
 
-def _resource_attributes(user: UserInfo, given: Mapping[str, Any]) -> Attributes:
+def _resource_attributes(user: UserInfo, given: Object) -> Attributes:
     return Attributes(
         user=user,
         verb=given.get("verb", ""),
@@ -79,6 +79,8 @@ def _resource_attributes(user: UserInfo, given: Mapping[str, Any]) -> Attributes
         subresource=given.get("subresource", ""),
         namespace=given.get("namespace", ""),
         name=given.get("name", ""),
+        label_selector=reviews.selector_text(given, "labelSelector"),
+        field_selector=reviews.selector_text(given, "fieldSelector"),
     )
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import compress
+
 from control_plane.api import errors, selectors
 from control_plane.api.meta import Object
 from control_plane.api.validation import metadata
@@ -38,6 +40,25 @@ def ignored_selectors(attributes: Object) -> str:
             how = "partially ignored" if any(readable) else "ignored"
             found.append(f"spec.resourceAttributes.{key} {how} due to parse error")
     return "; ".join(found)
+
+
+def selector_text(attributes: Object, key: str) -> str:
+    """Return a review's `fieldSelector` or `labelSelector` in the form that it has in a request's query.
+
+    Requirements that have no such form are left out, so the authorizers decide about a wider request.
+    """
+    selector = attributes.get(key) or {}
+    if raw := selector.get("rawSelector"):
+        return str(raw)
+    terms = list(compress(selector.get("requirements") or (), _readability_of_terms(key, selector)))
+    if key == "labelSelector":
+        return str(selectors.from_label_selector({"matchExpressions": terms}))
+    requirements = tuple(
+        selectors.FieldRequirement(term["key"], "=" if term["operator"] == "In" else "!=", term["values"][0])
+        for term in terms
+        if set(term["key"]).isdisjoint(",=!\\")  # The name of a field cannot be escaped.
+    )
+    return str(selectors.FieldSelector(requirements))
 
 
 def _readability_of_terms(key: str, selector: Object) -> list[bool]:

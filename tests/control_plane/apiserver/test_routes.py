@@ -8,6 +8,7 @@ import pytest
 
 from control_plane.apiserver.messages import parse_query
 from control_plane.apiserver.routes import RequestInfo, request_info
+from tests.control_plane.apiserver.local import Local
 
 CORE = {"is_resource": True, "version": "v1"}
 APPS = {"is_resource": True, "group": "apps", "version": "v1"}
@@ -104,3 +105,59 @@ def test_request_info(request_line: str, expected: dict[str, Any]) -> None:
 )
 def test_long_running_requests(path: str, long: bool) -> None:
     assert request_info("GET", path, {}).is_long_running is long
+
+
+@pytest.fixture(scope="module")
+def api(tmp_path_factory):
+    """Return a server on which jane may do anything in the default namespace, and nothing in `other`."""
+    with Local(tmp_path_factory.mktemp("routes")) as api:
+        binding = {
+            "metadata": {"name": "jane"},
+            "roleRef": {"kind": "ClusterRole", "name": "cluster-admin"},
+            "subjects": [{"kind": "User", "name": "jane"}],
+        }
+        api.create("/apis/rbac.authorization.k8s.io/v1/namespaces/default/rolebindings", binding)
+        api.create("/api/v1/namespaces", {"metadata": {"name": "other"}})
+        yield api
+
+
+@pytest.mark.parametrize(
+    ("method", "rest", "body"),
+    [
+        ("GET", "", None),
+        ("GET", "/other/status", None),
+        ("POST", "", {"metadata": {"name": "new"}}),
+        ("DELETE", "/other", None),
+    ],
+)
+def test_a_role_in_one_namespace_reaches_no_other_namespace(api, method: str, rest: str, body) -> None:
+    assert (
+        api.request(method, f"/api/v1/namespaces/default/namespaces{rest}", body, user="jane").status == 404
+    )
+
+
+def test_a_role_reaches_its_own_namespace(api) -> None:
+    assert api.request("GET", "/api/v1/namespaces/default", user="jane").status == 200
+
+
+@pytest.mark.parametrize(
+    ("selector", "is_allowed"),
+    [
+        ({"rawSelector": "spec.nodeName=n"}, True),
+        ({"rawSelector": "spec.nodeName=other"}, False),
+        ({"requirements": [{"key": "spec.nodeName", "operator": "In", "values": ["n"]}]}, True),
+        ({"requirements": [{"key": "spec.nodeName", "operator": "NotIn", "values": ["n"]}]}, False),
+        ({"requirements": [{"key": "spec.nodeName", "operator": "In", "values": ["n", "other"]}]}, False),
+        ({"requirements": [{"key": "a=b,spec.nodeName", "operator": "In", "values": ["n"]}]}, False),
+    ],
+)
+def test_an_access_review_counts_its_selector_as_a_request_does(api, selector, is_allowed: bool) -> None:
+    asked = {
+        "verb": "list",
+        "group": "resource.k8s.io",
+        "resource": "resourceslices",
+        "fieldSelector": selector,
+    }
+    spec = {"user": "system:node:n", "groups": ["system:nodes"], "resourceAttributes": asked}
+    review = api.create("/apis/authorization.k8s.io/v1/subjectaccessreviews", {"spec": spec})
+    assert review["status"]["allowed"] is is_allowed
