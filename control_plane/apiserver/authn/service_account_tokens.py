@@ -125,7 +125,7 @@ class ServiceAccountAuthenticator:
         token = rules.LegacyToken.read(claims)
         matching = rules.matching_audiences(self._api_audiences, wanted)
         secret = await self._get_cached_or_live("secrets", token.namespace, token.secret)
-        if secret is None or not _contains_token(secret, text):
+        if secret is None or meta.is_deleting(secret) or not _contains_token(secret, text):
             raise Unauthenticated("service account token has been invalidated")
         if INVALID_SINCE in meta.labels(secret):
             where = f"{token.namespace}/{token.secret}"
@@ -134,6 +134,8 @@ class ServiceAccountAuthenticator:
                 f"remove the '{INVALID_SINCE}' label from the secret to temporarily allow use of this token"
             )
         account = await self._get_cached_or_live("serviceaccounts", token.namespace, token.account.name)
+        if account is not None and meta.is_deleting(account):  # Only bound tokens have a grace period.
+            raise Unauthenticated(f"service account {meta.key_of(account)} has been deleted")
         bound = rules.BoundToken(token.namespace, token.account)
         rules.check_account(account, bound, self._clock())
         user = service_account(token.namespace, token.account.name, token.account.uid)

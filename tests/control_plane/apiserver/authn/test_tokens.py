@@ -367,3 +367,12 @@ def test_malformed_token_file(text: str) -> None:
 )
 def test_where_the_token_is(headers: list, token: str) -> None:
     assert token_of(request(headers)) == token
+
+
+@pytest.mark.parametrize(("resource", "name"), [("secrets", "old"), ("serviceaccounts", "robot")])
+async def test_a_finalizer_does_not_keep_a_legacy_token_valid(world: World, resource: str, name: str) -> None:
+    token = legacy_token(world)
+    world.reader.add("secrets", obj("old", "ns", data={"token": base64.b64encode(token.encode()).decode()}))
+    world.reader.get("", resource, "ns", name)["metadata"]["deletionTimestamp"] = meta.rfc3339(NOW_S)
+    with pytest.raises(Unauthenticated, match=r"has been (invalidated|deleted)"):
+        await world.authenticate(token)
