@@ -53,7 +53,8 @@ def subject_of(request: Object) -> Subject:
     parsed = x509.load_pem_x509_csr(pem_of(request))
     names = parsed.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     organizations = parsed.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
-    common_name = str(names[0].value) if names else ""
+    # Programs disagree on which of several common names counts, so such a subject does not name a node.
+    common_name = str(names[0].value) if len(set(names)) == 1 else ""
     groups = tuple(str(each.value) for each in organizations)
     try:
         alternative = parsed.extensions.get_extension_for_class(x509.SubjectAlternativeName).value

@@ -231,3 +231,11 @@ def test_a_joined_machine_gets_no_client_certificate_that_would_outlast_its_remo
     groups = ["system:nodes", "balsa:machines"]
     made = request(requests.KUBELET_CLIENT, pkcs10(*NODE), CLIENT_USAGES, username=NODE[0], groups=groups)
     assert approver.permissions(made) == []
+
+
+def test_a_node_cannot_add_a_second_name_to_its_certificate() -> None:
+    subject = x509.Name.from_rfc4514_string("CN=admin,CN=system:node:n1,O=system:nodes")
+    signed = x509.CertificateSigningRequestBuilder().subject_name(subject).sign(KEY, hashes.SHA256())
+    content = base64.b64encode(signed.public_bytes(serialization.Encoding.PEM)).decode()
+    asked = request(requests.KUBELET_CLIENT, content, CLIENT_USAGES, username="system:node:n1")
+    assert approver.permissions(asked) == []
