@@ -146,6 +146,7 @@ MODULES = {
     "control_plane.apiserver.admission.quota": "control_plane.api.quota",
     "control_plane.apiserver.authn.legacy_tokens": "control_plane.api.legacy_tokens",
     "control_plane.apiserver.authn.service_accounts": "control_plane.api.service_accounts",
+    "control_plane.apiserver.authz.pod_references": "control_plane.api.pod_references",
     "control_plane.apiserver.cel": "control_plane.cel",
     "control_plane.apiserver.crd.call_costs": "balsa_compat.cel_costs",
     "control_plane.apiserver.crd.cel_types": "control_plane.cel.schemas",

@@ -7,9 +7,8 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 
 from cluster.lifecycle.objects import Key, Objects
-from control_plane.api import meta
+from control_plane.api import meta, pod_references
 from control_plane.api.meta import Object
-from control_plane.apiserver.authz import pod_references
 
 _RBAC = "rbac.authorization.k8s.io"
 _BINDINGS = ((_RBAC, "RoleBinding"), (_RBAC, "ClusterRoleBinding"))

@@ -2,7 +2,7 @@
 service account.
 
 A token that has not been used for the clean-up period is marked invalid, and is deleted after the same period
-again. Secrets that a user created stay, and so do those that a pod mounts. The period is
+again. Secrets that a user created stay, and so do those that a pod refers to. The period is
 --legacy-service-account-token-clean-up-period, and counts from when the apiserver began to record uses.
 """
 
@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Iterable
 from enum import Enum
 from typing import ClassVar
 
-from control_plane.api import meta
+from control_plane.api import meta, pod_references
 from control_plane.api.errors import StatusError, is_conflict, is_not_found
 from control_plane.api.legacy_tokens import INVALID_SINCE, LAST_USED, TRACKING, day, day_s
 from control_plane.api.meta import Object
@@ -61,10 +61,10 @@ def fate(
 
 def mounted_secrets(pods: Iterable[Object]) -> set[str]:
     return {
-        f"{meta.namespace_of(pod)}/{volume['secret']['secretName']}"
+        f"{meta.namespace_of(pod)}/{name}"
         for pod in pods
-        for volume in meta.nested(pod, "spec", "volumes", default=())
-        if "secret" in volume and "secretName" in volume["secret"]
+        for name in pod_references.secrets(pod.get("spec") or {})
+        if name
     }
 
 

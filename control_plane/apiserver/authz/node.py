@@ -13,11 +13,10 @@ from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
 
-from control_plane.api import machines, meta, remote_nodes, selectors, shared_volumes
+from control_plane.api import machines, meta, pod_references, remote_nodes, selectors, shared_volumes
 from control_plane.api.meta import Object
 from control_plane.apiserver.admission.interface import Reader
 from control_plane.apiserver.authn.user import UserInfo
-from control_plane.apiserver.authz import pod_references
 from control_plane.apiserver.authz.interface import Attributes, Decision
 from control_plane.apiserver.authz.rules import Rule, rules_allow
 

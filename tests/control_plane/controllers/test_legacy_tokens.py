@@ -169,3 +169,14 @@ def test_a_use_is_noted_and_a_marked_token_refused(tmp_path: Path) -> None:
         assert "since" in get(api, "configmap", "-n", "kube-system", TRACKING)["data"]
         api.kubectl("label", "secret", "old", f"{INVALID_SINCE}=2026-01-01")
         assert "Unauthorized" in ask() or "must be logged in" in ask()
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        {"volumes": [{"name": "v", "projected": {"sources": [{"secret": {"name": "old"}}]}}]},
+        {"containers": [{"name": "c", "envFrom": [{"secretRef": {"name": "old"}}]}]},
+    ],
+)
+def test_any_reference_of_a_pod_keeps_a_token(spec: Object) -> None:
+    assert mounted_secrets([{"metadata": {"namespace": "default"}, "spec": spec}]) == {"default/old"}

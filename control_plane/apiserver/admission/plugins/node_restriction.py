@@ -11,12 +11,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-from control_plane.api import errors, meta
+from control_plane.api import errors, meta, pod_references
 from control_plane.api.meta import Object
 from control_plane.apiserver.admission.interface import AdmissionRequest, Operation
 from control_plane.apiserver.admission.plugin import Dependencies, Plugin, forbidden
 from control_plane.apiserver.admission.plugins.remote_node_restriction import RemoteNodeRestriction
-from control_plane.apiserver.authz import pod_references
 from control_plane.apiserver.authz.node import LEASE_NAMESPACE, node_name_of
 
 RESTRICTED_DOMAIN = "node-restriction.kubernetes.io"

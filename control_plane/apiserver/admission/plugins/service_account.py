@@ -8,11 +8,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from control_plane.api import meta
+from control_plane.api import meta, pod_references
 from control_plane.api.meta import Object
 from control_plane.apiserver.admission.interface import AdmissionRequest, Operation
 from control_plane.apiserver.admission.plugin import PODS, Dependencies, Plugin, forbidden, is_resource
-from control_plane.apiserver.authz import pod_references
 
 DEFAULT_ACCOUNT = "default"
 TOKEN_MOUNT_PATH = "/var/run/secrets/kubernetes.io/serviceaccount"  # noqa: S105 - a path

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from control_plane.api import pod_references
 from control_plane.apiserver.authn.user import UserInfo
-from control_plane.apiserver.authz import pod_references
 from control_plane.apiserver.authz.interface import Attributes, Decision
 from control_plane.apiserver.authz.node import NodeAuthorizer, node_name_of
 from tests import builders
@@ -266,3 +266,9 @@ async def test_a_namespace_changes_nothing_for_a_resource_slice(name: str, decis
 def test_a_pod_refers_to_the_claim_that_was_made_for_its_extended_resources(names: list[str]) -> None:
     status = {"extendedResourceClaimStatus": {"resourceClaimName": names[0]}} if names else {}
     assert list(pod_references.resource_claims(builders.pod(status=status))) == names
+
+
+def test_a_node_does_not_get_the_secrets_of_a_csi_controller() -> None:
+    uses = ("controllerPublish", "controllerExpand", "nodePublish")
+    source = {f"{use}SecretRef": {"namespace": "ns", "name": use} for use in uses}
+    assert pod_references.volume_secrets({"spec": {"csi": source}}) == {("ns", "nodePublish")}

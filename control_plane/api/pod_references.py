@@ -9,6 +9,7 @@ from control_plane.api.meta import Object
 
 MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 CONTAINER_LISTS = ("initContainers", "containers", "ephemeralContainers")
+_CSI_CONTROLLER_SECRETS = ("controllerPublishSecretRef", "controllerExpandSecretRef")
 
 
 def refers(pod: Object, resource: str, name: str) -> bool:
@@ -73,12 +74,14 @@ def resource_claims(pod: Object) -> Iterator[str]:
 
 
 def volume_secrets(volume: Object) -> set[tuple[str, str]]:
-    """Return the namespace and name of each secret that a PersistentVolume names."""
+    """Return the namespace and name of each secret that a node needs to mount a PersistentVolume."""
     spec = volume.get("spec") or {}
     claim_namespace = (spec.get("claimRef") or {}).get("namespace", "")
     found: set[tuple[str, str]] = set()
     for source in spec.values():
         for key, reference in source.items() if isinstance(source, dict) else ():
+            if key in _CSI_CONTROLLER_SECRETS:
+                continue
             if key.lower().endswith("secretref") and isinstance(reference, dict):
                 found.add((reference.get("namespace") or claim_namespace, reference.get("name", "")))
     return found
