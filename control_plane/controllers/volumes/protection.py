@@ -18,6 +18,7 @@ CLAIM_FINALIZER = "kubernetes.io/pvc-protection"
 VOLUME_FINALIZER = "kubernetes.io/pv-protection"
 _DELETING_IN = "deleting in namespace"
 _STATUSES = ("initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses")
+_RECHECK_S = 10.0
 _UNUSED = "Unused"
 _USE = {
     True: {"status": "False", "reason": "PodUsingPVC", "message": "A pod is currently referencing this PVC"},
@@ -97,8 +98,8 @@ class ClaimProtectionController(Controller):
                 await write_finalizer(self.client, PERSISTENT_VOLUME_CLAIMS, claim, CLAIM_FINALIZER, True)
             elif _tracks_unused_time() and meta.nested(claim, "status", "phase") == "Bound":
                 await self._set_unused_condition(claim)
-        elif protected and not await self._in_use(claim):
-            await write_finalizer(self.client, PERSISTENT_VOLUME_CLAIMS, claim, CLAIM_FINALIZER, False)
+        elif protected:
+            return await self._release_if_unused(claim)
         return None
 
     async def _set_unused_condition(self, claim: Object) -> None:
@@ -111,16 +112,19 @@ class ClaimProtectionController(Controller):
         changed = {**claim, "status": {**claim["status"], "conditions": [*others, made]}}
         await self.client.update(PERSISTENT_VOLUME_CLAIMS, changed, "status")
 
-    async def _in_use(self, claim: Object) -> bool:
-        """Tell whether a pod uses the claim.
+    async def _release_if_unused(self, claim: Object) -> RequeueAfter:
+        """Remove a deleted claim's finalizer unless a pod uses the claim.
 
         The informer may lag, so the API is asked before the finalizer is removed.
         """
         if any(uses(pod, claim) for pod in self.pods.by_index(BY_CLAIM, meta.key_of(claim))):
-            return True
-        if meta.uid_of(claim) in self._unused:
-            return False
-        return meta.uid_of(claim) not in await self._find_unused(claim)
+            return None
+        uid = meta.uid_of(claim)
+        if uid not in self._unused and uid not in await self._find_unused(claim):
+            # If the informer lists again after that pod is gone, no event ever reports the pod.
+            return _RECHECK_S
+        await write_finalizer(self.client, PERSISTENT_VOLUME_CLAIMS, claim, CLAIM_FINALIZER, False)
+        return None
 
     async def _find_unused(self, claim: Object) -> set[str]:
         """Return the uids of the unused claims among those being deleted in this claim's namespace.

@@ -84,7 +84,8 @@ async def test_one_list_of_pods_serves_the_claims_that_were_deleted_before_it() 
         loop.hold(PODS)
         loop.add(PODS, user())
         loop.edit(CLAIMS, metadata=DELETED_CLAIM)
-        assert (await loop.step(), loop.writes) == (None, [])
+        assert await loop.step() is not None, "no event may ever report a pod that only the API has shown"
+        assert loop.writes == []
 
 
 @pytest.mark.parametrize(

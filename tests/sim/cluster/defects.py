@@ -104,7 +104,9 @@ OF_CLUSTER = {
     # A controller and the node.
     "controller-deletes-by-force": Defect(PodControl.delete, "uid=uid)", "uid=uid, grace_period_s=0)"),
     "claim-in-use-is-released": Defect(
-        ClaimProtectionController.reconcile, " and not await self._in_use(claim)", ""
+        ClaimProtectionController.reconcile,
+        "self._release_if_unused(claim)",
+        "write_finalizer(self.client, PERSISTENT_VOLUME_CLAIMS, claim, CLAIM_FINALIZER, False)",
     ),
     "job-counts-again": Defect(counting._add_finished, "FINALIZER in meta.finalizers(pod) and ", ""),
     "agent-forgets-containers": Defect(
