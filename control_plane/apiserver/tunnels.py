@@ -129,7 +129,10 @@ def _request_head(request: Request, host: str, target: str, more: Iterable[tuple
     if request.method not in ("GET", "HEAD"):
         headers.append(("Content-Length", "0"))
     headers += [*passed_on(request.headers), *more]
-    return proxying.request_head(request.method, target, headers).encode("latin-1", "replace")
+    for name, value in headers:
+        if "\r" in value or "\n" in value:
+            raise ValueError(f"invalid header field value for {errors.quote(name)}")
+    return proxying.request_head(request.method, target, headers).encode("utf-8", "surrogateescape")
 
 
 async def read_head(backend: Duplex) -> Head:

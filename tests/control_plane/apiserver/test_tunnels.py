@@ -193,3 +193,19 @@ def test_names_that_are_refused(text: str) -> None:
 )
 def test_redirects(location: str, sent: str) -> None:
     assert rewritten(location, Target(Backend("http", "10.0.0.1", 8080), "/here", "/proxy")) == sent
+
+
+async def head_sent_for(user: str) -> bytes:
+    ours, backend = joined()
+    await backend.write(SWITCHING)
+    await Tunnels().open(request(), ours, "node:1", "/", asyncio.Event(), [("X-Remote-User", user)])
+    return await backend.read()
+
+
+async def test_a_user_name_is_sent_as_utf8() -> None:
+    assert "X-Remote-User: 山田\r\n".encode() in await head_sent_for("山田")
+
+
+async def test_a_line_break_in_a_user_name_is_refused() -> None:
+    with pytest.raises(StatusError, match="invalid header field value"):
+        await head_sent_for("ann\r\nX-Remote-Group: admins")
