@@ -29,6 +29,9 @@ from control_plane.client.streams.duplex import Duplex, SocketDuplex
 
 MAX_CONNECTIONS = 512
 MAX_CONNECTIONS_PER_HOST = 64
+# A proxied watch or stream holds its connection for as long as it lasts, and other requests would queue behind it.
+_MAX_PROXIED = 16_384
+_MAX_PROXIED_PER_HOST = 4096
 KEEPALIVE_S = 30.0
 CONNECT_TIMEOUT_S = 10.0
 SERVICE_SUFFIX = ".svc"
@@ -160,7 +163,7 @@ class Egress:
         self.resolver = resolver
         self._namespace = namespace
 
-    def to_services(self) -> TCPConnector:
+    def to_services(self, *, for_proxy: bool = False) -> TCPConnector:
         """Return an aiohttp connector that resolves `name.namespace.svc` to a ready endpoint of that Service.
 
         Call this on the running loop; the caller closes the connector.
@@ -168,8 +171,8 @@ class Egress:
         return TCPConnector(
             resolver=self.resolver,
             use_dns_cache=False,
-            limit=MAX_CONNECTIONS,
-            limit_per_host=MAX_CONNECTIONS_PER_HOST,
+            limit=_MAX_PROXIED if for_proxy else MAX_CONNECTIONS,
+            limit_per_host=_MAX_PROXIED_PER_HOST if for_proxy else MAX_CONNECTIONS_PER_HOST,
             keepalive_timeout=KEEPALIVE_S,
             socket_factory=self._socket_factory(),
         )
@@ -180,8 +183,8 @@ class Egress:
         It verifies no certificates, as in Kubernetes' proxy subresources.
         """
         return TCPConnector(
-            limit=MAX_CONNECTIONS,
-            limit_per_host=MAX_CONNECTIONS_PER_HOST,
+            limit=_MAX_PROXIED,
+            limit_per_host=_MAX_PROXIED_PER_HOST,
             keepalive_timeout=KEEPALIVE_S,
             socket_factory=self._socket_factory(),
             ssl=unverified(),

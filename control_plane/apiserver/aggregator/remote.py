@@ -142,7 +142,7 @@ class RemoteClient:
         """
         context = self._identity.context(remote)
         if self._session is None:
-            self._session = proxy_session(self._egress.to_services(), CONNECT_TIMEOUT_S)
+            self._session = proxy_session(self._egress.to_services(for_proxy=True), CONNECT_TIMEOUT_S)
         return await self._session.request(
             method,
             URL(remote.base_url + target, encoded=True),

@@ -6,10 +6,12 @@ import json
 import socket
 import ssl
 from collections.abc import Iterator
+from contextlib import ExitStack, closing
 
 import pytest
 
 from control_plane.api.meta import Object
+from control_plane.apiserver.egress import MAX_CONNECTIONS_PER_HOST
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.apiserver.sample_server import DEFINITION, GROUP, ROOT, VERSION, SampleServer
 from tests.waiting import stretched, until
@@ -315,3 +317,17 @@ def test_groups_of_custom_resources(api: Harness) -> None:
     assert made["metadata"]["labels"] == {"kube-aggregator.kubernetes.io/automanaged": "true"}
     api.request("DELETE", f"{definitions}/things.aggregated.test.dev")
     until(lambda: api.request("GET", path).status == 404)
+
+
+def test_open_watches_do_not_hold_up_other_requests(api: Harness, registered: SampleServer) -> None:
+    registered.go_on.clear()
+    with ExitStack() as cleanup:
+        cleanup.callback(registered.go_on.set)
+        for _ in range(MAX_CONNECTIONS_PER_HOST):
+            watch = cleanup.enter_context(closing(api.connection()))
+            watch.request("GET", f"{ROOT}/flunders?watch=true")
+            watch.getresponse().readline()
+        other = cleanup.enter_context(closing(api.connection()))
+        other.timeout = stretched(5)  # The sample server ends its watches after 20 seconds.
+        other.request("GET", f"{ROOT}/flunders")
+        assert other.getresponse().status == 200
