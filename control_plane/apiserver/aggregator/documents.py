@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -21,6 +21,7 @@ from control_plane.api.discovery import Discovery, Rendered
 from control_plane.api.meta import Object
 from control_plane.api.openapi.additions import Additions, Piece
 from control_plane.api.openapi.served import built_in_definitions
+from control_plane.api.registry import version_priority
 from control_plane.apiserver.aggregator.remote import AGGREGATOR, Remote, RemoteClient, user_headers
 from control_plane.apiserver.dial_errors import describe
 from control_plane.apiserver.messages import JSON
@@ -62,7 +63,7 @@ class Fetcher:
             body = await self._fetch_document(remote, f"/openapi/v3/{key}", JSON)
             orjson.loads(body)
             known.openapi_v3 = Rendered(body, f'"{hashlib.sha512(body).hexdigest().upper()}"')
-        with suppress(NoDocument):
+        with suppress(NoDocument), _reading("OpenAPI"):
             known.openapi_v2 = own_part(
                 _parse_object(await self._fetch_document(remote, "/openapi/v2", JSON)), remote
             )
@@ -77,13 +78,14 @@ class Fetcher:
             )
         except NoDocument:
             listed = {}
-        for item in listed.get("items") or () if listed.get("kind") == "APIGroupDiscoveryList" else ():
-            if (item.get("metadata") or {}).get("name") != remote.group:
-                continue
-            for version in item.get("versions") or ():
-                if version.get("version") == remote.version:
-                    return list(version.get("resources") or ())
-        return from_legacy(_parse_object(await self._fetch_document(remote, remote.path, JSON)), remote)
+        with _reading("discovery"):
+            for item in listed.get("items") or () if listed.get("kind") == "APIGroupDiscoveryList" else ():
+                if (item.get("metadata") or {}).get("name") != remote.group:
+                    continue
+                for version in item.get("versions") or ():
+                    if version.get("version") == remote.version:
+                        return list(version.get("resources") or ())
+            return from_legacy(_parse_object(await self._fetch_document(remote, remote.path, JSON)), remote)
 
     async def _fetch_document(self, remote: Remote, path: str, accept: str) -> bytes:
         headers = user_headers(AGGREGATOR)
@@ -101,10 +103,20 @@ class Fetcher:
         return body
 
 
+@contextmanager
+def _reading(document: str) -> Iterator[None]:
+    """Turn the errors that a field of the wrong type causes into NoDocument."""
+    try:
+        yield
+    except (AttributeError, TypeError) as error:
+        raise NoDocument(f"the {document} document is malformed: {error}") from error
+
+
 def _parse_object(body: bytes) -> Object:
     try:
         value = orjson.loads(body)
-    except orjson.JSONDecodeError as error:
+        orjson.dumps(value)  # It is encoded again when it is served, and the encoder allows less nesting.
+    except (orjson.JSONDecodeError, orjson.JSONEncodeError) as error:
         raise NoDocument(str(error)) from error
     if not isinstance(value, dict):
         raise NoDocument("not an object")
@@ -115,29 +127,38 @@ def own_part(spec: Object, remote: Remote) -> Object:
     """Reduce an aggregated server's OpenAPI v2 document to the paths of its group version, and all definitions."""
     listed = (spec.get("paths") or {}).items()
     paths = {path: item for path, item in listed if f"{path}/".startswith(f"{remote.path}/")}
-    return {"paths": paths, "definitions": spec.get("definitions") or {}}
+    return {"paths": paths, "definitions": {**(spec.get("definitions") or {})}}
 
 
 def from_legacy(listed: Object, remote: Remote) -> list[Object]:
     """Convert an APIResourceList to the resources of aggregated discovery."""
     found: dict[str, Object] = {}
     rows: Sequence[Mapping[str, Any]] = listed.get("resources") or ()
-    for row in rows:
+    for row in sorted(rows, key=lambda row: "/" in str(row.get("name", ""))):
         name, _, subresource = str(row.get("name", "")).partition("/")
         kind = {
             "group": row.get("group") or remote.group,
             "version": row.get("version") or remote.version,
             "kind": row.get("kind", ""),
         }
+        scope = "Namespaced" if row.get("namespaced") else "Cluster"
         if subresource:
-            if name in found:
-                entry = {"subresource": subresource, "responseKind": kind, "verbs": row.get("verbs") or []}
-                found[name].setdefault("subresources", []).append(entry)
+            if name not in found:  # Some servers, such as those of custom metrics, list only subresources.
+                no_kind = dict.fromkeys(kind, "")
+                found[name] = {
+                    "resource": name,
+                    "responseKind": no_kind,
+                    "scope": scope,
+                    "singularResource": "",
+                    "verbs": [],
+                }
+            entry = {"subresource": subresource, "responseKind": kind, "verbs": row.get("verbs") or []}
+            found[name].setdefault("subresources", []).append(entry)
             continue
         found[name] = {
             "resource": name,
             "responseKind": kind,
-            "scope": "Namespaced" if row.get("namespaced") else "Cluster",
+            "scope": scope,
             "singularResource": row.get("singularName", ""),
             "verbs": row.get("verbs") or [],
             **{key: row[key] for key in ("shortNames", "categories") if row.get(key)},
@@ -178,7 +199,7 @@ def by_group(remotes: Sequence[Remote]) -> list[tuple[str, list[Remote]]]:
         groups.setdefault(remote.group, []).append(remote)
     ordered = sorted(groups.items(), key=lambda item: (-max(r.group_priority for r in item[1]), item[0]))
     return [
-        (group, sorted(versions, key=lambda each: (-each.version_priority, each.version)))
+        (group, sorted(versions, key=lambda each: (-each.version_priority, version_priority(each.version))))
         for group, versions in ordered
     ]
 

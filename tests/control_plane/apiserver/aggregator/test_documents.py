@@ -86,6 +86,9 @@ async def test_a_server_without_aggregated_discovery(apis: object) -> None:
         | {"subresources": [{"subresource": "scale", "responseKind": scale, "verbs": ["update"]}]},
         {"resource": "sites", "responseKind": own | {"kind": "Site"}, "scope": "Cluster"}
         | {"singularResource": "", "verbs": [], "shortNames": ["s"]},
+        {"resource": "others", "responseKind": {"group": "", "version": "", "kind": ""}, "scope": "Cluster"}
+        | {"singularResource": "", "verbs": []}
+        | {"subresources": [{"subresource": "status", "responseKind": own | {"kind": ""}, "verbs": []}]},
     ]
 
 
@@ -104,7 +107,7 @@ async def test_what_is_no_discovery(document: object, expected: object, monkeypa
     assert await fetched({ROOT: document}) == expected
 
 
-def test_groups_and_versions_are_ordered_by_priority_and_then_by_name() -> None:
+def test_equal_priorities_order_groups_by_name_and_versions_newest_first() -> None:
     rows = (("b", "v1", 5, 1), ("b", "v2", 20, 9), ("a", "v2", 10, 3), ("c", "v1", 10, 3), ("a", "v1", 10, 3))
     keys = ("group", "version", "groupPriorityMinimum", "versionPriority")
     remotes = [
@@ -114,8 +117,35 @@ def test_groups_and_versions_are_ordered_by_priority_and_then_by_name() -> None:
     assert [each["groupVersion"] for group in groups for each in group["versions"]] == [
         "b/v2",
         "b/v1",
-        "a/v1",
         "a/v2",
+        "a/v1",
         "c/v1",
     ]
-    assert [group["preferredVersion"]["version"] for group in groups] == ["v2", "v1", "v1"]
+    assert [group["preferredVersion"]["version"] for group in groups] == ["v2", "v2", "v1"]
+
+
+@pytest.mark.parametrize(
+    "served",
+    [
+        {ROOT: {"resources": ["things"]}},
+        {ROOT: {"resources": {"name": "things"}}},
+        {"/apis": {"kind": "APIGroupDiscoveryList", "items": ["m.example.com"]}},
+        {"/apis": {"kind": "APIGroupDiscoveryList", "items": [{"metadata": "m.example.com"}]}},
+    ],
+)
+async def test_malformed_discovery_is_no_document(served: dict[str, object]) -> None:
+    assert "is malformed" in await fetched(served)
+
+
+@pytest.mark.parametrize(
+    "openapi",
+    [{"paths": ["/"]}, {"definitions": ["a"]}, b'{"definitions":' * 300 + b"1" + b"}" * 300],
+    ids=["paths", "definitions", "too deep to encode"],
+)
+async def test_malformed_openapi_is_left_out(openapi: object) -> None:
+    assert await fetched({ROOT: {}, "/openapi/v2": openapi}) == documents.Known()
+
+
+def test_a_subresource_may_be_listed_before_its_resource() -> None:
+    [things] = documents.from_legacy({"resources": [{"name": "things/scale"}, {"name": "things"}]}, REMOTE)
+    assert [entry["subresource"] for entry in things["subresources"]] == ["scale"]
