@@ -1,23 +1,42 @@
 """Answers the authorization checks that CEL expressions make through `authorizer`.
 
-Expressions are evaluated synchronously, so an authorizer must answer without awaiting, as RBAC and the Node
-authorizer do. One that needs the network cannot be used from here: its decision is an error, which `errored()`
-shows.
+Expressions are evaluated synchronously, and RBAC and the Node authorizer answer at once. If an authorizer has to
+wait, as a webhook does, the evaluation is abandoned. `with_answers` then waits for the answer and evaluates again.
 """
 
 from __future__ import annotations
 
-from collections.abc import Coroutine
+import types
+from collections.abc import Awaitable, Callable, Coroutine, Generator
 from dataclasses import dataclass, field
-from typing import Any
+from functools import partial
+from typing import Any, TypeVar
 
 from control_plane.apiserver.authn.user import UserInfo, service_account
 from control_plane.apiserver.authz.interface import Attributes, Authorizer, Decision
 from control_plane.cel.policies.authorizer import Answer, Question
 
+_Result = TypeVar("_Result")
+
 
 class _Waits(Exception):
     """The authorizer cannot answer without waiting for another server."""
+
+    def __init__(self, answered: Awaitable[None]) -> None:
+        super().__init__()
+        self.answered = answered
+
+
+async def with_answers(evaluate: Callable[..., _Result], *arguments: Any) -> _Result:
+    """Run an evaluation, and repeat it after each authorization check that has to wait.
+
+    Each round caches one more answer, and the cost budget limits the number of checks.
+    """
+    while True:
+        try:
+            return evaluate(*arguments)
+        except _Waits as waiting:
+            await waiting.answered
 
 
 @dataclass(slots=True)
@@ -32,18 +51,15 @@ class Asking:
         """Return the authorizer's answer to a CEL expression's question, from the cache if it was asked before."""
         key = (self.user.name, question)
         if key not in self.known:
-            self.known[key] = self._authorize_now(question)
+            _now(self._fetch_answer(question))
         return self.known[key]
 
     def as_service_account(self, namespace: str, name: str) -> Asking:
         return Asking(self.authorizer, service_account(namespace, name, ""), self.known)
 
-    def _authorize_now(self, question: Question) -> Answer:
-        try:
-            decision, reason = _now(self.authorizer.authorize(self._attributes(question)))
-        except _Waits:
-            return Answer(False, "", "the authorizer cannot be asked from an expression")
-        return Answer(decision is Decision.ALLOW, reason, "")
+    async def _fetch_answer(self, question: Question) -> None:
+        decision, reason = await self.authorizer.authorize(self._attributes(question))
+        self.known[self.user.name, question] = Answer(decision is Decision.ALLOW, reason, "")
 
     def _attributes(self, question: Question) -> Attributes:
         return Attributes(
@@ -61,12 +77,25 @@ class Asking:
         )
 
 
-def _now(coroutine: Coroutine[Any, Any, tuple[Decision, str]]) -> tuple[Decision, str]:
-    """Run a coroutine synchronously and return its result. Raises _Waits if it would have to wait."""
+def _now(coroutine: Coroutine[Any, Any, None]) -> None:
+    """Run a coroutine synchronously. Raises _Waits, with the rest of its work, if it has to wait."""
     try:
-        coroutine.send(None)
-    except StopIteration as done:
-        result: tuple[Decision, str] = done.value
-        return result
-    coroutine.close()
-    raise _Waits
+        awaited = coroutine.send(None)
+    except StopIteration:
+        return
+    raise _Waits(_resume(coroutine, awaited))
+
+
+@types.coroutine
+def _resume(coroutine: Coroutine[Any, Any, None], awaited: Any) -> Generator[Any, None, None]:
+    """Finish a coroutine that is suspended on `awaited`, which a plain `await` refuses to do."""
+    while True:
+        try:
+            yield awaited
+            step = partial(coroutine.send, None)
+        except BaseException as error:  # Cancellations and timeouts are for the coroutine to handle.
+            step = partial(coroutine.throw, error)
+        try:
+            awaited = step()
+        except StopIteration:
+            return

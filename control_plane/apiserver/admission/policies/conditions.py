@@ -11,6 +11,7 @@ from control_plane.apiserver.admission import scoping
 from control_plane.apiserver.admission.interface import AdmissionRequest, Reader
 from control_plane.apiserver.admission.plugin import forbidden
 from control_plane.apiserver.admission.policies import environment
+from control_plane.apiserver.admission.policies.authorizer import with_answers
 from control_plane.apiserver.admission.versions import Versions, View
 from control_plane.apiserver.authz.interface import Authorizer
 from control_plane.cel.policies.expressions import (
@@ -73,7 +74,7 @@ class WebhookConditions:
         expressions = [self._compile_cached(each.get("expression", "")) for each in conditions]
         values = await environment.values(request, versions, view, None, self._authorizer)
         try:
-            return all_hold(expressions, values)
+            return await with_answers(all_hold, expressions, values)
         except ConditionFailed as error:
             if ignore_failure:
                 return False

@@ -20,6 +20,7 @@ from control_plane.apiserver.admission import resource_rules
 from control_plane.apiserver.admission.interface import AdmissionRequest, Calls
 from control_plane.apiserver.admission.plugin import Dependencies, Plugin, forbidden
 from control_plane.apiserver.admission.policies import environment
+from control_plane.apiserver.admission.policies.authorizer import with_answers
 from control_plane.apiserver.admission.policies.conditions import ConditionFailed, all_hold, namespace_for
 from control_plane.apiserver.admission.policies.configuration import Binding, Policies, Policy
 from control_plane.apiserver.admission.policies.matching import Matcher, Misconfigured
@@ -97,15 +98,19 @@ class MutatingAdmissionPolicy(Plugin):
         Raises ConditionFailed, Failed or BadMutation."""
         metadata = (param or {}).get("metadata") or {}
         key = f"{policy.name}/{binding.name}/{metadata.get('namespace', '')}/{metadata.get('name', '')}"
-        if request.object is None or not all_hold(
-            policy.conditions, await self._cel_variables(request, view, param)
+        if request.object is None or not await with_answers(
+            all_hold, policy.conditions, await self._cel_variables(request, view, param)
         ):
             return
         if request.reinvocation.running and key not in calls.again:
             return
         before = request.snapshot()
         for mutation in policy.body:
-            await self._mutate(policy, mutation, request, view, param)
+            try:
+                await self._mutate(policy, mutation, request, view, param)
+            except (Failed, BadMutation):
+                if not policy.ignore_failure:
+                    raise
         if request.snapshot() != before:
             calls.changed()
             request.reinvocation.wanted = True
@@ -121,9 +126,8 @@ class MutatingAdmissionPolicy(Plugin):
         param: Object | None,
     ) -> None:
         """Apply one mutation to the object. Raises Failed, BadMutation."""
-        budget = cel.Budget(PER_POLICY_LIMIT)
-        values = with_variables(await self._cel_variables(request, view, param), policy.variables, budget)
-        result = mutation.expression.evaluate(values, budget)
+        values = await self._cel_variables(request, view, param)
+        result = await with_answers(_evaluate, policy, mutation, values)
         schema = patch_schema.node_of(view.resource) if view.resource is not None else None
         shown = values["object"]
         try:
@@ -139,6 +143,11 @@ class MutatingAdmissionPolicy(Plugin):
     ) -> dict[str, Any]:
         namespace = await namespace_for(request, self._reader)
         return await environment.values(request, self._versions, view, namespace, self._authorizer, param)
+
+
+def _evaluate(policy: Policy[Body], mutation: Mutation, values: dict[str, Any]) -> Any:
+    budget = cel.Budget(PER_POLICY_LIMIT)
+    return mutation.expression.evaluate(with_variables(values, policy.variables, budget), budget)
 
 
 def _denial_message(policy: Policy[Any], binding: Binding | None, message: str) -> str:

@@ -19,6 +19,7 @@ from control_plane.apiserver.admission import resource_rules
 from control_plane.apiserver.admission.interface import AdmissionRequest, Operation
 from control_plane.apiserver.admission.plugin import Dependencies, Plugin, forbidden
 from control_plane.apiserver.admission.policies import checking, environment
+from control_plane.apiserver.admission.policies.authorizer import with_answers
 from control_plane.apiserver.admission.policies.conditions import ConditionFailed, all_hold, namespace_for
 from control_plane.apiserver.admission.policies.configuration import Binding, Policies, Policy
 from control_plane.apiserver.admission.policies.matching import Invocation, Matcher
@@ -220,7 +221,7 @@ class ValidatingAdmissionPolicy(Plugin):
     ) -> Findings:
         namespace = await namespace_for(request, self._reader)
         values = await environment.values(request, self._versions, view, namespace, self._authorizer, param)
-        return evaluate(policy, values)
+        return await with_answers(evaluate, policy, values)
 
 
 def _apply_actions(

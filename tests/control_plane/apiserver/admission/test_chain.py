@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from control_plane.api.errors import StatusError
@@ -13,6 +15,7 @@ from control_plane.apiserver.admission.plugins.rbac_escalation import RBACEscala
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.authz.build import build_authorizer
 from control_plane.apiserver.authz.escalation import EscalationCheck
+from control_plane.apiserver.authz.interface import Attributes, Decision
 from control_plane.apiserver.authz.rbac import GROUP, RBACAuthorizer
 from tests.control_plane.apiserver.admission.helpers import dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader, obj
@@ -183,3 +186,28 @@ async def test_a_plugin_has_series_only_for_the_steps_that_it_takes(monkeypatch:
         ("Changes", "admit"),
         ("Checks", "validate"),
     }
+
+
+class RemoteAuthorizer:
+    """Allows the verb `get`, after waiting as an authorization webhook does."""
+
+    async def authorize(self, attributes: Attributes) -> tuple[Decision, str]:
+        await asyncio.create_task(asyncio.sleep(0))
+        return Decision.ALLOW if attributes.verb == "get" else Decision.NO_OPINION, ""
+
+
+async def test_a_policy_waits_for_a_remote_authorizer() -> None:
+    reader, group = FakeReader(), "admissionregistration.k8s.io"
+    rule = {key: ["*"] for key in ("operations", "apiGroups", "apiVersions", "resources")}
+    policy = {
+        "matchConstraints": {"resourceRules": [rule]},
+        "matchConditions": [{"expression": "authorizer.path('/a').check('get').allowed()"}],
+        "variables": [{"name": "decision", "expression": "authorizer.path('/a').check('put')"}],
+        "validations": [{"expression": "variables.decision.allowed()", "message": "may not put"}],
+    }
+    binding = {"policyName": "p", "validationActions": ["Deny"]}
+    reader.add("validatingadmissionpolicies", obj("p", spec=policy), group=group)
+    reader.add("validatingadmissionpolicybindings", obj("p", spec=binding), group=group)
+    chain = build_admission(dependencies(reader, authorizer=RemoteAuthorizer()))
+    with pytest.raises(StatusError, match="may not put"):
+        await chain.validate(request("nodes", obj("n"), namespace=""))
