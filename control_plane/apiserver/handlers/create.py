@@ -90,6 +90,8 @@ async def create_object(ctx: Context, obj: Object, options: WriteOptions) -> Obj
     request = write.admission_request(
         ctx, Operation.CREATE, obj, None, options.dry_run, _options_object(options), metadata.get("name", "")
     )
+    if ctx.resource.group_resource == "namespaces":
+        request.namespace = request.name
     await ctx.core.admission.mutate(request)
     write.check_admitted_namespace(ctx, obj)
     field_order.put_in_order(obj)

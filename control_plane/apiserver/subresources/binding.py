@@ -21,16 +21,19 @@ async def create(ctx: Context) -> Response:
     binding = await body.read_object(ctx, BINDING_GVK, options.field_validation)
     write.check_namespace(ctx, binding)
     name = binding["metadata"].get("name", "")
-    if not ctx.info.name:  # a POST to `bindings` names its pod in the body only
+    is_collection = not ctx.info.name
+    if is_collection:  # a POST to `bindings` names its pod in the body only
         ctx = replace(ctx, info=ctx.info.but(name=name, resource="pods", subresource="binding"))
         # Dropped as for any new object; only the subresource reads it as the pod's UID.
         binding["metadata"].pop("uid", None)
     elif name and name != ctx.info.name:
         raise errors.bad_request("name in URL does not match name in Binding object")
     write.drop_repeated_owners(ctx, binding)
-    _check_target(ctx, binding)
     request = write.admission_request(ctx, Operation.CREATE, binding, None, options.dry_run)
+    if is_collection:
+        request.resource, request.subresource = "bindings", ""
     await ctx.core.admission.mutate(request)
+    _check_target(ctx, binding)
     await ctx.core.admission.validate(request)
 
     async def change(current: Stored) -> write.Plan:
@@ -58,7 +61,7 @@ def bound(ctx: Context, pod: Object, binding: Object) -> Object:
     """Return the pod assigned to the binding's node. Raises StatusError Conflict."""
     metadata, spec = pod["metadata"], pod["spec"]
     target = binding["target"]["name"]
-    wanted = binding["metadata"]
+    wanted = meta.metadata(binding)
     why = ""
     if wanted.get("uid") and wanted["uid"] != metadata.get("uid"):
         why = (

@@ -37,18 +37,23 @@ async def create(ctx: Context) -> Response:
     name = eviction["metadata"].get("name", "")
     if name != ctx.info.name:
         raise errors.bad_request("name in URL does not match name in Eviction object")
-    _refuse_unsafe(eviction)
-    options = delete_options(ctx.request, eviction.get("deleteOptions") or {})
-    options = replace(options, dry_run=options.dry_run or query.dry_run)
+    options = _deletion_options(ctx, eviction, query.dry_run)
     request = write.admission_request(ctx, Operation.CREATE, eviction, None, options.dry_run)
     # Budgets are selected from the cache, and one that was just created or deleted counts.
     await briefly(ctx.core.freshness.caught_up())
     await ctx.core.admission.mutate(request)
+    options = _deletion_options(ctx, eviction, options.dry_run)  # Admission may have changed them.
     await ctx.core.admission.validate(request)
     for _ in range(_MAX_CHECKS):
         if await _evict(ctx, options):
             return respond.plain_object(ctx, errors.success() | {"code": 201}, 201)
     raise errors.conflict("", "pods", name, "the pod keeps changing; please try again")
+
+
+def _deletion_options(ctx: Context, eviction: Object, dry_run: bool) -> DeleteOptions:
+    _refuse_unsafe(eviction)
+    options = delete_options(ctx.request, eviction.get("deleteOptions") or {})
+    return replace(options, dry_run=options.dry_run or dry_run)
 
 
 def _refuse_unsafe(eviction: Object) -> None:
@@ -74,7 +79,7 @@ async def _evict(ctx: Context, options: DeleteOptions) -> bool:
     try:
         if not options.dry_run:
             options = await _mark(ctx, options)
-        await delete_object(replace(ctx, info=ctx.info.but(subresource="")), options)
+        await delete_object(replace(ctx, info=ctx.info.but(subresource="")), options, admitted=True)
     except errors.StatusError as error:
         if is_guarded and errors.is_conflict(error):
             return False

@@ -13,7 +13,7 @@ from __future__ import annotations
 import ipaddress
 import secrets
 from dataclasses import replace
-from urllib.parse import urlsplit
+from urllib.parse import quote, unquote, urlsplit
 
 from control_plane.api import errors
 from control_plane.api.meta import Object
@@ -37,7 +37,10 @@ _KINDS = {"pods": "PodProxyOptions", "services": "ServiceProxyOptions", "nodes":
 async def connect(ctx: Context) -> Response:
     resource = ctx.resource.resource
     prefix, path = split_path(ctx)
-    await admit(ctx, _KINDS[resource], {"path": path} if path else {})
+    decoded = unquote(path)
+    options = await admit(ctx, _KINDS[resource], {"path": decoded} if path else {})
+    if (admitted := options.get("path", "")) != decoded:
+        path = "/" + quote(str(admitted).removeprefix("/"))
     if not path and ctx.request.method in ("GET", "HEAD"):
         return _to_root(ctx, prefix)
     scheme, name, port = split_name(ctx.info.name, resource.removesuffix("s"))

@@ -33,7 +33,7 @@ async def connect(ctx: Context) -> Response:
         raise errors.method_not_allowed()
     await may_create(ctx)
     options = _port_forward_options(ctx.request) if what == "portforward" else _stream_options(ctx, what)
-    await admit(ctx, _KINDS[what], options)
+    options = await admit(ctx, _KINDS[what], options)
     pod = codec.decode(await read_raw(ctx))
     if what == "portforward":
         path: Sequence[str] = ("portForward", ctx.namespace, ctx.info.name)
@@ -72,8 +72,11 @@ async def may_create(ctx: Context) -> None:
         raise forbidden_error(attributes, reason)
 
 
-async def admit(ctx: Context, kind: str, options: Object) -> None:
-    """Run admission for a CONNECT request, such as exec or port-forward. Raises StatusError."""
+async def admit(ctx: Context, kind: str, options: Object) -> Object:
+    """Run admission for a CONNECT request, such as exec or port-forward, and return its options as admitted.
+
+    Raises StatusError.
+    """
     info = ctx.info
     request = AdmissionRequest(
         operation=Operation.CONNECT,
@@ -92,6 +95,7 @@ async def admit(ctx: Context, kind: str, options: Object) -> None:
     )
     await ctx.core.admission.mutate(request)
     await ctx.core.admission.validate(request)
+    return request.object or {}
 
 
 def node_of(ctx: Context, pod: Object) -> Object:

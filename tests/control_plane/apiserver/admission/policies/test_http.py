@@ -396,3 +396,85 @@ def test_a_json_patch_that_adds_an_unknown_field(api: Harness, namespace: str, a
         500,
         'Internal error occurred: strict decoding error: unknown field "nodeSelector"',
     )
+
+
+def constrained_to(*resources: str, operation: str) -> Object:
+    return {"matchConstraints": {"resourceRules": [rule(*resources, operations=(operation,))]}}
+
+
+def setting(*values: tuple[str, str]) -> Object:
+    """Return the part of a policy's spec with one mutation for each path and CEL value."""
+    patches = [f"[JSONPatch{{op: 'add', path: '{path}', value: {value}}}]" for path, value in values]
+    mutations = [{"patchType": "JSONPatch", "jsonPatch": {"expression": patch}} for patch in patches]
+    return {"mutations": mutations, "reinvocationPolicy": "Never"}
+
+
+@pytest.fixture
+def pod_path(api: Harness, namespace: str) -> str:
+    pods = f"/api/v1/namespaces/{namespace}/pods"
+    api.create(pods, {"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}})
+    return f"{pods}/p"
+
+
+@pytest.fixture
+def enforce(api: Harness, apply: Any) -> Callable[[str, Object], None]:
+    """Make a policy and its binding, and wait until the server's caches have them."""
+
+    def add(kind: str, spec: Object) -> None:
+        apply(kind, spec)
+        api.get(f"{BASE}/{kind}admissionpolicybindings")  # A list waits for the caches.
+
+    return add
+
+
+def test_an_eviction_is_not_admitted_as_a_deletion(api: Harness, pod_path: str, enforce: Any) -> None:
+    enforce(
+        "validating", constrained_to("pods", operation="DELETE") | {"validations": [{"expression": "false"}]}
+    )
+    assert api.request("DELETE", pod_path).status == 422
+    assert api.request("POST", f"{pod_path}/eviction", {"metadata": {"name": "p"}}).status == 201
+
+
+def test_an_eviction_uses_its_mutated_options(api: Harness, pod_path: str, enforce: Any) -> None:
+    dry_run = setting(("/deleteOptions", "{'dryRun': ['All']}"))
+    enforce("mutating", constrained_to("pods/eviction", operation="CREATE") | dry_run)
+    assert api.request("POST", f"{pod_path}/eviction", {"metadata": {"name": "p"}}).status == 201
+    assert api.request("GET", pod_path).status == 200
+
+
+@pytest.mark.usefixtures("pod_path")
+def test_a_policy_matches_the_bindings_collection(api: Harness, namespace: str, enforce: Any) -> None:
+    enforce(
+        "validating",
+        constrained_to("bindings", operation="CREATE") | {"validations": [{"expression": "false"}]},
+    )
+    binding = {"metadata": {"name": "p"}, "target": {"name": "n"}}
+    assert api.request("POST", f"/api/v1/namespaces/{namespace}/bindings", binding).status == 422
+
+
+def test_a_binding_is_validated_after_mutation(api: Harness, pod_path: str, enforce: Any) -> None:
+    enforce("mutating", constrained_to("pods/binding", operation="CREATE") | setting(("/target/name", "'n'")))
+    assert api.request("POST", f"{pod_path}/binding", {"metadata": {"name": "p"}, "target": {}}).status == 201
+
+
+def test_an_exec_uses_its_mutated_options(api: Harness, pod_path: str, enforce: Any) -> None:
+    enforce("mutating", constrained_to("pods/exec", operation="CONNECT") | setting(("/container", "'debug'")))
+    assert "debug" in api.request("POST", f"{pod_path}/exec?command=sh&container=c").body["message"]
+
+
+def test_a_policy_sees_the_decoded_proxy_path(api: Harness, pod_path: str, enforce: Any) -> None:
+    validations = [{"expression": "object.path != '/admin'"}]
+    enforce("validating", constrained_to("pods/proxy", operation="CONNECT") | {"validations": validations})
+    assert api.request("GET", f"{pod_path}/proxy/%61dmin").status == 422
+
+
+def test_a_new_namespace_is_the_namespace_of_its_request(api: Harness, enforce: Any) -> None:
+    validations = [{"expression": "request.namespace == 'new'"}]
+    enforce("validating", constrained_to("namespaces", operation="CREATE") | {"validations": validations})
+    assert api.request("POST", "/api/v1/namespaces?dryRun=All", {"metadata": {"name": "new"}}).status == 201
+
+
+def test_an_ignored_failure_skips_only_its_own_mutation(api: Harness, namespace: str, enforce: Any) -> None:
+    mutations = setting(("/data/a", "object.data.missing"), ("/data/b", "'2'"))
+    enforce("mutating", mutations | {"failurePolicy": "Ignore"})
+    assert try_to_create(api, namespace, {"k": "v"}).body["data"] == {"k": "v", "b": "2"}
