@@ -50,7 +50,8 @@ _HANDLERS: Mapping[str, Mapping[str, Handler]] = {
 def handler(ctx: Context) -> Handler:
     """Find the handler of a subresource. Raises StatusError MethodNotAllowed."""
     info = ctx.info
-    if info.subresource == "proxy" and info.name:
+    # The verbs `watch` and `proxy` come from a prefix of the path, so they do not authorize the HTTP method.
+    if info.subresource == "proxy" and info.name and info.verb not in ("watch", "proxy"):
         return proxy.connect  # with any method
     found = _HANDLERS.get(info.subresource, {}).get(info.verb)
     if found is None or not info.name:

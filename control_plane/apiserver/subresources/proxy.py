@@ -11,6 +11,7 @@ Messages and rules are kube-apiserver's.
 from __future__ import annotations
 
 import ipaddress
+import re
 import secrets
 from dataclasses import replace
 from urllib.parse import quote, unquote, urlsplit
@@ -31,6 +32,8 @@ DEFAULT_PORTS = {"http": 80, "https": 443}
 SERVICE_LABEL = "kubernetes.io/service-name"
 MAX_PORT = 65535
 _LOCALHOST = ipaddress.ip_network("127.0.0.0/16")
+_NAMESPACED_PREFIX = re.compile(r"(?:/+[^/]+){7}")  # /api/v1/namespaces/NAMESPACE/RESOURCE/NAME/proxy
+_NODE_PREFIX = re.compile(r"(?:/+[^/]+){5}")  # /api/v1/nodes/NAME/proxy
 _KINDS = {"pods": "PodProxyOptions", "services": "ServiceProxyOptions", "nodes": "NodeProxyOptions"}
 
 
@@ -65,10 +68,12 @@ async def _pass(ctx: Context, target: Target) -> Response:
 def split_path(ctx: Context) -> tuple[str, str]:
     """Split a proxy request's raw path into the part up to and including `/proxy`, and the path for the backend."""
     raw = ctx.request.raw_path or ctx.request.path
-    marker = f"/{ctx.resource.resource}/"
-    start = raw.index(marker) + len(marker)
-    end = raw.index("/proxy", start) + len("/proxy")
-    return raw[:end], raw[end:]
+    # Segments are counted, since any of them may be percent-encoded or be named `proxy`. The backend's path must
+    # begin with a slash, or it would become part of the host in the backend's URL.
+    prefix = (_NAMESPACED_PREFIX if ctx.resource.namespaced else _NODE_PREFIX).match(raw)
+    if prefix is None or "%2f" in prefix[0].lower():
+        raise errors.path_not_found()
+    return prefix[0], raw[prefix.end() :]
 
 
 def split_name(text: str, kind: str) -> tuple[str, str, str]:

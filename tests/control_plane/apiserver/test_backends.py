@@ -341,3 +341,28 @@ def test_the_log_of_a_frozen_node_ends_with_a_timeout(api):
     finally:
         api.is_frozen = False
     assert (answer.status, answer.body["message"].rpartition(": ")[2]) == (500, "i/o timeout")
+
+
+def grant(api: World, user: str, **rule: list[str]) -> dict[str, str]:
+    """Give a user one rule in the default namespace, and return the headers that act as this user."""
+    rbac, named = "/apis/rbac.authorization.k8s.io/v1/namespaces/default", {"metadata": {"name": user}}
+    api.create(f"{rbac}/roles", named | {"rules": [{"apiGroups": ["*"], **rule}]})
+    binding = {"roleRef": {"kind": "Role", "name": user}, "subjects": [{"kind": "User", "name": user}]}
+    api.create(f"{rbac}/rolebindings", named | binding)
+    return {"Impersonate-User": user}
+
+
+@pytest.mark.parametrize("verb", ["watch", "proxy"])
+def test_a_verb_in_the_path_does_not_authorize_a_proxied_write(api, verb: str) -> None:
+    headers = grant(api, f"may-{verb}", verbs=[verb], resources=["*"])
+    path = f"/api/v1/{verb}/namespaces/default/pods/one/proxy/data"
+    assert api.request("DELETE", path, headers=headers).status == 405
+
+
+@pytest.mark.parametrize("path", ["/x", "/proxy/x", f"/proxy@{POD_IP}:8080/x"])
+def test_an_encoded_subresource_does_not_change_the_backend(api, path: str) -> None:
+    assert outcome(api, f"{PODS}/one/%70roxy{path}") == f"http://{POD_IP}{path}"
+
+
+def test_an_encoded_slash_before_the_proxied_path_is_refused(api) -> None:
+    assert api.request("GET", f"{PODS}/one%2Fproxy/proxy@{POD_IP}:8080/x").status == 404
