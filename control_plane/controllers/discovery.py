@@ -110,9 +110,10 @@ def _served_in_group(group: dict[str, object]) -> list[Served]:
         Served(
             GVR(name, version["version"], each["resource"], each["scope"] == "Namespaced"),
             each["responseKind"]["kind"],
-            frozenset(each["verbs"]),
+            frozenset(each.get("verbs") or ()),
             any(sub["subresource"] == "scale" for sub in each.get("subresources") or ()),
         )
         for version in group["versions"]  # type: ignore[attr-defined]
         for each in version.get("resources") or ()
+        if meta.nested(each, "responseKind", "kind")  # An entry without a kind only holds subresources.
     ]

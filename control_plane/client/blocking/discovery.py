@@ -45,7 +45,9 @@ def of_aggregated(listed: Mapping[str, Any]) -> Iterator[Kind]:
         name = group["metadata"].get("name", "")
         for version in group["versions"]:
             for each in version.get("resources", ()):
-                kind, namespaced = each["responseKind"]["kind"], each["scope"] == "Namespaced"
+                if not (kind := (each.get("responseKind") or {}).get("kind")):
+                    continue  # The entry only holds subresources.
+                namespaced = each["scope"] == "Namespaced"
                 yield _kind(name, version["version"], each["resource"], kind, namespaced, each)
 
 

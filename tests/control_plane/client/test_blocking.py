@@ -41,3 +41,9 @@ def test_a_directory_stands_for_its_own_manifests(tmp_path: Path) -> None:
         (tmp_path / name).touch()
     (tmp_path / "below.yaml").mkdir()
     assert [each.name for each in manifests.files(tmp_path)] == ["a.yml", "b.json"]
+
+
+def test_a_resource_that_only_holds_subresources_is_no_kind() -> None:
+    holder = {"resource": "pods", "scope": "Namespaced", "responseKind": {"kind": ""}}
+    group = {"metadata": {"name": "example.com"}, "versions": [{"version": "v1", "resources": [holder]}]}
+    assert list(discovery.of_aggregated({"items": [group]})) == []
