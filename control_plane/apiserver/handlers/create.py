@@ -19,7 +19,7 @@ from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers import body, lifecycle, managers, respond, write
 from control_plane.apiserver.handlers.options import WriteOptions, write_options
 from control_plane.apiserver.messages import Response
-from control_plane.apiserver.storage.objects import AlsoFailed, Changed, with_parents
+from control_plane.apiserver.storage.objects import Also, AlsoFailed, Changed, with_parents
 from control_plane.apiserver.storage.parents import Parent
 
 MAX_NAME_ATTEMPTS = 8
@@ -106,6 +106,8 @@ async def create_object(ctx: Context, obj: Object, options: WriteOptions) -> Obj
     rules.check(ctx, await rules.validate_create(ctx, obj), metadata.get("name", ""))
     for warning in rules.warnings(ctx, obj):
         ctx.warn(warning)
+    allocated = await _allocate(ctx, obj)
+    request.object, _ = allocated
     await ctx.core.admission.validate(request)
     if ctx.resource.group_resource == "pods":
         empty_values.drop_overhead(obj)
@@ -115,19 +117,36 @@ async def create_object(ctx: Context, obj: Object, options: WriteOptions) -> Obj
     parents = [request.namespace_parent] if request.namespace_parent else []
     if ctx.resource.custom and ctx.core.custom is not None:
         parents.append(ctx.core.custom.parent_of(ctx.resource))
-    return await _insert(ctx, obj, base, options.dry_run, parents)
+    return await _insert(ctx, obj, base, options.dry_run, parents, allocated)
 
 
-async def _insert(ctx: Context, obj: Object, base: str, dry_run: bool, parents: list[Parent]) -> Object:
+async def _allocate(ctx: Context, obj: Object) -> tuple[Object, Also | None]:
+    """Return a copy of a new Service with its addresses and ports, and the writes that reserve them.
+
+    An object of another kind is returned as it is.
+    """
+    if (prepare := hooks.on_create(ctx.resource)) is None:
+        return obj, None
+    completed = copied(obj)
+    return completed, await prepare(ctx.core, completed)
+
+
+async def _insert(
+    ctx: Context,
+    obj: Object,
+    base: str,
+    dry_run: bool,
+    parents: list[Parent],
+    allocated: tuple[Object, Also | None],
+) -> Object:
     """Write a new object to the store, and return it with its resourceVersion.
 
     Retry with another allocated address if the first is taken.
     """
     core, metadata = ctx.core, obj["metadata"]
-    prepare = hooks.on_create(ctx.resource)
-    for _ in range(MAX_ALSO_ATTEMPTS):
-        attempt = copied(obj) if prepare else obj  # each try chooses again
-        also = with_parents(await prepare(core, attempt) if prepare else None, parents)
+    for failures in range(MAX_ALSO_ATTEMPTS):
+        attempt, reservations = await _allocate(ctx, obj) if failures else allocated
+        also = with_parents(reservations, parents)
         try:
             if dry_run:
                 await _check_absent(ctx, metadata["name"])

@@ -98,9 +98,9 @@ async def plan(
     rules.check(ctx, await _problems(ctx, new, old, other_uid), ctx.info.name)
     for warning in rules.warnings(ctx, new, old):
         ctx.warn(warning)
-    await ctx.core.admission.validate(request)
     settle = hooks.on_update(resource)
     also = await settle(ctx.core, new, old) if settle else None
+    await ctx.core.admission.validate(request)
     if lifecycle.may_be_removed(new):
         release = hooks.on_delete(resource)
         return write.Plan(new, remove=True, also=release(old) if release else None)

@@ -478,3 +478,14 @@ def test_an_ignored_failure_skips_only_its_own_mutation(api: Harness, namespace:
     mutations = setting(("/data/a", "object.data.missing"), ("/data/b", "'2'"))
     enforce("mutating", mutations | {"failurePolicy": "Ignore"})
     assert try_to_create(api, namespace, {"k": "v"}).body["data"] == {"k": "v", "b": "2"}
+
+
+def test_a_policy_sees_allocated_node_ports(api: Harness, namespace: str, enforce: Any) -> None:
+    services, ports = f"/api/v1/namespaces/{namespace}/services", [{"port": 80}]
+    internal = api.create(services, {"metadata": {"name": "internal"}, "spec": {"ports": ports}})
+    validations = [{"expression": "object.spec.ports.all(port, !has(port.nodePort))"}]
+    enforce("validating", constrained_to("services", operation="*") | {"validations": validations})
+    exposed = {"metadata": {"name": "exposed"}, "spec": {"type": "NodePort", "ports": ports}}
+    assert "denied request" in api.request("POST", services, exposed).body["message"]
+    internal["spec"]["type"] = "NodePort"
+    assert "denied request" in api.request("PUT", f"{services}/internal", internal).body["message"]
