@@ -38,11 +38,13 @@ def convert(obj: Object, api_version: str) -> Object:
 
 
 def _event_to_events(obj: Object) -> Object:
-    return {_EVENT_FIELDS.get(key, key): value for key, value in obj.items()}
+    return {_EVENT_FIELDS.get(key, key): value for key, value in obj.items() if value != ""}
 
 
 def _event_to_core(obj: Object) -> Object:
-    return {_EVENT_FIELDS_BACK.get(key, key): value for key, value in obj.items()}
+    event = {_EVENT_FIELDS_BACK.get(key, key): value for key, value in obj.items()}
+    # Only the core API writes these fields when they are empty.
+    return event | {key: event.get(key, "") for key in ("reportingComponent", "reportingInstance")}
 
 
 def _autoscaler_to_v2(obj: Object) -> Object:
@@ -59,6 +61,7 @@ def _autoscaler_to_v2(obj: Object) -> Object:
         status["currentMetrics"] = [shown]
     spec |= _given({"metrics": metrics, "behavior": stash.get(BEHAVIOR)})
     status |= _given({"currentMetrics": stash.get(CURRENT_METRICS), "conditions": stash.get(CONDITIONS)})
+    status.setdefault("currentMetrics", None)
     return obj | {"metadata": _without_stash(obj), "spec": spec, "status": status}
 
 

@@ -3,7 +3,7 @@
 - null reads as unset, a missing required field is no error here (validation complains in its own words);
 - a value of the wrong type raises `DecodeError` in the words of Go's decoder;
 - an unknown field is dropped and reported (`unknown field "spec.foo"`): the caller refuses, warns or ignores;
-- an empty value of an `omitempty` field is dropped, what Go always writes is added (`resources: {}`);
+- an empty value of an `omitempty` field is dropped, what Go always writes is added (`resources: {}`, `rules: null`);
 - quantities, times and base64 take their canonical spelling.
 
 The result shares no container with the input, which stays untouched; it may share free-form JSON.
@@ -113,7 +113,8 @@ class _Walk:
                 out[key] = decoded
         for key, child in node.always:
             if key not in out:
-                out[key] = complete(child, {}) if child.type is Type.STRUCT else child.unset
+                is_struct = child.type is Type.STRUCT and not child.is_pointer
+                out[key] = complete(child, {}) if is_struct else child.unset
         self.structs.pop()
         return out
 

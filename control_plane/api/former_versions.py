@@ -89,7 +89,7 @@ def _requests(claim_spec: Object) -> Object:
     """Convert a ResourceClaim's spec to the form since v1beta2, where each request's details are
     under `exactly`."""
     devices = dict(claim_spec.get("devices") or {})
-    if "requests" in devices:
+    if devices.get("requests"):
         devices["requests"] = [_upgrade_request(each) for each in devices["requests"]]
     return {**claim_spec, "devices": devices} if devices else claim_spec
 

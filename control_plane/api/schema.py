@@ -76,7 +76,7 @@ _OPENAPI_TYPES = {
 
 
 def _openapi_spec(schema: Mapping[str, Any]) -> dict[str, Any]:
-    spec: dict[str, Any] = {"p": 1}
+    spec: dict[str, Any] = {"p": 1, "o": 1}
     for short, extension in (("lt", "list-type"), ("lk", "list-map-keys"), ("mt", "map-type")):
         if f"x-kubernetes-{extension}" in schema:
             spec[short] = schema[f"x-kubernetes-{extension}"]

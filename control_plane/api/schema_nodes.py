@@ -107,19 +107,28 @@ class Node:
 
     @property
     def unset(self) -> Any:
-        """Return the value that Go's JSON encoder writes for this scalar field when it is unset."""
-        if self.type is Type.QUANTITY:
-            return "0"
-        return None if self.is_pointer else EMPTY[self.type]
+        """Return the value that Go's JSON encoder writes for this field when it is unset. A struct has None."""
+        if self.is_pointer:
+            return None
+        return "0" if self.type is Type.QUANTITY else EMPTY.get(self.type)
+
+    @property
+    def is_null_when_unset(self) -> bool:
+        """Tell whether Go's JSON encoder writes null for this field when it is unset."""
+        if self._spec.get("z"):
+            return False
+        if self.is_pointer or self.type in (Type.ARRAY, Type.MAP):
+            return not self._spec.get("o")
+        # A time is a struct in Go, so `omitempty` has no effect on it.
+        return self.type in (Type.TIME, Type.MICRO_TIME)
 
     @property
     def is_always_written(self) -> bool:
-        """Tell whether Go's JSON encoder writes this field even when it is unset.
-
-        Lists and maps, which Go writes as null, are left out instead, since readers want to iterate over them.
-        """
+        """Tell whether Go's JSON encoder writes this field even when it is unset."""
+        if self.is_null_when_unset:
+            return True
         if self.is_pointer:
-            return self.type is Type.STRING and not self._spec.get("o")
+            return False
         if self.type in (Type.STRUCT, Type.QUANTITY):
             return True
         return self.type in EMPTY and not self.drop_empty
@@ -191,7 +200,7 @@ class Schemas:
 def complete(node: Node, obj: Object) -> Object:
     """Add to `obj`, in place, the missing fields that Go always writes for the schema `node`, and return it."""
     for name, child in node.always:
-        if child.type is Type.STRUCT:
+        if child.type is Type.STRUCT and not child.is_pointer:
             obj[name] = complete(child, obj.get(name) or {})
         else:
             obj.setdefault(name, child.unset)

@@ -5,6 +5,7 @@ when empty, so that the file is small and loads in a few milliseconds:
 
     t  type (see `schema_types.Type`)      r  definition of a struct          i  spec of items or map values
     w  bits of an integer            o  omitempty                       p  Go pointer: presence counts
+    z  omitzero
     mk patch merge key   ms patch strategy   lt list type   lk list map keys   mt map type
 """
 
@@ -85,7 +86,7 @@ def _compile_definition(schema: Definition, flags: Flags) -> dict[str, Any]:
     for name, prop in schema.get("properties", {}).items():
         spec = _compile_property(prop)
         flag = flags.get(name, "o")  # apiVersion and kind are omitempty
-        fields[name] = spec | {key: 1 for key in "op" if key in flag}
+        fields[name] = spec | {key: 1 for key in "opz" if key in flag}
     compiled: dict[str, Any] = {"f": fields}
     if map_type := schema.get("x-kubernetes-map-type"):
         compiled["m"] = map_type

@@ -93,6 +93,7 @@ def _members(struct: str) -> dict[int, _Member]:
             holds = {
                 "p": go_type.startswith("*"),
                 "o": "omitempty" in options,
+                "z": "omitzero" in options,
                 "i": bool(json_tag) and not name and not json_name,
             }
             found[int(number[1])] = _Member(json_name, "".join(flag for flag in holds if holds[flag]))

@@ -57,6 +57,8 @@ static PyObject *added(PyObject *keying, PyObject *value, PyObject *node, int de
 /* Tell whether a scalar is what the zero value of its Go struct has already. */
 static int is_zero(PyObject *value, PyObject *node)
 {
+    if (node && value == Py_None && is(node, IS_NULL_WHEN_UNSET))
+        return 1;
     if (!node || (value != Py_None && PyObject_IsTrue(value)) || is(node, DROP_EMPTY) || is(node, IS_POINTER))
         return 0;
     long type = number(node, TYPE);

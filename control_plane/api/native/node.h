@@ -11,7 +11,7 @@ enum { /* schema_types */
 };
 
 typedef enum {
-    TYPE, BITS, DROP_EMPTY, IS_POINTER, IS_ATOMIC, IS_KEYED, KEY_NAMES, UNSET,
+    TYPE, BITS, DROP_EMPTY, IS_POINTER, IS_ATOMIC, IS_KEYED, KEY_NAMES, UNSET, IS_NULL_WHEN_UNSET,
     FIELDS, ELEMENT, ALWAYS,                /* properties, which are slow */
     KEPT_FIELDS, KEPT_ELEMENT, KEPT_ALWAYS, /* the slots of their results; None before the first call */
     SELF, FIELD,                            /* no attributes: "." and "f:" of FieldsV1 */

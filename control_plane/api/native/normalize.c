@@ -6,7 +6,7 @@ PyObject *node_names[NAMES];
 int intern_node_names(void)
 {
     static const char *const spelled[NAMES] = {
-        "type", "bits", "drop_empty", "is_pointer", "is_atomic", "is_keyed", "key_names", "unset",
+        "type", "bits", "drop_empty", "is_pointer", "is_atomic", "is_keyed", "key_names", "unset", "is_null_when_unset",
         "fields", "element", "always", "_fields", "_item", "_always", ".", "f:",
     };
     for (int name = 0; name < NAMES; name++)
@@ -25,7 +25,7 @@ static int complete(PyObject *out, PyObject *node)
         PyObject *pair = PyTuple_GetItem(always, at), *key = PyTuple_GetItem(pair, 0), *child = PyTuple_GetItem(pair, 1);
         if (PyDict_GetItem(out, key))
             continue;
-        int is_struct = number(child, TYPE) == T_STRUCT;
+        int is_struct = number(child, TYPE) == T_STRUCT && !is(child, IS_POINTER);
         PyObject *unset = is_struct ? PyDict_New() : Py_XNewRef(attribute(child, UNSET));
         if (set_new(out, key, unset) < 0 || (is_struct && complete(unset, child) < 0))
             return -1;

@@ -138,7 +138,7 @@ def _policy(path: str, capacity: Object, device: Object) -> Errors:
     elif len(keys) > 1:
         why = 'exactly one policy can be specified, cannot specify "validValues" and "validRange" at the same time'
         yield errors.forbidden_field(path, why)
-    elif keys and "default" not in policy:
+    elif keys and policy.get("default") is None:
         yield errors.required(f"{path}.default", f"required when {keys[0]} is defined")
     elif keys:
         rule = _validate_valid_values if keys == ["validValues"] else _validate_range

@@ -270,7 +270,7 @@ def _validate_names(path: str, declared: dict[str, Any]) -> Errors:
 
 def _validate_stored_versions(obj: Object) -> Errors:
     stored = (obj.get("status") or {}).get("storedVersions") or []
-    if dig(obj, "status", "storedVersions") == []:
+    if "storedVersions" in (obj.get("status") or {}) and not stored:
         yield errors.invalid_value("status.storedVersions", None, "must have at least one stored version")
     for version in spec_of(obj).get("versions") or ():
         if stored and version.get("storage") and version.get("name") not in stored:

@@ -114,7 +114,7 @@ def set_condition(
     for index, condition in enumerate(conditions):
         if condition.get("type") == type_:
             if condition.get("status") == status:
-                made["lastTransitionTime"] = condition.get("lastTransitionTime", now)
+                made["lastTransitionTime"] = condition.get("lastTransitionTime") or now
             conditions[index] = {**condition, **made}
             return
     conditions.append(made)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-from control_plane.api import empty_values, errors, field_order
+from control_plane.api import empty_values, errors, field_order, nulls
 from control_plane.api.copying import copied
 from control_plane.api.meta import Object
 from control_plane.apiserver import conversion, hooks, rules
@@ -102,6 +102,7 @@ async def create_object(ctx: Context, obj: Object, options: WriteOptions) -> Obj
         metadata["name"] = lifecycle.generated_name(base)
         rules.default(ctx.stored_resource, obj)  # some defaults follow from the name
     rules.prepare_for_create(ctx.stored_resource, obj, ctx.user)  # a job selects by its uid
+    nulls.fill(obj)
     request.name = metadata.get("name", "")
     rules.check(ctx, await rules.validate_create(ctx, obj), metadata.get("name", ""))
     for warning in rules.warnings(ctx, obj):

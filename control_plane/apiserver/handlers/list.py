@@ -198,6 +198,8 @@ async def _as_asked(ctx: Context, found: list[tuple[str, bytes, int]]) -> list[t
 
 async def answer(ctx: Context, target: Target, page: Page, options: ListOptions) -> Response:
     head = {"kind": list_kind(ctx), "apiVersion": ctx.resource.api_version, "metadata": page.metadata()}
+    if ctx.resource.custom and not target.transform:
+        head["metadata"] = {"continue": "", **page.metadata()}
     if cached := respond.cache_codec(ctx, target):
         return _response_from_parts(
             ctx, await cached.cached_list(ctx, head, page.items, page.raws), cached.media_type
@@ -222,6 +224,7 @@ async def answer(ctx: Context, target: Target, page: Page, options: ListOptions)
         return respond.encoded(ctx, target, tables.of_rows(resource, items, page.metadata(), version))
     if target.transform:
         head |= {"kind": "PartialObjectMetadataList", "apiVersion": f"meta.k8s.io/{version}"}
+        return respond.encoded(ctx, target, {**head, "items": items or None})
     return respond.encoded(ctx, target, {**head, "items": items})
 
 

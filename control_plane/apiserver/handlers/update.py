@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from control_plane.api import errors, field_order
+from control_plane.api import errors, field_order, nulls
 from control_plane.api.copying import copied
 from control_plane.api.errors import FieldError, StatusError
 from control_plane.api.meta import Object
@@ -76,6 +76,7 @@ async def plan(
     Both objects are in the storage version. Raises StatusError.
     """
     resource, old = ctx.resource, current.object
+    nulls.fill(old)  # during an upgrade, a server of the earlier release may just have written it
     other_uid = _check_preconditions(ctx, new, current)
     options_object: Object = {"kind": "UpdateOptions", "apiVersion": "meta.k8s.io/v1"}
     if options.field_manager:
@@ -91,6 +92,7 @@ async def plan(
     await ctx.core.admission.mutate(request)
     write.check_admitted_namespace(ctx, new)
     lifecycle.carry_over(new, old)
+    nulls.fill(new)  # an empty list in place of a null is no change
     rules.prepare_for_update(ctx, new, old)
     if not is_whole:  # only the strategy knows what a subresource lets through
         await managers.record(ctx, new, old, options)

@@ -16,7 +16,7 @@ from functools import lru_cache
 
 import orjson
 
-from control_plane.api import field_order, former_versions, protobuf
+from control_plane.api import field_order, former_versions, nulls, protobuf
 from control_plane.api.meta import Object
 from control_plane.api.raw_json import dumps_object
 
@@ -29,7 +29,8 @@ class Undecodable(ValueError):
 
 
 def encode(obj: Object) -> bytes:
-    """Encode an object for the store, without its resourceVersion."""
+    """Encode an object for the store, without its resourceVersion. `obj` gets the nulls that it lacks."""
+    nulls.fill(obj)
     metadata = obj["metadata"]
     if "resourceVersion" in metadata or "selfLink" in metadata:
         metadata = {
@@ -55,12 +56,13 @@ def with_revision(stored: bytes, revision: int) -> bytes:
 
 
 def in_order(raw: bytes) -> bytes:
-    """Return an object's JSON with the keys of its managedFields in canonical order, which earlier releases did not
-    keep. Raises Undecodable."""
-    if b'"fieldsV1"' not in raw:
-        return raw
+    """Return an object's JSON with the keys of its managedFields in canonical order, and with its nulls.
+
+    Earlier releases stored objects without either. Raises Undecodable.
+    """
     obj = _parse(raw)
-    return dumps_object(obj) if field_order.put_in_order(obj) else raw
+    is_changed = field_order.put_in_order(obj) | nulls.fill(obj)
+    return dumps_object(obj) if is_changed else raw
 
 
 def without_kind(raw: bytes) -> memoryview:
@@ -132,6 +134,7 @@ def decode_stored(stored: bytes, revision: int) -> Object:
     """Decode the store's bytes into a new object with its resourceVersion. Raises Undecodable."""
     obj = _parse(stored)
     field_order.put_in_order(obj)
+    nulls.fill(obj)
     obj["metadata"]["resourceVersion"] = str(revision)
     return obj
 

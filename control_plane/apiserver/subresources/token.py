@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from control_plane.api import defaults, errors, field_order, meta, schema
+from control_plane.api import defaults, errors, field_order, meta, nulls, schema
 from control_plane.apiserver.admission.interface import Operation
 from control_plane.apiserver.authz.node import node_name_of
 from control_plane.apiserver.core import Context
@@ -42,4 +42,6 @@ async def create(ctx: Context) -> Response:
         why = f"the UID in the token request ({asked}) does not match the UID of the service account ({uid})"
         raise errors.conflict("authentication.k8s.io", "TokenRequest", ctx.info.name, why)
     wanted["metadata"]["uid"] = uid
-    return respond.plain_object(ctx, await ctx.core.tokens.create(account.object, wanted), 201)
+    issued = await ctx.core.tokens.create(account.object, wanted)
+    nulls.fill(issued)
+    return respond.plain_object(ctx, issued, 201)

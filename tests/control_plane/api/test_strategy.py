@@ -281,7 +281,7 @@ def test_autoscalers_convert_both_ways() -> None:
             "currentMetrics": [
                 {"type": "Resource", "resource": {"name": "cpu", "current": {"averageUtilization": 5}}}
             ],
-            "conditions": [{"type": "AbleToScale", "status": "True"}],
+            "conditions": [{"type": "AbleToScale", "status": "True", "lastTransitionTime": None}],
         },
     }
     v1 = convert(v2, "autoscaling/v1")
@@ -323,10 +323,12 @@ def test_events_convert_both_ways() -> None:
         "source": {"component": "c"},
         "count": 2,
         "reportingComponent": "",
+        "reportingInstance": "",
     }
     new = convert(core, "events.k8s.io/v1")
     assert new["regarding"] == {"kind": "Pod"}
     assert new["note"] == "m"
+    assert "reportingInstance" not in new
     assert new["deprecatedCount"] == 2
     assert convert(new, "v1") == core
 

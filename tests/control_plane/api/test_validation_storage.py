@@ -89,7 +89,7 @@ UPDATES: list[Any] = [
         f"csinodes.{CSI}",
         with_spec(drivers=[{"name": "d", "nodeID": "x"}]),
         ("spec", "drivers"),
-        [{"name": "d", "nodeID": "x", "allocatable": {"count": 3}}],
+        [{"name": "d", "nodeID": "x", "topologyKeys": None, "allocatable": {"count": 3}}],
         [],
         id="csi node takes more",
     ),

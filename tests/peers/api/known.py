@@ -19,16 +19,13 @@ OF_VERSION: dict[str, str] = {
     r"ResourceClaim/.*blockOwnerDeletion: True ≠ absent$": (
         "pkg/controller/resourceclaim/controller.go: a pod's claim does not block its deletion"
     ),
+    r"ResourceSlice .*\.spec\.devices: None ≠ absent$": "api/resource/v1/types.go: the field is omitempty",
     r"terminatingReplicas: absent ≠": "pkg/features/kube_features.go: its gate is on since 1.35",
     r"Event/StatefulSet/.*: ((create|delete) .*: seen ≠ absent|(Create|Delete) .*: absent ≠ seen)$": (
         "pkg/controller/statefulset/stateful_pod_control.go: messages begin with a capital"
     ),
 }
 ON_PURPOSE: dict[str, str] = {
-    r": None ≠ absent$": "what Go writes as null is left out",
-    r"/last(Heartbeat|Probe|Update)Time: owned ≠ absent$": "and so nobody owns it",
-    r"CustomResourceDefinition .* /status/conditions: absent ≠ owned$": "and so who fills it adds it",
-    r"EndpointSlice/.*(\.(endpoints|ports): None ≠ \[\]|/(endpoints|ports): absent ≠ owned)$": "or is empty",
     r"\.(EndpointSlice|ResourceClaim)/.*generateName: \S+ ≠ absent$": "their names follow from their purpose",
     r"\.(get when changed|delete|release)\.metadata\.managedFields\[creator .*\] in order": (
         "the keys of fieldsV1 keep their order after an apply of the scale"

@@ -296,7 +296,7 @@ def _is_set_up(objects: list[Object]) -> bool:
 
 
 def _comparable(value: Any) -> Any:
-    """Leave out the fields that are drawn by chance, and those that Go writes as null or empty."""
+    """Leave out the fields that are drawn by chance."""
     if isinstance(value, list):
         return [_comparable(each) for each in value]
     if not isinstance(value, dict):
@@ -309,7 +309,7 @@ def _comparable(value: Any) -> Any:
     if "nodeName" in value.get("spec", ()):  # a binding clears the nomination only since 1.35
         fields.get("status", {}).pop("nominatedNodeName", None)
     fields.pop("generation", None)
-    return {key: each for key, each in fields.items() if each not in (None, [], {})}
+    return fields
 
 
 def _ordered(value: Any, key: str = "") -> Any:

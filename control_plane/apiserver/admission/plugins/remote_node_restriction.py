@@ -72,7 +72,9 @@ class RemoteNodeRestriction:
             if self._is_run_by_balsa(name := user.removeprefix(machines.NODE_USER)):
                 raise forbidden(request, f'Balsa runs the node "{name}"; give the kubelet another name')
         if self._local.names is not None:
-            spec["expirationSeconds"] = min(spec.get("expirationSeconds", _LONGEST_S), _LONGEST_S)
+            spec["expirationSeconds"] = min(
+                meta.nested(spec, "expirationSeconds", default=_LONGEST_S), _LONGEST_S
+            )
 
     def _is_run_by_balsa(self, name: str) -> bool:
         return self._local.reserve(name) or remote_nodes.has_joined(self._reader.get("", "nodes", "", name))

@@ -51,6 +51,8 @@ def _tree_of_created(value: Object, node: Node | None) -> Tree:
             if fields and below is not None and not (below.drop_empty or below.is_pointer):
                 del fields[SELF]
             found[FIELD + key] = fields
+        elif inner is None and below is not None and below.is_null_when_unset:
+            continue
         elif below is None or inner != EMPTY.get(below.type) or below.drop_empty or below.is_pointer:
             found[FIELD + key] = {}
     return found
@@ -159,6 +161,8 @@ def _compare(name: str, old: Any, new: Any, node: Node | None, changed: Tree, re
     """Record the difference between two unequal values in `changed` and `removed`."""
     if type(old) is not type(new):
         changed[name] = _added(new, node)
+        if old is None and node is not None and node.is_null_when_unset:
+            changed[name].pop(SELF, None)  # the field itself was there already
         members: Tree = {key: {} for key in _added(old, node) if key != SELF}
         if members:
             removed[name] = members

@@ -39,7 +39,7 @@ def test_the_version_is_spliced_into_the_metadata() -> None:
     [
         b'{"kind":"Pod","apiVersion":"v1","metadata":{"name":"a"}}',
         b'{"kind":"Pod","apiVersion":"v1","metadata":{}}',
-        b'{"spec":{"x":1},"metadata":{"name":"a"},"kind":"Pod","apiVersion":"v1"}',
+        b'{"spec":{"x":1,"containers":null},"metadata":{"name":"a"},"kind":"Pod","apiVersion":"v1"}',
         b'{ "kind" : "Pod", "apiVersion":"v1", "metadata": {"name":"a"} }',
     ],
     ids=["as Go writes it", "empty metadata", "another order", "with spaces"],

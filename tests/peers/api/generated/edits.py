@@ -197,13 +197,6 @@ def has_null(value: Any) -> bool:
     return value is None
 
 
-def reads_null(patch: list[Object], stored: Object) -> bool:
-    """Tell whether a JSON patch tests or moves a part of the object that has a null."""
-    pointers = (each.get("from", each["path"]) for each in patch if each["op"] in ("test", "move"))
-    steps = ([int(step) if step.isdigit() else step for step in each.split("/")[1:]] for each in pointers)
-    return any(has_null(at(stored, tuple(each))) for each in steps)
-
-
 def _has_empty(value: Any) -> bool:
     if isinstance(value, dict | list):
         return not value or any(map(_has_empty, value.values() if isinstance(value, dict) else value))

@@ -17,7 +17,6 @@ REWORDED = {
     '"NoSchedule", "None"': '"NoSchedule"',  # pkg/apis/resource/validation
 }
 _SECTIONS = yaml.safe_load(Path(__file__).with_name("known.yaml").read_text())
-_HARMLESS = [re.compile(each["line"], re.DOTALL) for each in _SECTIONS["harmless"]]
 _LISTED = {re.compile(each["line"], re.DOTALL): each for entries in _SECTIONS.values() for each in entries}
 _FURTHER_CAUSE = re.compile(r"\S+ \S+ cause .*: absent ≠ seen", re.DOTALL)
 
@@ -26,10 +25,6 @@ def reworded(message: str) -> str:
     for earlier, later in REWORDED.items():
         message = re.sub(earlier, later, message)
     return message
-
-
-def are_harmless(lines: Iterable[str]) -> bool:
-    return all(any(each.search(line) for each in _HARMLESS) for line in lines)
 
 
 def unexplained(lines: Iterable[str], gates_are_off: bool = False) -> list[str]:

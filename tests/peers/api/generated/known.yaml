@@ -4,17 +4,10 @@
 # With `gated`, the difference may stay only in an emulated release, whose later feature gates are off.
 # edits.py explains the peculiarities, and ownership.py the notes behind a manager's name.
 
-# A walk goes on after these.
-harmless:
-  - why: what Go writes as null is left out, or is an empty list
-    line: '^(?!Thing )\S+ \S+ object\S*: None ≠ (absent|\[\])$'
-  - why: and so nobody owns it
-    line: '/(last(Heartbeat|Probe|Update|Transition|Observed|PhaseTransition)Time|topologyKeys|(attach|detach)Error/time): owned ≠ absent$'
-  - why: and so who fills it adds it
-    line: '^CustomResourceDefinition .* /status/conditions: absent ≠ owned$'
-
 # Between kube-apiserver 1.34 and Kubernetes 1.36, with the file of 1.36 that shows it.
 version:
+  - why: 'api/resource/v1/types.go: the devices of a slice are omitempty'
+    line: '^ResourceSlice \S+ object(\.spec\.devices: None ≠ absent$|\.managedFields\[[^]]*\] /spec/devices: )'
   - why: 1.34 keeps a request's tolerations without the gate DRADeviceTaints; 1.36 drops them (pkg/api/resourceclaimspec/util.go)
     line: '^ResourceClaim(Template)? \S+ object(\.spec)+\.devices\.requests\S+\.tolerations: .* ≠ absent$'
     gated: true
@@ -144,10 +137,6 @@ on purpose:
     line: ' strategic\S* code 500 ≠ 422: list element types are not identical'
   - why: a port that is there twice is reported once; Kubernetes first gives both one node port, and reports that too
     line: '^Service create\S*\+keys\S* cause spec\.ports\[\d+\]\.nodePort FieldValueDuplicate .*: seen ≠ absent$'
-  - why: what Go writes as null is left out, so it has no owner
-    line: ' object\.managedFields\[[^]]*; null\] '
-  - why: and so an apply that sets such a time meets no conflict, nor one that repeats a list with such times
-    line: ' apply/status\S* code 409 ≠ 200: Apply failed with 1 conflict: [^\n]*(\.last(Heartbeat|Probe|Update|Transition|PhaseTransition)Time|batch/v1: \.status\.conditions) ≠ None$'
   - why: who removes a field takes all owners below it along; in Kubernetes those of fields that were never stored stay
     line: ' object\.managedFields\[[^]]*; missing\] .*: owned ≠ absent$'
   - why: an atomic list keeps its owner while its JSON stays the same; Kubernetes compares Go's values, in which 1000m is not 1
@@ -167,14 +156,6 @@ on purpose:
   - why: a default is validated as a value is; Kubernetes refuses any number where a junctor without a type has a format
     line: '^CustomResourceDefinition \S+\+format (cause|code 422 ≠ 20\d:|code 20\d ≠ 422:) \S+\.default\b\S* \S+ .*(in body must be of type (float|double|int32|int64|): |must validate (all the schemas|at least one schema|one and only one schema) )'
     last: true
-  - why: a JSON patch does not find the nulls that Go writes
-    line: '^\S+ json\S*\+reads-null\S* (code 422 ≠ 200|message): the server rejected our request|^\S+ json\S*\+reads-null\S* code 200 ≠ 422: None ≠ the server rejected'
-  - why: nor does an apply meet the owner of a node's topologyKeys, where Go writes them as null
-    line: '^CSINode apply\S* (code 409 ≠ (200|422): Apply failed with 1 conflict: [^\n]*\.topologyKeys ≠|message: .*\.topologyKeys)'
-  - why: a node without drivers has an empty list, into which a patch is merged; Go has null, which a patch replaces
-    line: '^CSINode \S+ object\.managedFields\[[^]]*\] /spec/drivers: |^CSINode strategic\S*\+keys\S* code 422 ≠ 200: spec\.drivers\[1\]\.name FieldValueDuplicate '
-  - why: an error that an apply has emptied is gone; in Go its null time is left
-    line: '^VolumeAttachment apply/status\S* object\.status\.(attach|detach)Error: \{''time'': None\} ≠ absent$'
   - why: the keys of managed fields are in the order of structured-merge-diff; in a custom object Kubernetes sorts them as texts
     line: '^Thing \S+ object\.managedFields\[[^]]*\] in order: '
   - why: a swap capacity that a write of the status has let in does not stand in the way of other changes
@@ -197,6 +178,8 @@ on purpose:
 
 # Balsa's faults.
 open:
+  - why: the writer of a volume's status does not own a time that the server overwrites
+    line: '^PersistentVolume \w+/status\S* object\.managedFields\[[^]]*\] /status/lastPhaseTransitionTime: owned ≠ absent$'
   - why: the words for a value of the wrong type, which name Go's types
     line: '(message:|text patch|text \S+\.default\b\S*\.metadata) .*(cannot unmarshal|cannot restore|unrecognized type|cannot convert|parsing time).* ≠ .*(cannot unmarshal|parsing time)'
   - why: expressions of admission are compiled only once all else is valid

@@ -87,22 +87,19 @@ class Pair:
         bodies = [orjson.loads(raw) for _, _, raw in answers]
         found = [] if real == ours else list(_differences(real, ours))
         lines = [f"{label} {each}" for each in ownership.noted(found, *bodies, self._stored)]
-        is_accepted = real["code"] < 300 and known.are_harmless(lines)
+        is_accepted = real["code"] < 300 and not lines
         has_unknown_fields = any("unknown field" in each for each in real.get("warnings", ()))
         return Outcome(*bodies, is_accepted, has_unknown_fields, lines)
 
     def _circumstances(self, request: Request, real: Object) -> str:
         """Name the peculiarities that the change alone does not show.
 
-        `+reads-null`: a JSON patch tests or moves what has a null.
-        `+tests-escaped`: it tests a text with a character that Go escapes.
+        `+tests-escaped`: a JSON patch tests a text with a character that Go escapes.
         `+format`: a junctor of a schema has a format. `+unavailable`: a StatefulSet has a maxUnavailable.
         `+addresses`: a service is refused only for them. `+unknown`: an applied custom object has an unknown field.
         """
-        is_json = request.verb == "json" and request.kind != "Thing"
         fields = [each[0] for each in real.get("causes", ())] if request.kind == "Service" else []
         found = {
-            "+reads-null": is_json and edits.reads_null(request.body, self._stored),
             "+tests-escaped": request.verb == "json"
             and any(each["op"] == "test" and re.search("[<>&]", str(each["value"])) for each in request.body),
             "+format": request.kind == "CustomResourceDefinition" and _has_format_in_junctor(request.body),
@@ -281,7 +278,7 @@ def _differences(real: Object, ours: Object) -> Iterator[str]:
         own = [each for each in lines if not each.startswith("object.managedFields")]
         if ours["object"]["managedFields"] and not real["object"]["managedFields"]:
             lines = [*own, "object.managedFields: none at all ≠ some"]
-        yield from lines if all(each.endswith(f"None ≠ {ABSENT}") for each in own) else own
+        yield from own or lines
 
 
 def _of_causes(real: list[list[str]], ours: list[list[str]]) -> Iterator[str]:

@@ -13,7 +13,7 @@ from tests.control_plane.api.older_releases import EXPRESSIONS, USES
 from tests.control_plane.api.test_older_releases import policy
 from tests.control_plane.apiserver.harness import Harness
 from tests.peers.api import life
-from tests.peers.api.generated import known, test_walks, walks
+from tests.peers.api.generated import test_walks, walks
 from tests.peers.api.generated.pair import Pair, Request
 from tests.peers.api.sides import FLAGS, Kubernetes, Sides
 from tests.peers.seeds import seeds
@@ -43,7 +43,7 @@ def test_each_use_of_a_gated_feature(servers: Sides) -> None:
             body = {**use.obj, "apiVersion": kind.api_version, "kind": kind.kind}
             body["metadata"] = {**body["metadata"], "namespace": "uses"}
             outcome = pair.compare(Request(kind.kind, "create", path, body, {"dryRun": "All"}))
-            lines += [f"{use.word}: {each}" for each in outcome.lines if not known.are_harmless([each])]
+            lines += [f"{use.word}: {each}" for each in outcome.lines]
     assert not lines, "\n".join(lines)
 
 

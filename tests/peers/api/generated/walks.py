@@ -182,7 +182,7 @@ class _Walk:
     def _read(self) -> bool:
         outcome = self._compare(Request(self._kind, "get", self._path))
         self._pair.follow(outcome.real, outcome.ours)
-        self._stored = _without_nulls(outcome.real) if self._kind != "Thing" else outcome.real
+        self._stored = outcome.real
         self._stored.get("metadata", {}).pop("managedFields", None)
         return outcome.is_accepted
 
@@ -252,13 +252,6 @@ class _Walk:
 def _is_true(raw: bytes, type_: str) -> bool:
     conditions = json.loads(raw)["status"].get("conditions") or ()
     return any((each["type"], each["status"]) == (type_, "True") for each in conditions)
-
-
-def _without_nulls(value: Any) -> Any:
-    """Leave out what Go writes as null, as Balsa does, so that a JSON patch finds the same places on both sides."""
-    if isinstance(value, dict):
-        return {name: _without_nulls(inner) for name, inner in value.items() if inner is not None}
-    return [_without_nulls(each) for each in value] if isinstance(value, list) else value
 
 
 def _without_empties(shape: Shape, value: Any) -> Any:
