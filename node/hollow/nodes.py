@@ -240,6 +240,7 @@ class HollowNodes:
                 written = await self._client.create(gvr.LEASES, self._make_lease(name))
         except StatusError as error:
             if is_conflict(error) or is_already_exists(error):
+                self._leases.pop(name, None)  # the update of a deleted Lease is a conflict too
                 lease = await self._client.get(gvr.LEASES, name, LEASE_NAMESPACE)
                 self._leases[name] = _identifying_metadata(lease)
             elif is_not_found(error):

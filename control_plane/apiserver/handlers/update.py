@@ -38,8 +38,10 @@ async def _update_once(ctx: Context) -> Response:
     try:
         outcome = await replace(ctx, obj, options)
     except StatusError as error:
-        if not _may_create(ctx, obj, error):
+        if not _may_create(ctx, error):
             raise
+        if uid := obj["metadata"].get("uid"):
+            raise _uid_conflict(ctx, uid, "") from error
         await check_may_create(ctx)
         return respond.stored_object(ctx, await create_object(ctx, obj, options), 201)
     return respond.stored_object(ctx, outcome.object)
@@ -131,8 +133,7 @@ def _check_preconditions(ctx: Context, new: Object, current: Stored) -> str:
     uid, stored_uid = metadata.get("uid", ""), current.object["metadata"].get("uid", "")
     is_other = bool(uid) and uid != stored_uid
     if is_other and _is_uid_a_precondition(ctx):
-        why = f"Precondition failed: UID in precondition: {uid}, UID in object meta: {stored_uid}"
-        raise errors.conflict(resource.group, resource.resource, name, why)
+        raise _uid_conflict(ctx, uid, stored_uid)
     if not version and not (
         rules.strategy(ctx).allow_unconditional_update and ctx.resource.gvr != _TAINT_RULES
     ):
@@ -148,9 +149,12 @@ def _is_uid_a_precondition(ctx: Context) -> bool:
     return ctx.info.verb != "patch" or subresource == "scale" or (ctx.resource.custom and bool(subresource))
 
 
-def _may_create(ctx: Context, obj: Object, error: StatusError) -> bool:
+def _uid_conflict(ctx: Context, uid: str, stored_uid: str) -> StatusError:
+    why = f"Precondition failed: UID in precondition: {uid}, UID in object meta: {stored_uid}"
+    return errors.conflict(ctx.resource.group, ctx.resource.resource, ctx.info.name, why)
+
+
+def _may_create(ctx: Context, error: StatusError) -> bool:
     if not errors.is_not_found(error) or ctx.info.subresource:
-        return False
-    if obj["metadata"].get("resourceVersion") or obj["metadata"].get("uid"):
         return False
     return rules.strategy(ctx).allow_create_on_update
