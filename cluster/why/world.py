@@ -276,7 +276,7 @@ def _involved(event: Object) -> list[tuple[str, str | None]]:
 
 def event_time_s(event: Object) -> float:
     text = event.get("lastTimestamp") or event.get("eventTime") or event["metadata"].get("creationTimestamp")
-    return meta.parse_time(text) or 0.0
+    return meta.parse_time(meta.nested(event, "series", "lastObservedTime", default=text)) or 0.0
 
 
 def age(world: World, text: str | None) -> str:

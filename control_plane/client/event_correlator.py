@@ -140,6 +140,25 @@ class EventCorrelator:
         return Verdict(event, patch)
 
 
+class SeriesCorrelator(EventCorrelator):
+    """Gives events the form of the events.k8s.io API, which has an `eventTime` and counts repeats in a `series`.
+
+    The message of such an event cannot change, so similar events are not combined.
+    """
+
+    def _combine(self, event: Object, about: Hashable, now_s: float) -> bool:
+        return False
+
+    def _count(self, key: Hashable, event: Object) -> Verdict:
+        seen = self._seen.get(key, lambda: _Seen(event["metadata"]["name"], 0, event["eventTime"]))
+        seen.count += 1
+        if seen.count == 1:
+            return Verdict(event)
+        event["series"] = {"count": seen.count, "lastObservedTime": event["eventTime"]}
+        event["metadata"]["name"], event["eventTime"] = seen.name, seen.first
+        return Verdict(event, {"series": event["series"]})
+
+
 def _about(event: Object) -> Hashable:
     involved, source = event["involvedObject"], event["source"]
     fields = ("kind", "namespace", "name", "uid", "apiVersion", "fieldPath")

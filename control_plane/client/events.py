@@ -22,7 +22,7 @@ from control_plane.client.backoff import Backoff
 from control_plane.client.client import Client
 from control_plane.client.errors import ConnectionFailed
 from control_plane.client.event_backlog import Backlog
-from control_plane.client.event_correlator import EventCorrelator, Verdict
+from control_plane.client.event_correlator import EventCorrelator, SeriesCorrelator, Verdict
 from control_plane.client.gvr import EVENTS
 
 NORMAL: Literal["Normal"] = "Normal"
@@ -33,6 +33,7 @@ MAX_QUEUED = 16000  # per recorder: about 16 MiB
 MAX_TRIES = 12
 MAX_RETRY_DELAY_S = 10.0
 MAX_MESSAGE_CHARS = 1024  # the API's limit
+_MAX_INSTANCE_CHARS = 128
 CLOSE_TIMEOUT_S = 2.0
 
 log = logs.get("events")
@@ -62,6 +63,7 @@ class EventRecorder:
         action: str = "",
         field_path: str = "",
         annotations: Mapping[str, str] | None = None,
+        related: Object | None = None,
     ) -> None:
         """Record an event about `obj`, which may also be a reference. It must have `kind` and `apiVersion`."""
         if self._closed:
@@ -71,6 +73,8 @@ class EventRecorder:
             event["action"] = action
         if field_path:
             event["involvedObject"]["fieldPath"] = field_path
+        if related:
+            event["related"] = reference(related)
         if annotations:
             event["metadata"]["annotations"] = dict(annotations)
         verdict = self._correlator.correlate(event, self._client.clock.monotonic())
@@ -162,6 +166,22 @@ class EventRecorder:
                 if not is_not_found(error):  # if the event has expired, it is created again
                     raise
         await self._writer.create(EVENTS, event, namespace)
+
+
+class SeriesRecorder(EventRecorder):
+    """Records Events in the form of the events.k8s.io API, as kube-scheduler does. Each event needs an `action`."""
+
+    def __init__(self, client: Client, component: str, host: str) -> None:
+        super().__init__(client, component, f"{component}-{host}"[:_MAX_INSTANCE_CHARS])
+        self._source, self._correlator = {}, SeriesCorrelator()
+
+    def _made(self, obj: Object, type_: str, reason: str, message: str) -> Object:
+        # In this form, the API limits the bytes of the message.
+        message = message.encode()[:MAX_MESSAGE_CHARS].decode(errors="ignore")
+        event = super()._made(obj, type_, reason, message)
+        del event["count"], event["firstTimestamp"], event["lastTimestamp"]
+        event["eventTime"] = meta.rfc3339_micro(self._client.clock.wall())
+        return event
 
 
 def reference(obj: Object) -> Object:

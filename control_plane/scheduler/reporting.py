@@ -111,7 +111,9 @@ class Reporter:
     def called_back(self, preemptor: PodInfo, node_name: str, victim: PodInfo) -> None:
         """Record a Preempted event on a victim that was preempted before it was bound."""
         text = f"Preempted by pod {preemptor.uid} on node {node_name} (in kube-scheduler memory)."
-        self._recorder(preemptor).event(victim.pod, NORMAL, "Preempted", text, action="Preempting")
+        self._recorder(preemptor).event(
+            victim.pod, NORMAL, "Preempted", text, action="Preempting", related=preemptor.pod
+        )
 
     def withdraw_nomination(self, pod: PodInfo) -> None:
         self._spawn_in_order(f"condition {pod.uid}", self._write_status(pod, {"nominatedNodeName": None}))
@@ -137,7 +139,9 @@ class Reporter:
         await self._client.delete(PODS, victim.name, victim.namespace, uid=victim.uid)
         log.info("preempted", pod=victim.key, by=preemptor.key, node=node_name)
         text = f"Preempted by pod {preemptor.uid} on node {node_name}"
-        self._recorder(preemptor).event(victim.pod, NORMAL, "Preempted", text, action="Preempting")
+        self._recorder(preemptor).event(
+            victim.pod, NORMAL, "Preempted", text, action="Preempting", related=preemptor.pod
+        )
 
     def _victim_done(self, uid: str) -> None:
         self._victims_left[uid] -= 1

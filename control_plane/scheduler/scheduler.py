@@ -10,6 +10,7 @@ the real outcome in the end.
 from __future__ import annotations
 
 import asyncio
+import socket
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 from component_base.program import logs
@@ -20,7 +21,7 @@ from control_plane.client.attention import Attention, always
 from control_plane.client.backoff import Random
 from control_plane.client.causes import CAUSE
 from control_plane.client.client import Client
-from control_plane.client.events import NORMAL, EventRecorder
+from control_plane.client.events import NORMAL, SeriesRecorder
 from control_plane.client.fence import LEADING, FencedTransport
 from control_plane.client.gvr import NAMESPACES, NODES, POD_DISRUPTION_BUDGETS, PODS
 from control_plane.client.informer import InformerFactory, Transform, drop_managed_fields
@@ -111,7 +112,7 @@ class Scheduler:
         self.waiting = Waiting(self.clock)
         self._preparations = Preparations()
         self._algorithm = Scheduling(self.cache, self.nominator, self._random_choice)
-        self._events = {name: EventRecorder(client, name) for name in self.profiles}
+        self._events = {name: SeriesRecorder(client, name, socket.gethostname()) for name in self.profiles}
         self._reporter = Reporter(client, self._events[first.scheduler_name], self._events)
         self._failures = FailureHandler(
             self._algorithm,

@@ -218,3 +218,17 @@ def test_spam_is_filtered_per_object(at_s: float, passed: int) -> None:
     ]
     assert 24 + sum(verdict.event is not None for verdict in more) == passed
     assert correlator.correlate(event("same", uid="other"), at_s).event is not None
+
+
+async def test_a_series_has_only_the_times_of_the_events_api() -> None:
+    world = World()
+    recorder = events.SeriesRecorder(world.api.client(clock=world.clock), "default-scheduler", "host")
+    for _ in range(3):
+        recorder.event(POD, WARNING, "FailedScheduling", "no room", action="Scheduling")
+        await world.clock.advance(1)
+    (event,) = world.stored()
+    assert event["eventTime"] == "2023-11-14T22:13:20.000000Z"
+    assert event["series"] == {"count": 3, "lastObservedTime": "2023-11-14T22:13:22.000000Z"}
+    assert event["reportingInstance"] == "default-scheduler-host"
+    assert not event.get("lastTimestamp")
+    assert "count" not in event

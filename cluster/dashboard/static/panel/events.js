@@ -20,14 +20,16 @@ export class Events {
     try {
       const found = await askJson(eventsPath(this.kind, this.row, this.id, this.world.catalog));
       const items = found.items.filter((event) => this.world.isLive || Date.parse(event.metadata.creationTimestamp) <= this.world.moment);
-      const at = (event) => Date.parse(event.lastTimestamp ?? event.eventTime ?? event.metadata.creationTimestamp);
+      const at = (event) =>
+        Date.parse(event.series?.lastObservedTime ?? event.lastTimestamp ?? event.eventTime ?? event.metadata.creationTimestamp);
+      const count = (event) => event.series?.count ?? event.count;
       items.sort((a, b) => at(b) - at(a));
       const item = (event) =>
         element("li", {}, dot(event.type === "Warning" ? "bad" : "ok"),
           element("b", {}, event.reason), ` ${event.message ?? ""}`,
           element("div.muted", {}, [
             `${duration((this.world.now() - at(event)) / 1000)} ago`,
-            event.source?.component ?? event.reportingComponent, event.count > 1 ? plural(event.count, "time") : "",
+            event.source?.component ?? event.reportingComponent, count(event) > 1 ? plural(count(event), "time") : "",
           ].filter(Boolean).join(" · ")));
       this.node.replaceChildren(
         items.length ? element("ul.events", {}, items.map(item)) : element("p.muted", {}, "No events. They are kept for an hour."),
