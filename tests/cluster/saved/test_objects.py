@@ -7,7 +7,7 @@ import pytest
 from cluster.saved import objects
 from cluster.state import relocation
 from cluster.state.relocation import Place
-from control_plane.api import coredns, machines
+from control_plane.api import coredns, machines, nulls
 from tests import builders
 
 
@@ -226,10 +226,9 @@ def test_of_a_joined_machine_an_ended_pod_keeps_its_status_and_an_attachment_goe
     }
     found = objects.portable(WITH_A_MACHINE | more)
     assert found.keys() & more.keys() == {b"/registry/pods/a/done"}
-    assert (
-        json.loads(found[b"/registry/pods/a/done"])["status"]
-        == json.loads(more[b"/registry/pods/a/done"])["status"]
-    )
+    saved = json.loads(more[b"/registry/pods/a/done"])
+    nulls.fill(saved)
+    assert json.loads(found[b"/registry/pods/a/done"])["status"] == saved["status"]
 
 
 def test_whose_nodes_and_volumes_they_are():
