@@ -68,7 +68,11 @@ def track_create(
         return  # a list that breaks its own rules is for validation to refuse
     entries = _disowned(sent, owned, {}) if _is_list_of_entries(sent) else []
     if owned:
-        entries.append(_make_entry((manager, UPDATE, new["apiVersion"], subresource), owned, now))
+        creator = (manager, UPDATE, new["apiVersion"], subresource)
+        for entry in [entry for entry in entries if _identity(entry) == creator]:
+            owned = trees.united(entry["fieldsV1"], owned) if entry["fieldsV1"] else owned
+            entries.remove(entry)
+        entries.append(_make_entry(creator, owned, now))
     if entries:
         metadata["managedFields"] = in_places(entries)
 
@@ -238,6 +242,7 @@ def _is_list_of_entries(sent: Any) -> bool:
             isinstance(sent, list)
             and bool(sent)
             and all(isinstance(each, dict) and trees.is_tree(each.get("fieldsV1")) for each in sent)
+            and all(entry.get("apiVersion") for entry in sent)
         )
     except RecursionError:
         return False

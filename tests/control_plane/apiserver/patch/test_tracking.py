@@ -299,3 +299,14 @@ def test_what_an_applied_configuration_says_twice() -> None:
         '.spec.containers[name="c"].env: duplicate entries for key [name="A"]',
         '.spec.containers[name="c"].ports: duplicate entries for key [containerPort=80,protocol="TCP"]',
     ]
+
+
+def test_a_creator_that_sends_its_own_entry_gets_no_second_one() -> None:
+    restored = tracked(a="1") | {"data": {"b": "2"}}
+    assert created(restored, CONFIG_MAP) == {"f:data": {".": {}, "f:a": {}, "f:b": {}}}
+
+
+def test_an_entry_without_a_version_does_not_replace_the_stored_ones() -> None:
+    live, sent = tracked(a="1"), tracked(a="1")
+    del sent["metadata"]["managedFields"][0]["apiVersion"]
+    assert write(live, sent) == live
