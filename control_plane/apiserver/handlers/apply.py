@@ -18,6 +18,7 @@ from control_plane.api.schema import Node
 from control_plane.api.strategy import strategy_for
 from control_plane.apiserver import conversion, patch_schema
 from control_plane.apiserver.core import Context
+from control_plane.apiserver.crd import numbers
 from control_plane.apiserver.handlers import body, write
 from control_plane.apiserver.handlers.body import GVK
 from control_plane.apiserver.handlers.create import check_may_create, create_object
@@ -38,6 +39,8 @@ async def applied(ctx: Context, patch_body: bytes, live: Object | None, options:
     check_manager(options)
     node = patch_schema.node_of(ctx.resource)
     _check_declared(ctx, config, node)
+    if ctx.resource.custom:
+        numbers.shorten(config)  # 1.0 is stored as 1, and must not conflict with it.
     result = await server_side.apply(
         live,
         config,

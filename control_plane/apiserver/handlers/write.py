@@ -165,6 +165,7 @@ async def guaranteed_update(
                 raise
             current = fresh
             continue
+        plan.new = _without_idle_times(plan.new, current)
         if dry_run:
             return Outcome(_set_revision(plan.new, current.revision), removed=plan.remove)
         idle = not plan.remove and plan.also is None and _unchanged(plan.new, current)
@@ -202,6 +203,22 @@ async def _commit_plan(ctx: Context, name: str, plan: Plan, expected_revision: i
         return await objects.remove(ctx.resource, ctx.namespace, name, expected_revision, also)
     stored = await conversion.storable(ctx.resource, plan.new)
     return await objects.swap(ctx.resource, ctx.namespace, name, expected_revision, stored, also)
+
+
+def _without_idle_times(new: Object, current: Stored) -> Object:
+    """Return `new` with the stored managedFields if their times are all that an update changes.
+
+    That happens when decoding, admission or the kind's strategy undoes the change that the client asked for.
+    """
+    entries = new["metadata"].get("managedFields") or []
+    stored = current.object["metadata"].get("managedFields") or []
+    if len(entries) != len(stored) or entries == stored:
+        return new
+    untimed = [entry | {"time": ""} for entry in stored]
+    if any(entry | {"time": ""} not in untimed for entry in entries):
+        return new
+    restored = new | {"metadata": new["metadata"] | {"managedFields": stored}}
+    return restored if _unchanged(restored, current) else new
 
 
 def _unchanged(new: Object, current: Stored) -> bool:

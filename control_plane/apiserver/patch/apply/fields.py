@@ -8,7 +8,7 @@ since they can be owned with nothing in them, elements of lists and entries of m
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from itertools import chain
 from typing import Any
 
@@ -80,6 +80,21 @@ def _collect_leaves(value: Any, node: Node | None, path: Path, found: dict[Path,
         found[below] = _PRESENT if len(alike) == 1 else alike
         if len(alike) == 1 and isinstance(alike[0], dict):
             _collect_leaves(alike[0], node.element, below, found)
+
+
+def undeclared_maps(value: Any, node: Node | None, path: Path = ()) -> Iterator[Path]:
+    """Yield the paths of the maps in a value that its schema does not declare. Raises MalformedPatch."""
+    if is_atomic(node, value):
+        return
+    if isinstance(value, dict):
+        if node is None and path:
+            yield path
+        for key, inner in value.items():
+            if isinstance(inner, CONTAINERS):
+                yield from undeclared_maps(inner, child(node, key), (*path, "f:" + key))
+    elif node is not None:
+        for element in value:
+            yield from undeclared_maps(element, node.element, (*path, element_key(element, node)))
 
 
 def by_key(elements: list[Any], node: Node) -> dict[str, list[Any]]:

@@ -11,8 +11,9 @@ import orjson
 from control_plane.api import meta
 from control_plane.api.meta import Object
 from control_plane.api.schema import Node
-from control_plane.apiserver.patch.apply.fields import NOTHING, Paths, flatten
+from control_plane.apiserver.patch.apply.fields import NOTHING, Paths, flatten, flatten_differences
 from control_plane.apiserver.patch.errors import MalformedPatch
+from control_plane.apiserver.patch.values import same
 
 ANNOTATION = "kubectl.kubernetes.io/last-applied-configuration"
 KUBECTL = "kubectl"
@@ -20,12 +21,17 @@ MAX_ANNOTATION_BYTES = 256 * 1024  # the limit for all annotations; a longer con
 
 
 def applied_before(live: Object, manager: str, node: Node | None) -> Paths:
-    """Return the fields in kubectl's last-applied annotation, or none if the manager is not kubectl."""
+    """Return the fields in kubectl's last-applied annotation that still have the value given there, or none if the
+    manager is not kubectl."""
     if manager != KUBECTL:
         return NOTHING
     try:
         config = orjson.loads(meta.annotations(live).get(ANNOTATION, ""))
-        return frozenset(flatten(config, node)) if isinstance(config, dict) else NOTHING
+        if not isinstance(config, dict):
+            return NOTHING
+        applied, current = flatten_differences(config, live, node)
+        changed = {path for path, value in applied.items() if not same(value, current.get(path))}
+        return frozenset(flatten(config, node)) - changed
     except (orjson.JSONDecodeError, MalformedPatch):
         return NOTHING
 
@@ -38,7 +44,8 @@ def keep(new: Object, config: Object, manager: str) -> Object:
         return new
     annotations = {key: value for key, value in meta.annotations(new).items() if key != ANNOTATION}
     text = orjson.dumps(_without_annotation(config), option=orjson.OPT_SORT_KEYS).decode() + "\n"
-    if len(text) <= MAX_ANNOTATION_BYTES:
+    size = sum(len(f"{key}{value}".encode()) for key, value in (annotations | {ANNOTATION: text}).items())
+    if size <= MAX_ANNOTATION_BYTES:
         annotations[ANNOTATION] = text
     return {**new, "metadata": {**meta.metadata(new), "annotations": annotations}}
 

@@ -83,6 +83,9 @@ async def apply(
             _record_before_first_apply(managers, live, node, now, reset | unowned)
         config = remove(config, set(reset), node)
         wanted = _paths_outside(unowned, fields.flatten(config, node)) - UNMANAGED
+        if schema_changes and node is not None:
+            # A free-form map of a custom object is owned itself, so that replacing it by a value is a conflict.
+            wanted |= _paths_outside(unowned, fields.undeclared_maps(config, node))
         return await _apply_and_prune(
             live or {}, config, wanted, node, manager, force, now, managers, versions, schema_changes
         )
@@ -111,6 +114,8 @@ async def _apply_and_prune(
     if present:
         pairs = await versions.pairs(unmanaged(present), pruned, managers.by_version())
         differences = {version: _Difference.of(*pair) for version, pair in pairs.items()}
+        if any(difference.before != difference.after for difference in differences.values()):
+            managers.owned[manager] = replace(managers.owned[manager], time=now)
         conflicts = _find_conflicts(differences, managers, manager)
         if conflicts and not force:
             allowed = last_applied.applied_before(present, manager.name, node)

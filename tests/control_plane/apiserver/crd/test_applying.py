@@ -48,6 +48,16 @@ def test_a_map_in_place_of_a_value_is_a_conflict(apply: Apply) -> None:
     assert apply("bob", free={"a": {"b": 1}}).body["message"].endswith('"ann": .spec.free.a')
 
 
+def test_a_value_in_place_of_a_map_is_a_conflict(apply: Apply) -> None:
+    apply(free={"a": {"b": 1}})
+    assert apply("bob", free={"a": True}).status == 409
+
+
+def test_managers_can_share_a_whole_number_that_is_written_with_a_fraction(apply: Apply) -> None:
+    apply(free={"a": 1.0})
+    assert apply("bob", free={"a": 1.0}).status == 200
+
+
 def test_the_status_ignores_metadata(apply: Apply) -> None:
     apply()
     metadata = {"generateName": "a-", "deletionGracePeriodSeconds": 5}

@@ -139,6 +139,11 @@ class TestOwnership:
         made = ssa(None, config_map({"a": "1"}), CONFIG_MAP)
         assert drive(apply(made, config_map({"a": "1"}), CONFIG_MAP, "ann", False, T3)) == made
 
+    def test_applying_another_value_updates_the_time(self) -> None:
+        live = ssa(None, config_map({"a": "1"}), CONFIG_MAP)
+        made = drive(apply(live, config_map({"a": "2"}), CONFIG_MAP, "ann", False, T3))
+        assert made["metadata"]["managedFields"][0]["time"] == T3
+
     def test_identity_is_owned_by_nobody(self) -> None:
         config = config_map({"a": "1"}, uid="u", resourceVersion="5", creationTimestamp=None, generation=1)
         assert owners(ssa(None, config, CONFIG_MAP)) == {"ann": {".data.a"}}
@@ -199,6 +204,15 @@ class TestComingFromClientSideApply:
     def test_but_nothing_else(self) -> None:
         with pytest.raises(StatusError, match=r"1 conflict: .*: \.data\.b"):
             ssa(self.live(b="x"), config_map({"a": "2", "b": "y"}), CONFIG_MAP, "kubectl")
+
+    def test_a_field_that_was_changed_since_is_a_conflict(self) -> None:
+        with pytest.raises(StatusError, match=r"1 conflict: .*: \.data\.a"):
+            ssa(self.live(a="edited"), config_map({"a": "1"}), CONFIG_MAP, "kubectl")
+
+    def test_the_annotation_is_dropped_if_it_does_not_fit_beside_the_others(self) -> None:
+        config = config_map(annotations={"large": "x" * 150_000})
+        made = ssa(self.live(), config, CONFIG_MAP, "kubectl")
+        assert list(made["metadata"]["annotations"]) == ["large"]
 
     def test_and_nobody_else(self) -> None:
         with pytest.raises(StatusError, match=r"1 conflict: .*: \.data\.a"):
