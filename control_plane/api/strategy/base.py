@@ -104,6 +104,7 @@ _KEPT_BY_STATUS = {  # the metadata that a status write leaves unchanged
     "deployments.apps": ("labels",),
     "flowschemas.flowcontrol.apiserver.k8s.io": _OWN_METADATA,
     "podcertificaterequests.certificates.k8s.io": _OWN_METADATA,
+    "pods": ("ownerReferences",),
     "prioritylevelconfigurations.flowcontrol.apiserver.k8s.io": _OWN_METADATA,
     "resourceclaims.resource.k8s.io": _OWN_METADATA,
     "servicecidrs.networking.k8s.io": _OWN_METADATA,

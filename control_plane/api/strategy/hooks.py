@@ -59,13 +59,7 @@ def _keep_pod_level(new: Object, old: Object) -> None:
 
 
 def _update_pod_status(new: Object, old: Object) -> None:
-    """Keep a pod's owner references in a status update, since old kubelets mangle them, and fill in
-    its QoS class.
-    """
-    metadata, before = new["metadata"], old.get("metadata") or {}
-    metadata.pop("ownerReferences", None)
-    if "ownerReferences" in before:
-        metadata["ownerReferences"] = before["ownerReferences"]
+    """Fill in the QoS class and the claim statuses that a status update of a pod leaves out."""
     status = new.setdefault("status", {})
     for key in ("resourceClaimStatuses", "extendedResourceClaimStatus"):  # an old client drops these
         if key in (old.get("status") or {}) and feature_gates.is_at_least(37):

@@ -77,7 +77,10 @@ async def _apply_scale(ctx: Context, patch_body: bytes, options: WriteOptions) -
     config = server_side.read(patch_body, SCALE_GVK)
     server_side.check_manager(options)
     write.check_identity(ctx, {"metadata": {**config.get("metadata", {})}})
+    sent_spec = config.get("spec")
     config = body.checked(ctx, config, SCALE_GVK, options.field_validation, [])
+    if sent_spec and sent_spec.get("replicas") == 0:
+        config["spec"] = {"replicas": 0}  # Decoding has dropped it as an empty value.
 
     async def change(current: Stored) -> write.Plan:
         obj = _with_replicas(ctx.resource, current.object)
@@ -135,4 +138,21 @@ async def _plan_rescale(
         new["metadata"]["uid"] = uid
     if managed is not None:
         new["metadata"]["managedFields"] = managed
-    return await updating.plan(ctx, new, current, options)
+    plan = await updating.plan(ctx, new, current, options)
+    if managed is None and not ctx.resource.custom:
+        _disown_untracked_replicas(plan.new, current.object)
+    return plan
+
+
+def _disown_untracked_replicas(new: Object, old: Object) -> None:
+    """Leave a built-in workload's replicas without a manager if they were scaled to zero, or had none before.
+
+    Kubernetes tracks the write on the Scale, which omits a zero. A Scale without managers is not tracked.
+    """
+    replicas = new["spec"].get("replicas")
+    was_managed = scaling.shown(old["metadata"].get("managedFields") or [], scaling.REPLICAS)
+    if replicas == old["spec"].get("replicas") or (replicas and was_managed):
+        return
+    entries = new["metadata"].pop("managedFields", [])
+    if remaining := scaling.carried_over(entries, [], scaling.REPLICAS, new["apiVersion"]):
+        new["metadata"]["managedFields"] = remaining

@@ -51,6 +51,50 @@ def test_who_applies_a_scale_manages_the_replicas(api, deployment) -> None:
     assert owners(after, "spec", "template") == [("author", "")]
 
 
+def test_a_scale_of_zero_is_applied(api, deployment) -> None:
+    sent = {"apiVersion": "autoscaling/v1", "kind": "Scale", "spec": {"replicas": 0}}
+    apply(api, f"{deployment}/scale", sent | samples.named("web"), "scaler", "&force=true")
+    assert api.get(deployment)["spec"]["replicas"] == 0
+
+
+def test_replicas_have_no_manager_once_they_were_scaled_to_zero(api, deployment) -> None:
+    def owners_after_scaling(replicas: int) -> list[tuple[str, str]]:
+        api.request(
+            "PATCH", f"{deployment}/scale?fieldManager=scaler", {"spec": {"replicas": replicas}}, MERGE
+        )
+        return owners(api.get(deployment), "spec", "replicas")
+
+    assert owners_after_scaling(2) == [("scaler", "scale")]
+    assert owners_after_scaling(0) == []
+    assert owners_after_scaling(3) == []
+
+
+def test_the_status_of_a_pod_does_not_take_over_its_owner_references(api, namespace) -> None:
+    def owned_by(name: str) -> dict:
+        owner = {"apiVersion": "v1", "kind": "Node", "name": name, "uid": "u"}
+        return pod("p") | {
+            "apiVersion": "v1",
+            "kind": "Pod",
+            "metadata": {"name": "p", "ownerReferences": [owner]},
+        }
+
+    path = path_of(namespace, "pods", "p")
+    apply(api, path, owned_by("a"), "author")
+    after = apply(api, f"{path}/status", owned_by("b"), "agent", "&force=true").body
+    assert owners(after, "metadata", "ownerReferences") == [("author", "")]
+
+
+def test_a_write_that_changes_only_the_time_of_its_manager_is_not_stored(api, namespace) -> None:
+    path = path_of(namespace, "services", "s")
+    # The server fills the empty address in again, after it has counted it as a change.
+    spec = {"clusterIP": "", "ports": [{"port": 80}]}
+    sent = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "s"}, "spec": spec}
+    [entry] = apply(api, path, sent, "author").body["metadata"]["managedFields"]
+    aged = {"labels": {"a": "b"}, "managedFields": [entry | {"time": "2020-01-01T00:00:00Z"}]}
+    before = api.request("PATCH", path, {"metadata": aged}, MERGE).body
+    assert apply(api, path, sent, "author").body == before
+
+
 def test_who_applies_a_status_manages_nothing_of_the_spec(api, deployment) -> None:
     sent = {"apiVersion": "apps/v1", "kind": "Deployment", "spec": {"replicas": 5}, "status": {"replicas": 2}}
     after = apply(api, f"{deployment}/status", sent | samples.named("web"), "loop").body
