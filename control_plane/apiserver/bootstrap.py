@@ -21,6 +21,7 @@ from control_plane.apiserver.authz.bootstrap.reconcile import ensure_default_pol
 from control_plane.apiserver.authz.rbac import GROUP
 from control_plane.apiserver.core import Core
 from control_plane.apiserver.founding import Founding
+from control_plane.apiserver.storage.codec import Undecodable
 from control_plane.apiserver.storage.objects import AlsoFailed
 from control_plane.apiserver.system_storage import SystemStorage
 from store.client.errors import StoreError
@@ -47,7 +48,7 @@ class PostStartHooks:
 
     async def run(self, core: Core) -> None:
         await core.feed.synced.wait()
-        with suppress(StoreError):  # the hooks try again
+        with suppress(StoreError, Undecodable):  # the hooks try again
             await core.freshness.caught_up()  # filled caches may still lack the last deletions
             core.founding = await _found(core)
         await asyncio.gather(
@@ -62,7 +63,7 @@ class PostStartHooks:
         while True:
             try:
                 await hook(core)
-            except (StoreError, StatusError, AlsoFailed) as error:
+            except (StoreError, StatusError, AlsoFailed, Undecodable) as error:
                 log.warning("post-start hook failed, trying again", hook=name, reason=error)
                 await asyncio.sleep(RETRY_DELAY_S)
             else:

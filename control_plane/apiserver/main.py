@@ -31,6 +31,7 @@ from control_plane.apiserver.retirement import Retirement
 from control_plane.apiserver.server import HTTPServer
 from control_plane.apiserver.siblings import Siblings, StoreMonitor
 from control_plane.apiserver.storage.compactor import Compactor
+from control_plane.apiserver.storage.encryption.client import EncryptingClient
 from control_plane.apiserver.store_leader import follow_leader
 from control_plane.apiserver.wiring import Server, build
 from store.client.errors import StoreError
@@ -89,6 +90,8 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         tasks.append(asyncio.create_task(server.recording.recorder.run()))
     if server.encryption is not None:
         tasks.append(asyncio.create_task(server.encryption.run(server.core.feed.refill)))
+    if isinstance(server.client, EncryptingClient):
+        tasks.append(asyncio.create_task(server.client.keep_rechecking()))
     audit = [asyncio.create_task(server.audit.run())] if server.audit and server.audit.buffers else []
     try:
         with faults.following(server.core.feed.wake_watchers):  # a fault may end watches

@@ -58,7 +58,9 @@ class Selection:
         self, cache: ResourceCache, start: str = "", is_custom: bool = False
     ) -> Iterable[tuple[str, Entry]]:
         """Return the cache keys and entries that may match the selectors, in key order from `start`
-        on, using an index if possible."""
+        on, using an index if possible. Raises StatusError if an object that may match cannot be read."""
+        for item in filter(self.covers, cache.unreadable):
+            cache.check_readable(item)
         if self.item:
             entry = cache.get(self.item) if self.item >= start else None
             return [(self.item, entry)] if entry is not None else []

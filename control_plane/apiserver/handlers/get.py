@@ -34,7 +34,9 @@ async def read_raw(ctx: Context, resource_version: str = "") -> bytes:
             raise not_found(ctx)
         stored = await conversion.working(ctx.resource, stored)
         return codec.encode_with_revision(stored.object, stored.revision)
-    entry = ctx.cache.get(keys.item(ctx.namespace, info.name))
+    cache, item = ctx.cache, keys.item(ctx.namespace, info.name)
+    cache.check_readable(item)
+    entry = cache.get(item)
     if entry is None:
         raise not_found(ctx)
     return (await conversion.working_entries(ctx.resource, [entry]))[0].raw

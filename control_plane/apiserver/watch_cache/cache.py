@@ -16,6 +16,7 @@ from typing import Any
 
 from sortedcontainers import SortedDict
 
+from control_plane.api import errors
 from control_plane.api.meta import Object
 from control_plane.apiserver.watch_cache.entry import Change, Entry, FieldsOf, Normal, NormalizedEntry
 from control_plane.apiserver.watch_cache.messages import Messages
@@ -52,6 +53,8 @@ class ResourceCache:
         self._ages: deque[tuple[float, int]] = deque()
         self.changed_at = floor  # the revision of the last change
         self._entries: SortedDict[str, Entry] = SortedDict()
+        # These items exist in the store, but cannot be decoded. Their entries are missing or outdated.
+        self.unreadable: set[str] = set()
         self._history: list[Change] = []
         self._first = 0  # the position of _history[0]
         self._history_bytes = 0
@@ -83,6 +86,11 @@ class ResourceCache:
     def get(self, item: str) -> Entry | None:
         found: Entry | None = self._entries.get(item)
         return found
+
+    def check_readable(self, item: str) -> None:
+        """Raise StatusError InternalError if the item exists in the store, but cannot be decoded."""
+        if item in self.unreadable:
+            raise errors.internal(f"the stored object {item!r} cannot be read")
 
     def entries(self, prefix: str = "", start: str = "") -> Iterator[tuple[str, Entry]]:
         """Yield each `namespace/name` key that begins with `prefix` with its cache entry, in key
@@ -192,6 +200,11 @@ class ResourceCache:
         """
         assert revision >= self.changed_at, "revisions only grow"
         previous = self._entries.get(item)
+        if item in self.unreadable:
+            self.unreadable.remove(item)
+            if entry is None and previous is None:
+                # No event can show this deletion, so a client that may know the object has to list again.
+                self.floor = self.changed_at = revision
         if entry is None:
             if previous is None:
                 return

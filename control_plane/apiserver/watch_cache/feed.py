@@ -35,6 +35,8 @@ PROGRESS_DELAY_S = 0.01  # while reads wait, the store is asked this often how f
 RETRY_DELAY_S = 0.2
 RETRY_MAX_DELAY_S = 2.0
 
+_Loaded = dict[bytes, dict[str, Entry | None]]  # None stands for an object that cannot be decoded.
+
 log = logs.get("apiserver.cache")
 
 
@@ -166,14 +168,15 @@ class Feed:
         complete = False  # whether the watch can go on from `revision`
         while True:
             try:
-                if not complete:
+                if not complete or self._refill:
+                    complete = self._refill = False
                     self._first = await migrate(self._client)  # first, as it waits for a starting store
                     self.failure = None
                     self._trust_progress = honest_progress((await self._client.status()).version)
                     await self._load()
-                complete, delay_s, self._refill = True, RETRY_DELAY_S, False
-                await self._follow()
-                complete = not self._refill
+                complete, delay_s = True, RETRY_DELAY_S
+                if not self._refill:
+                    await self._follow()
             except Compacted as error:
                 complete = False
                 log.warning("the watch fell behind compaction, reading all again", revision=error.revision)
@@ -193,10 +196,12 @@ class Feed:
         found, revision = await self._read(0) if self.revision else await self._read_backlog()
         self._floor = self.others_changed_at = revision
         for prefix in self._caches.keys() | found.keys():
-            self._cache(prefix).reset(found.get(prefix, {}), revision)
+            cache, loaded = self._cache(prefix), found.get(prefix, {})
+            cache.reset({item: entry for item, entry in loaded.items() if entry is not None}, revision)
+            cache.unreadable = {item for item, entry in loaded.items() if entry is None}
         self._advance(revision)
 
-    async def _read_backlog(self) -> tuple[dict[bytes, dict[str, Entry]], int]:
+    async def _read_backlog(self) -> tuple[_Loaded, int]:
         """Read all objects as of some revisions ago, so that the store's watch then fills the caches' history.
 
         Return them with that revision. The caches are current once the watch has delivered the latest change.
@@ -213,13 +218,13 @@ class Feed:
                 continue
         return await self._read(0)
 
-    async def _read(self, revision: int) -> tuple[dict[bytes, dict[str, Entry]], int]:
+    async def _read(self, revision: int) -> tuple[_Loaded, int]:
         """Read all objects at a revision, where 0 means now, and return them with the revision.
 
         Raises Compacted.
         """
         end = prefix_end(keys.ROOT)
-        found: dict[bytes, dict[str, Entry]] = defaultdict(dict)
+        found: _Loaded = defaultdict(dict)
         start, more = keys.ROOT, True
         while more:
             try:
@@ -235,11 +240,10 @@ class Feed:
             start = page.kvs[-1].key + b"\x00" if page.kvs else start
         return found, revision
 
-    def _keep(self, found: dict[bytes, dict[str, Entry]], key: bytes, value: bytes, revision: int) -> None:
+    def _keep(self, found: _Loaded, key: bytes, value: bytes, revision: int) -> None:
         place = keys.split(key)
-        entry = self._entry(place[0], key, value, revision) if place is not None else None
-        if place is not None and entry is not None:
-            found[place[0]][place[1]] = entry
+        if place is not None:
+            found[place[0]][place[1]] = self._entry(place[0], key, value, revision)
 
     async def _follow(self) -> None:
         end = prefix_end(keys.ROOT)
@@ -271,9 +275,10 @@ class Feed:
             return None
         deleted = event.type == "DELETE"
         entry = None if deleted else self._entry(place[0], kv.key, kv.value, kv.mod_revision)
-        if entry is None and not deleted:
-            return None
         cache = self._cache(place[0])
+        if entry is None and not deleted:
+            cache.unreadable.add(place[1])
+            return None
         cache.apply(place[1], entry, kv.mod_revision)
         if self.observer is not None:
             self.observer(event)
@@ -287,7 +292,7 @@ class Feed:
             normal = self._normals.get(prefix)
             return Entry(raw, revision) if normal is None else NormalizedEntry(raw, revision, normal)
         except codec.Undecodable as error:
-            log.error("an object in the store cannot be read, leaving it out", key=key.decode(), reason=error)
+            log.error("an object in the store cannot be read", key=key.decode(), reason=error)
             return None
 
     def _advance(self, revision: int) -> None:

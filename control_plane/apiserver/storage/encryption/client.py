@@ -8,18 +8,22 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from typing import Any
 
 from msgspec.structs import replace as with_fields
 
 from component_base.program import logs
+from component_base.program.ticks import tick
 from control_plane.apiserver.storage.encryption.errors import CannotDecrypt
 from control_plane.apiserver.storage.encryption.transformer import Transformers
 from store.client import types as t
 from store.client.client import StoreClient
+from store.client.errors import StoreError
 from store.client.watch import Watch
 
 MAX_UNREADABLE = 1000  # the most unreadable keys that are remembered
+_RECHECK_S = 10.0
 
 log = logs.get("apiserver.encryption")
 
@@ -113,7 +117,13 @@ class DecryptingWatch(Watch):
         response = await super().__anext__()
         if not response.events:
             return response
-        await self.values.prepare(event.kv for event in response.events)
+        try:
+            await self.values.prepare(
+                kv for event in response.events for kv in (event.kv, event.prev_kv) if kv is not None
+            )
+        except StoreError:
+            await self.close()  # The watch has moved past these events, so it cannot be continued.
+            raise
         return with_fields(response, events=[self.values.event(each) for each in response.events])
 
 
@@ -125,6 +135,23 @@ class EncryptingClient(StoreClient):
     ) -> None:
         super().__init__(endpoints, context, **options)
         self.values = values
+
+    async def keep_rechecking(self) -> None:
+        """Read the unreadable values again from time to time, until cancelled.
+
+        Perhaps only an old revision was unreadable, or a key management service has its key back.
+        """
+        while True:
+            await tick(_RECHECK_S)
+            with suppress(StoreError):
+                await self._recheck()
+
+    async def _recheck(self) -> None:
+        for key in sorted(self.values.unreadable):
+            if not (await self.range(key)).kvs:
+                self.values.unreadable.discard(key)
+            if key in self.values.unreadable:
+                return  # One such value keeps the server unready, and each read of one is logged.
 
     async def is_stale(self, key: bytes) -> bool:
         """Tell whether a stored value should be encrypted again even though it is unchanged. Raises StoreError."""

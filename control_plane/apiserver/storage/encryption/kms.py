@@ -79,6 +79,8 @@ class KmsProvider(Provider):
         self._good_until_s = float("-inf")
         self._seeds: OrderedDict[object, tuple[bytes, int]] = OrderedDict()
         self._failure = "it has not been asked yet"
+        self._retry_at_s: OrderedDict[object, float] = OrderedDict()  # The keys are the refused seeds.
+        self._has_recovered = False
 
     def same_as(self, other: KmsProvider) -> bool:
         return self._about == other._about
@@ -86,6 +88,11 @@ class KmsProvider(Provider):
     def check(self) -> str | None:
         """Return a health check failure if the KMS provider is failing, or else None."""
         return f"kmsv2 provider {self.name}: {self._failure}" if self._failure else None
+
+    def take_recovery(self) -> bool:
+        """Tell whether a seed that the service had refused has been decrypted since the last call."""
+        has_recovered, self._has_recovered = self._has_recovered, False
+        return has_recovered
 
     def encrypt(self, value: bytes, path: bytes) -> bytes:
         sealed = self._sealed
@@ -117,12 +124,35 @@ class KmsProvider(Provider):
         try:
             _, sealed, kind = self._decode_or_fail(value)
             if (kind, sealed.identity) not in self._seeds:
-                seed = await self._connect_once().decrypt(str(uuid.uuid4()), sealed)
-                self._cache_seed(sealed, seed, kind)
+                await self._fetch_seed(sealed, kind)
         except CannotDecrypt:
             return  # `decrypt` reports the error
         except KmsFailed as error:
             raise Unavailable(f"the key management service {self.name} does not answer: {error}") from error
+
+    async def _fetch_seed(self, sealed: Sealed, kind: int) -> None:
+        """Have a seed decrypted, and cache it. Raises KmsFailed if the service is not healthy.
+
+        A healthy service may refuse a seed for good, since its key is retired. That must not hold up other values.
+        """
+        if self._clock() < self._retry_at_s.get(sealed.identity, float("-inf")):
+            return
+        service = self._connect_once()
+        for _ in range(2):  # The service may have come up between the first attempt and its status.
+            try:
+                self._cache_seed(sealed, await service.decrypt(str(uuid.uuid4()), sealed), kind)
+            except KmsFailed as error:
+                _, health, _ = await service.status()
+                if health != "ok":
+                    raise
+                log.warning("a key management service refuses a seed", provider=self.name, reason=error)
+            else:
+                if self._retry_at_s.pop(sealed.identity, None) is not None:
+                    self._has_recovered = True
+                return
+        self._retry_at_s[sealed.identity] = self._clock() + RETRY_S
+        if len(self._retry_at_s) > MAX_SEEDS:
+            self._retry_at_s.popitem(last=False)
 
     async def refresh(self) -> float:
         """Check the KMS plugin's status, and make a new seed if its key ID changed. Return the

@@ -41,8 +41,9 @@ class Encryption:
         while True:
             await self._refresh()
             await asyncio.sleep(RELOAD_INTERVAL_S)
+            recovered = [service for service in self.values.transformers.services if service.take_recovery()]
             has_new_keys = self._reloads and self.check()
-            if has_new_keys and self.values.unreadable:
+            if recovered or (has_new_keys and self.values.unreadable):
                 self.values.unreadable.clear()
                 await refill()
 

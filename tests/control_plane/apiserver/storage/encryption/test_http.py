@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import json
 from collections.abc import Iterator
@@ -12,6 +13,7 @@ import pytest
 import yaml
 
 from component_base.program.process import FatalError
+from control_plane.apiserver.watch_cache.feed import Feed
 from tests.control_plane.apiserver.local import Local
 
 SECRETS = "/api/v1/namespaces/default/secrets"
@@ -104,3 +106,68 @@ def test_a_bad_configuration_ends_the_start(tmp_path: Path) -> None:
         Local(tmp_path, f"--encryption-provider-config={path}"),
     ):
         pass
+
+
+def restart_without_the_first_key(api: Local) -> None:
+    api.stop()
+    write_config(api.directory, {"aesgcm": {"keys": [key("two", 2)]}})
+    api.start("/readyz?exclude=encryption-provider-config")
+
+
+@pytest.mark.parametrize("query", ["/a", "", "?resourceVersion=0", "?watch=true&timeoutSeconds=1"])
+def test_an_object_without_its_key_is_not_reported_as_absent(encrypted: Local, query: str) -> None:
+    encrypted.create(SECRETS, {"metadata": {"name": "a"}})
+    restart_without_the_first_key(encrypted)
+    assert b"cannot be read" in encrypted.request("GET", SECRETS + query).raw
+    assert encrypted.get("/api/v1/namespaces/kube-system/secrets")["items"] == []
+    assert encrypted.get(SECRETS + "?fieldSelector=metadata.name=b")["items"] == []
+
+
+def test_an_unreadable_update_is_not_hidden_by_the_version_before_it(encrypted: Local) -> None:
+    encrypted.create(SECRETS, {"metadata": {"name": "a"}})
+    encrypted.run(encrypted.store.put(b"/registry/secrets/default/a", b"k8s:enc:aesgcm:v1:two:"))
+    assert encrypted.request("GET", SECRETS + "/a").status == 500
+
+
+def test_a_watch_does_not_resume_across_a_deletion_that_cannot_be_shown(encrypted: Local) -> None:
+    version = encrypted.create(SECRETS, {"metadata": {"name": "a"}})["metadata"]["resourceVersion"]
+    encrypted.request("DELETE", SECRETS + "/a")
+    restart_without_the_first_key(encrypted)
+    events = encrypted.request("GET", f"{SECRETS}?watch=true&resourceVersion={version}&timeoutSeconds=1")
+    assert b'"code":410' in events.raw
+
+
+def test_reading_a_revision_of_a_retired_key_does_not_leave_the_server_unready(encrypted: Local) -> None:
+    version = encrypted.create(SECRETS, {"metadata": {"name": "a"}})["metadata"]["resourceVersion"]
+    encrypted.request("DELETE", SECRETS + "/a")
+    write_config(encrypted.directory, {"aesgcm": {"keys": [key("two", 2)]}})
+    encrypted.wait(2)
+    assert encrypted.request("GET", f"{SECRETS}?limit=1&resourceVersion={version}").status == 500
+    encrypted.until(lambda: encrypted.request("GET", "/readyz").status == 200)
+
+
+def test_a_key_that_returns_while_the_caches_are_loaded_is_used(encrypted: Local, monkeypatch) -> None:
+    async def slow_load(feed: Feed) -> None:
+        await load(feed)
+        await asyncio.sleep(10)
+
+    encrypted.create(SECRETS, {"metadata": {"name": "a"}})
+    restart_without_the_first_key(encrypted)
+    load = Feed._load
+    monkeypatch.setattr(Feed, "_load", slow_load)
+    for candidate in (key("wrong", 3), key("one", 1)):
+        write_config(encrypted.directory, {"aesgcm": {"keys": [candidate]}})
+        encrypted.wait(3)
+    encrypted.wait(30)
+    assert b'"ADDED"' in encrypted.request("GET", SECRETS + "?watch=true&timeoutSeconds=1").raw
+
+
+def test_a_server_waits_for_one_of_its_own_objects_to_become_readable(encrypted: Local) -> None:
+    path, readable = b"/registry/namespaces/kube-public", encrypted.stored("namespaces/kube-public")
+    encrypted.stop()
+    written = encrypted.run(encrypted.store.put(path, b"k8s:enc:lost"))
+    encrypted.run(encrypted.store.compact(written.revision))
+    encrypted.start("/livez/ping")
+    encrypted.wait(5)
+    encrypted.run(encrypted.store.put(path, readable))
+    encrypted.until(lambda: encrypted.request("GET", "/readyz").status == 200)

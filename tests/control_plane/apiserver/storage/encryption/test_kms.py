@@ -13,8 +13,9 @@ import pytest
 import yaml
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from certs import tls
 from component_base.encodings.protobuf import Malformed, delimited, fields
-from control_plane.apiserver.storage.encryption import reload
+from control_plane.apiserver.storage.encryption import configuration, reload
 from control_plane.apiserver.storage.encryption.client import EncryptingClient, Values
 from control_plane.apiserver.storage.encryption.errors import CannotDecrypt
 from control_plane.apiserver.storage.encryption.kms import RETRY_S, SEED_TTL_S, STATUS_S, KmsProvider
@@ -323,3 +324,69 @@ def test_an_unknown_kind_of_seed_is_refused_and_a_field_of_another_type_is_skipp
     assert decode_object(encoded + b"\x10\x07\x20\x07") == (b"data", sealed, 1)
     with pytest.raises(Malformed):
         decode_object(encoded + b"\x28\x02")
+
+
+class RetiringService(FakeService):
+    """A service that decrypts only with its current key."""
+
+    async def decrypt(self, uid: str, sealed: Sealed) -> bytes:
+        if sealed.key_id != self.key_id:
+            raise KmsFailed("the key is retired")
+        return await super().decrypt(uid, sealed)
+
+
+@pytest.fixture
+def retiring(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[Local, RetiringService]]:
+    service = RetiringService()
+    monkeypatch.setattr("control_plane.apiserver.storage.encryption.kms.GrpcService", lambda *_: service)
+    monkeypatch.setattr(configuration, "KmsProvider", VirtualTimeProvider)
+    kms = {"kms": {"apiVersion": "v2", "name": "k", "endpoint": f"unix://{tmp_path}/socket"}}
+    document = {"apiVersion": configuration.API_VERSION, "kind": configuration.KIND}
+    path = tmp_path / "encryption.yaml"
+    path.write_text(
+        yaml.safe_dump(document | {"resources": [{"resources": ["secrets"], "providers": [kms]}]})
+    )
+    with Local(tmp_path, f"--encryption-provider-config={path}") as api:
+        api.create(SECRETS, {"metadata": {"name": "a"}})
+        yield api, service
+
+
+class VirtualTimeProvider(KmsProvider):
+    def __init__(self, name: str, endpoint: str, timeout_s: float) -> None:
+        super().__init__(name, endpoint, timeout_s, clock=asyncio.get_running_loop().time)
+
+
+def test_a_server_starts_although_only_a_retired_key_opens_its_history(retiring) -> None:
+    api, service = retiring
+    service.key_id = "key-2"
+    api.wait(STATUS_S + 5)
+    rewritten = api.patch(SECRETS + "/a", {})
+    api.restart()
+    assert api.get(SECRETS + "/a") == rewritten
+
+
+def test_a_refused_seed_holds_up_only_its_objects_until_the_key_is_back(retiring) -> None:
+    api, service = retiring
+    api.stop()
+    service.key_id = "key-2"
+    api.start("/readyz?exclude=encryption-provider-config")
+    assert api.request("GET", SECRETS + "/a").status == 500
+    service.key_id = "key-1"
+    api.until(lambda: api.request("GET", "/readyz").status == 200)
+    assert b'"ADDED"' in api.request("GET", SECRETS + "?watch=true&timeoutSeconds=1").raw
+
+
+def test_a_watch_fetches_the_seed_of_a_previous_value(retiring) -> None:
+    api, service = retiring
+    revision = api.run(api.store.delete_range(PATH)).revision
+    providers = [KmsProvider("k", "", 1, service)]
+    values = Values(Transformers([(Scope.parse("secrets"), Transformer(providers))], providers))
+    files = (api.pki / name for name in ("store-ca.crt", "store-client.crt", "store-client.key"))
+
+    async def deleted_value() -> bytes:
+        async with EncryptingClient([api.member.url], tls.client_context(*files), values) as client:
+            watch = client.watch(PATH, start_revision=revision, prev_kv=True)
+            await anext(watch)  # The first response confirms the watch.
+            return (await anext(watch)).events[0].prev_kv.value
+
+    assert b'"kind":"Secret"' in api.run(deleted_value())
