@@ -35,6 +35,9 @@ ADDRESS_PREFIX = keys.collection("networking.k8s.io", "ipaddresses")
 MANAGED_BY, ALLOCATOR = "ipaddress.kubernetes.io/managed-by", "ipallocator.k8s.io"
 # A transaction may have 128 comparisons. The others are for the Service, its addresses, its namespace and fencing.
 _MAX_PORT_COMPARES = 120
+_MAX_OPERATIONS = 127  # The write of the Service itself is the 128th.
+# The store's limit applies to the sum of the widths of nested transactions, so three levels of this width fit.
+_NESTED_WIDTH = 32
 
 
 class ServiceAllocator:
@@ -121,6 +124,8 @@ class ServiceAllocator:
             inside = any(ipaddress.ip_address(address) in each for each in networks)
         except ValueError:
             inside = False
+        if address in held:
+            return  # A Service keeps its address even if the range is being deleted.
         if not inside:
             why = f"the provided IP ({address}) is not in the valid range. "
             why += f"The range of valid IPs is {_format_networks(networks)}"
@@ -135,6 +140,7 @@ class ServiceAllocator:
     def _choose_ports(self, service: Object, held: set[int]) -> None:
         spec = service["spec"]
         chosen: dict[tuple[int, str], int] = {}
+        named = set(_held_ports(service))
         if needs_node_ports(spec):
             for index, port in enumerate(spec.get("ports") or []):
                 wanted = port.get("nodePort") or self._shared_port(port, chosen)
@@ -143,14 +149,18 @@ class ServiceAllocator:
                         service, f"spec.ports[{index}].nodePort", wanted, held | set(chosen.values())
                     )
                 else:
-                    wanted = self._choose_port(held | set(chosen.values()))
+                    wanted = self._choose_port(held | named | set(chosen.values()))
                 port["nodePort"] = wanted
                 chosen[(port.get("port", 0), port.get("protocol", "TCP"))] = wanted
+        else:
+            for index, port in enumerate(spec.get("ports") or []):
+                if str(port.get("nodePort")) in self._ports:
+                    self._check_port(service, f"spec.ports[{index}].nodePort", port["nodePort"], held)
         if needs_health_check_port(spec):
             wanted = spec.get("healthCheckNodePort") or 0
             if wanted:
                 self._check_port(service, "spec.healthCheckNodePort", wanted, held)
-            spec["healthCheckNodePort"] = wanted or self._choose_port(held | set(chosen.values()))
+            spec["healthCheckNodePort"] = wanted or self._choose_port(held | named | set(chosen.values()))
 
     def _shared_port(self, port: Object, chosen: dict[tuple[int, str], int]) -> int:
         """Return the node port already chosen for the same port number with another protocol, or 0.
@@ -194,19 +204,20 @@ class ServiceAllocator:
             compares.append(Compare.mod_revision(key, "=", 0))
             operations.append(Op.put(key, codec.encode(self._address_object(service, address))))
         new_ports = sorted(now_ports - ports)
-        compares.extend(self._still_free(new_ports))
         for port in new_ports:
             key = PORT_PREFIX + str(port).encode()
             operations.append(Op.put(key, codec.encode(_port_object(service, port))))
         operations.extend(_release_operations(addresses - now_addresses, ports - now_ports))
-        return Also(compares, operations) if operations else None
+        max_compares = _MAX_PORT_COMPARES if len(operations) <= _MAX_OPERATIONS else _NESTED_WIDTH
+        compares.extend(self._still_free(new_ports, max_compares))
+        return Also(compares, _nested_to_fit(operations)) if operations else None
 
-    def _still_free(self, ports: Sequence[int]) -> list[Compare]:
+    def _still_free(self, ports: Sequence[int], max_compares: int) -> list[Compare]:
         """Return the comparisons which hold only while all these node ports are free.
 
         For very many ports, one comparison says that no port at all was taken since the cache showed them free.
         """
-        if len(ports) > _MAX_PORT_COMPARES and not any(str(port) in self._ports for port in ports):
+        if len(ports) > max_compares and not any(str(port) in self._ports for port in ports):
             after = self._ports.changed_at + 1
             return [Compare.mod_revision(PORT_PREFIX, "<", after, prefix_end(PORT_PREFIX))]
         return [Compare.mod_revision(PORT_PREFIX + str(port).encode(), "=", 0) for port in ports]
@@ -239,7 +250,17 @@ class ServiceAllocator:
 def release(service: Object) -> Also | None:
     """Return the writes that release a deleted service's addresses and node ports, or None."""
     operations = _release_operations(set(_held_addresses(service)), set(_held_ports(service)))
-    return Also((), operations) if operations else None
+    return Also((), _nested_to_fit(operations)) if operations else None
+
+
+def _nested_to_fit(operations: list[Operation]) -> list[Operation]:
+    """Group operations into nested transactions if they are too many for one. They are still applied atomically."""
+    if len(operations) <= _MAX_OPERATIONS:
+        return operations
+    while len(operations) > _NESTED_WIDTH:
+        starts = range(0, len(operations), _NESTED_WIDTH)
+        operations = [Op.txn((), operations[start : start + _NESTED_WIDTH]) for start in starts]
+    return operations
 
 
 def _release_operations(addresses: set[str], ports: set[int]) -> list[Operation]:

@@ -18,6 +18,7 @@ from control_plane.apiserver.core import Core
 from control_plane.apiserver.services.ranges import first_address
 from control_plane.apiserver.services.repair import Repair
 from control_plane.apiserver.storage import codec
+from control_plane.apiserver.storage.objects import AlsoFailed
 from control_plane.apiserver.system_storage import SystemStorage
 from store.client.client import StoreClient
 from store.client.errors import LeaseNotFound, StoreError
@@ -49,8 +50,11 @@ class KubernetesService:
         await self._repair.look(core)
         storage = SystemStorage(core)
         await _ensure_range(storage, [str(network) for network in core.services.networks])
-        await storage.ensure(service(first_address(core.services.networks[0]), self._port))
+        await self._ensure_service(core)
         await self._reconcile(core)
+
+    async def _ensure_service(self, core: Core) -> None:
+        await SystemStorage(core).ensure(service(first_address(core.services.networks[0]), self._port))
 
     async def run(self, core: Core) -> None:
         """Keep this API server among the endpoints of the `kubernetes` Service, and repair Service
@@ -61,7 +65,8 @@ class KubernetesService:
                 await core.freshness.store_revision()  # keeps the health check up to date on an idle server
                 await (self._give_up_lease(core) if core.is_retiring else self._reconcile(core))
                 await self._repair.look(core)
-            except (StoreError, StatusError) as error:
+                await self._ensure_service(core)
+            except (StoreError, StatusError, AlsoFailed, codec.Undecodable) as error:
                 log.warning("cannot renew this server's endpoint", reason=error)
 
     @property

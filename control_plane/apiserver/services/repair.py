@@ -2,7 +2,7 @@
 
 Our own servers do not need this, because they write a Service and its allocations in one transaction. A
 kube-apiserver on the same store records ports elsewhere, in a bitmap, and may leak addresses when it is killed. So
-every server checks at start, and soon after Services have changed.
+every server checks at start, and soon after Services or IPAddresses have changed.
 """
 
 from __future__ import annotations
@@ -33,7 +33,8 @@ class Repair:
     def __init__(self, client: StoreClient) -> None:
         self._client = client
         self._seen = 0  # the last change of a Service that was processed
-        self._searched = 0  # the value of `_seen` at the last search for leaks
+        self._searched = 0  # The last search saw the Services and IPAddresses up to this revision.
+        self._settled = 0  # The search before it saw them up to this one, so those addresses were not young.
         self._search_at_s = 0.0
 
     async def look(self, core: Core) -> None:
@@ -44,8 +45,11 @@ class Repair:
             await self._write(missing(core, self._seen))
             await self._tell_others(core)
             self._seen = changed_at
-        if changed_at != self._searched and core.monotonic() >= self._search_at_s:
+        changed_at = max(changed_at, core.feed.cache("networking.k8s.io", "ipaddresses").changed_at)
+        if changed_at != self._settled and core.monotonic() >= self._search_at_s:
             await self._write(left_behind(core))
+            await self._write(missing(core, 0))  # A user may have deleted an IPAddress.
+            self._settled = self._searched
             self._searched, self._search_at_s = changed_at, core.monotonic() + INTERVAL_S
 
     async def _write(self, planned: Iterable[Also]) -> None:
@@ -98,10 +102,11 @@ def left_behind(core: Core) -> Iterator[Also]:
         for item, entry in core.feed.cache("", "services").entries()
         for each in core.services.held(entry.object())
     }
+    unreadable = core.feed.cache("", "services").unreadable
     for place in (keys.NODE_PORTS, ("networking.k8s.io", "ipaddresses")):
         for name, entry in core.feed.cache(*place).entries():
             owner = _owner(entry.object(), core.clock())
-            if owner is not None and (owner, name) not in held:
+            if owner is not None and owner not in unreadable and (owner, name) not in held:
                 key = keys.collection(*place) + name.encode()
                 yield Also([Compare.mod_revision(key, "=", entry.revision)], [Op.delete(key)])
 
