@@ -291,7 +291,8 @@ class Informer:
 
     def _moved(self) -> None:
         self._list_version = self._query.resource_version
-        self._applied_version = int(self._list_version)
+        if self._list_version.isdecimal():  # An aggregated API may use any text, or none.
+            self._applied_version = int(self._list_version)
 
     # ---- from events to the store and its handlers
 

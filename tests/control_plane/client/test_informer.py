@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import random
 from collections.abc import AsyncIterator
+from dataclasses import replace
 
 import pytest
 
 from control_plane.api import errors
 from control_plane.api.meta import Object
+from control_plane.client.client import Client
 from control_plane.client.errors import ConnectionFailed
 from control_plane.client.gvr import CONFIGMAPS, PODS
 from control_plane.client.informer import MISSING_API_RETRY_S, Informer, InformerFactory
@@ -254,3 +256,18 @@ async def test_a_kind_that_need_not_be_there_may_be_forbidden() -> None:
     await settle()
     assert [obj["metadata"]["name"] for obj in informer.list()] == ["a"]
     await factory.stop()
+
+
+@pytest.mark.parametrize("version", ["", "12/34"])
+async def test_the_version_of_an_aggregated_api_need_not_be_a_number(
+    world: World, monkeypatch: pytest.MonkeyPatch, version: str
+) -> None:
+    list_objects = Client.list
+
+    async def list_with_version(*args: object, **kwargs: object) -> object:
+        return replace(await list_objects(*args, **kwargs), resource_version=version)
+
+    monkeypatch.setattr(Client, "list", list_with_version)
+    await world.factory.start()
+    await settle()
+    assert [request.params.get("resourceVersion", "") for request in world.api.requests("WATCH")] == [version]
