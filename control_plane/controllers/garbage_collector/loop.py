@@ -19,7 +19,7 @@ from control_plane.api import meta
 from control_plane.api.errors import StatusError, is_conflict, is_not_found
 from control_plane.api.meta import Object
 from control_plane.client.errors import ConnectionFailed
-from control_plane.client.gvr import GVR
+from control_plane.client.gvr import CUSTOM_RESOURCE_DEFINITIONS, GVR
 from control_plane.client.informer import Informer, InformerFactory
 from control_plane.client.workers import RequeueAfter
 from control_plane.controllers.context import WARNING, Context
@@ -78,6 +78,7 @@ class GarbageCollector(Controller):
         self.monitors = InformerFactory(self.client.metadata_only())
         self.kinds: dict[tuple[str, str], Served] = {}  # (apiVersion, kind)
         self._preferred: dict[tuple[str, str], Served] = {}  # (group, kind)
+        self._unwatched: dict[tuple[str, str], Served] = {}  # These kinds are only read, as owners.
         self._kinds_may_come_until_s = self.client.clock.monotonic() + QUIET_SYNC_PERIOD_S
         self._unlisted: dict[Informer, float] = {}  # new monitors, and until when they are waited for
         self._monitored: dict[tuple[GVR, str], Informer] = {}  # by resource and kind
@@ -124,12 +125,14 @@ class GarbageCollector(Controller):
         resources, stale = await served_and_stale(self.client)
         self._stop_monitors({(each.gvr, each.kind) for each in resources}, stale)
         for served in resources:
-            if (served.gvr, served.kind) in self._monitored:
-                continue
             collectable = {"list", "watch", "delete"} <= served.verbs
             if not collectable or (served.gvr.group, served.gvr.resource) in IGNORED:
+                if "get" in served.verbs:
+                    self._unwatched[served.gvr.group, served.kind] = served
                 continue
             self._register(served)
+            if (served.gvr, served.kind) in self._monitored:
+                continue
             starting.append(self._start_monitor(served))
             self._monitored[served.gvr, served.kind] = starting[-1]
             self._unlisted[starting[-1]] = self.client.clock.monotonic() + _FIRST_LIST_TIMEOUT_S
@@ -165,6 +168,8 @@ class GarbageCollector(Controller):
         """Record the preferred version of a kind, and use it in place of the earlier one, which
         may no longer be served."""
         earlier = self._preferred.get((served.gvr.group, served.kind))
+        if earlier == served:
+            return
         if earlier is not None:
             self.kinds |= {key: served for key, each in self.kinds.items() if each is earlier}
         self.kinds[served.gvr.api_version, served.kind] = self._preferred[served.gvr.group, served.kind] = (
@@ -279,6 +284,8 @@ class GarbageCollector(Controller):
         for reference, state in zip(references, states, strict=True):
             if owners.get(reference["uid"]) is not OwnerState.SOLID:  # one right reference is enough
                 owners[reference["uid"]] = state
+        if OwnerState.WAITING in states and not self._knows_all_dependents():
+            return _LISTS_POLL_S  # The propagation policy depends on whether this object has dependents.
         dependents = self.graph.dependents(uid)
         blocked = any(each.foreground for each in dependents)
         await self._apply_verdict(node, obj, decide(obj, owners, blocked, bool(dependents)))
@@ -286,17 +293,17 @@ class GarbageCollector(Controller):
         return UNSEEN_OWNER_PERIOD_S if any(self._is_known_wrongly(uid, node) for uid in solid) else None
 
     def _is_known_wrongly(self, owner_uid: str, node: Node) -> bool:
-        """Tell whether an owner is known only from other objects' wrong references, so that its deletion would not
-        be seen.
+        """Tell whether the deletion of an existing owner might go unnoticed: it is known only from other objects'
+        wrong references, or the graph still shows a foreground deletion that has been called off.
         """
         owner = self.graph.nodes.get(owner_uid)
-        return owner is not None and owner.virtual and node.misnames(owner.identity)
+        return owner is not None and (owner.foreground or (owner.virtual and node.misnames(owner.identity)))
 
     async def _apply_verdict(self, node: Node, obj: Object, verdict: Verdict) -> None:
         references = meta.owner_references(obj)
         if verdict.cut:
             await self._set_owners(node.identity, obj, without_owners(obj, verdict.cut))
-        elif verdict.unblock:
+        elif any(owner["uid"] in verdict.unblock and owner.get("blockOwnerDeletion") for owner in references):
             await self._set_owners(node.identity, obj, unblocked(references, verdict.unblock))
             self.queue.add(node.identity.uid)
         elif verdict.delete:
@@ -311,6 +318,8 @@ class GarbageCollector(Controller):
         known = self.graph.nodes.get(reference["uid"])
         if known is not None and known.virtual:
             known = None  # only a reference says that it exists
+        if known is not None and known.foreground and not observed_at:
+            known = None  # The answer leads to a deletion, and the owner's policy may have changed since.
         if known is not None and known.identity.is_named_by(reference, namespace):
             return OwnerState.WAITING if known.foreground else OwnerState.SOLID
         identity = Identity(
@@ -375,7 +384,8 @@ class GarbageCollector(Controller):
 
         Raises KeyError for a kind that is not served.
         """
-        gvr = self._preferred[meta.group_version(identity.api_version)[0], identity.kind].gvr
+        group_kind = meta.group_version(identity.api_version)[0], identity.kind
+        gvr = (self._preferred.get(group_kind) or self._unwatched[group_kind]).gvr
         return gvr, identity.namespace if gvr.namespaced else ""
 
     async def _live(self, identity: Identity) -> Object | None:
@@ -393,9 +403,17 @@ class GarbageCollector(Controller):
         return obj if meta.uid_of(obj) == identity.uid else None
 
     async def _live_in_other_version(self, identity: Identity, unserved: GVR) -> Object | None:
-        """Fetch an object whose resource was not found. Its kind may be served in another version by now."""
+        """Fetch an object whose resource was not found. Its kind may be served in another version by now.
+
+        Raises ConnectionFailed if its CRD exists but is not served, since the object may still be stored.
+        """
         await self._sync_monitors()
-        return None if self._gvr(identity)[0] == unserved else await self._live(identity)
+        if self._gvr(identity)[0] != unserved:
+            return await self._live(identity)
+        definition = f"{unserved.resource}.{unserved.group}"
+        if await self.client.metadata_only().find(CUSTOM_RESOURCE_DEFINITIONS, definition) is not None:
+            raise ConnectionFailed(f"{definition} is defined but not served")
+        return None
 
     async def _resolve_resource(self, identity: Identity) -> tuple[GVR, str]:
         try:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from dataclasses import replace
 
 import pytest
 
 from control_plane.api import errors
+from control_plane.client.errors import ConnectionFailed
 from control_plane.client.gvr import EVENTS, GVR, JOBS, PODS, SECRETS
 from control_plane.controllers.garbage_collector.loop import MAX_STARTING, GarbageCollector
 from tests import builders
@@ -142,3 +144,70 @@ async def test_a_finalizer_is_removed_later_if_the_namespace_is_missing() -> Non
             lambda method, _: method == "PATCH", lambda: errors.not_found("", "namespaces", "default")
         )
         assert await loop.step("uid-web") == "NotFound", "only an error makes the worker try again"
+
+
+async def test_foreground_deletion_is_passed_on_only_when_every_kind_is_listed() -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        middle = job("middle", ownerReferences=[builders.owner_reference(job(), blockOwnerDeletion=True)])
+        loop.add(JOBS, job(**FOREGROUND), middle)
+        loop.add(SECRETS, builders.secret(namespace="default", owner=middle))
+        await discovered(loop, POD, JOB, SECRET)
+        again_s = await loop.step("uid-middle")
+        assert loop.writes == []
+        assert again_s == 0.2
+        async with loop.controller.monitors.running():
+            await loop.step("uid-middle")
+        assert [request.body["propagationPolicy"] for request in loop.requests("DELETE")] == ["Foreground"]
+
+
+@pytest.mark.parametrize("exists", [True, False])
+@pytest.mark.parametrize(
+    ("gvr", "kind", "verbs"), [(EVENTS, "Event", f"get {VERBS}"), (SECRETS, "Secret", "get")]
+)
+async def test_an_owner_of_a_kind_that_is_not_watched_is_read_from_the_api(
+    gvr: GVR, kind: str, verbs: str, exists: bool
+) -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        await discovered(loop, POD, (gvr, kind, verbs))
+        owner = job() | {"apiVersion": "v1", "kind": kind}
+        if exists:
+            loop.add(gvr, owner)
+        loop.add(PODS, builders.pod("p", namespace="default", uid="p", owner=owner))
+        await loop.step("p")
+        assert loop.names(PODS) == (["p"] if exists else [])
+
+
+async def test_the_preferred_version_is_used_again_after_its_server_has_recovered() -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        things = GVR("example.com", "v1", "things")
+        await discovered(loop, POD, (things, "Thing", VERBS))
+        loop.serve(POD, (replace(things, version="v1beta1"), "Thing", VERBS))
+        loop.documents["/api"]["items"][1]["versions"].insert(0, {"version": "v1", "freshness": "Stale"})
+        await loop.step("sync")
+        await discovered(loop, POD, (things, "Thing", VERBS))
+        loop.fail_next(lambda _, target: "v1beta1" in target, errors.path_not_found, times=10)
+        owner = loop.create(things, job() | {"apiVersion": "example.com/v1", "kind": "Thing"})
+        loop.add(PODS, builders.pod("p", namespace="default", uid="p", owner=owner))
+        await loop.step("p")
+        assert loop.names(PODS) == ["p"]
+
+
+@pytest.mark.parametrize(("is_defined", "left"), [(True, ["p"]), (False, [])])
+async def test_an_owner_that_is_served_in_no_version_is_gone_only_if_its_definition_is(
+    is_defined: bool, left: list[str]
+) -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        await discovered(loop, POD, (GVR("example.com", "v1", "things"), "Thing", VERBS))
+        await discovered(loop, POD)
+        loop.fail_next(lambda _, target: "example.com/v1" in target, errors.path_not_found, times=10)
+        if is_defined:
+            loop.add(DEFINITIONS, {"metadata": {"name": "things.example.com"}})
+        owner = job() | {"apiVersion": "example.com/v1", "kind": "Thing"}
+        loop.add(PODS, builders.pod("p", namespace="default", uid="p", owner=owner))
+        with suppress(ConnectionFailed):
+            await loop.step("p")
+        assert loop.names(PODS) == left

@@ -52,7 +52,7 @@ async def test_an_owner_that_exists_gives_up_its_dependents_only_in_the_foregrou
         loop.add(JOBS, job(**metadata))
         loop.add(PODS, pod("p", job()))
         assert (await loop.step("uid-p"), loop.names(PODS)) == (None, left)
-        assert ("web" in reads(loop)) is not is_shown
+        assert ("web" in reads(loop)) is (not is_shown or metadata is FOREGROUND)
 
 
 async def test_one_right_reference_outweighs_a_wrong_one_with_the_same_uid() -> None:
@@ -124,7 +124,30 @@ async def test_owners_that_wait_for_each_other_stop_blocking() -> None:
         assert meta.finalizers(loop.one(JOBS)) == ["a", "z"]
 
 
+async def test_a_dependent_that_has_stopped_blocking_is_deleted_while_its_owner_still_waits() -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        loop.add(JOBS, job(**FOREGROUND))
+        loop.add(PODS, pod("p", job()), pod("held", job(), **DELETING), pod("child", pod("p"), **FOREGROUND))
+        await loop.step("uid-p")
+        await loop.step("uid-p")
+        assert loop.writes == ["DELETE pods p"]
+
+
 # ---- a monitor that lags
+
+
+async def test_a_dependent_stays_if_its_owner_has_changed_from_foreground_deletion_to_orphaning() -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        loop.add(JOBS, job(**FOREGROUND))
+        loop.add(PODS, pod("p", job()))
+        await loop.woken()
+        loop.hold(JOBS)
+        loop.edit(JOBS, metadata=ORPHANING)
+        again_s = await loop.step("uid-p")
+        assert loop.names(PODS) == ["p"]
+        assert again_s == 5, "the policy may change back without the monitor showing either change"
 
 
 @pytest.mark.parametrize("key", ["uid-unknown", "orphan:uid-unknown", "uid-p"])
