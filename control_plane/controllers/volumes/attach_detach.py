@@ -11,7 +11,8 @@ off the list only on the condition that the Node is unchanged since it showed th
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from http import HTTPStatus
 from weakref import WeakValueDictionary
 
@@ -177,15 +178,30 @@ class AttachDetachController(Controller):
             if self._ledger.is_deleted(each) and not meta.is_deleting(each):
                 await self._delete_attachment(each)
 
+    @contextmanager
+    def _noting_unanswered(self, attachment: Object) -> Iterator[None]:
+        try:
+            yield
+        except Exception as error:
+            if not (isinstance(error, StatusError) and _has_changed_nothing(error)):
+                self._ledger.note_unanswered(attachment, self.context.attention.awake_s())
+            raise
+
+    def _is_in_doubt(self, attachment: Object) -> bool:
+        return self._ledger.is_in_doubt(attachment, self.context.attention.awake_s())
+
     async def _create_attachment(self, wanted: Object) -> None:
         creation = self._ledger.begin_creation(wanted)
         try:
-            made = await self.client.create(VOLUME_ATTACHMENTS, wanted)
+            with self._noting_unanswered(wanted):
+                made = await self.client.create(VOLUME_ATTACHMENTS, wanted)
         except StatusError as error:
             if not _has_changed_nothing(error):
                 raise
             # An earlier request may have made it.
             if (found := await self.client.find(VOLUME_ATTACHMENTS, meta.name_of(wanted))) is None:
+                if self._is_in_doubt(wanted):
+                    raise
                 self._ledger.cancel_creation(wanted)
                 if is_already_exists(error):
                     return
@@ -213,10 +229,10 @@ class AttachDetachController(Controller):
 
     async def _delete_attachment(self, found: Object) -> None:
         try:
-            with missing_is_fine():
+            with self._noting_unanswered(found), missing_is_fine():
                 await self.client.delete(VOLUME_ATTACHMENTS, meta.name_of(found), uid=meta.uid_of(found))
         except StatusError as error:
-            if _has_changed_nothing(error):
+            if _has_changed_nothing(error) and not self._is_in_doubt(found):
                 await self._keep_if_not_deleted(found)
             raise
 

@@ -14,6 +14,8 @@ from control_plane.api import meta
 from control_plane.api.meta import Object
 from control_plane.controllers.volumes import attachments
 
+_REQUEST_TIMEOUT_S = 60.0  # The API server works on a request for at most this long.
+
 
 @dataclass(slots=True)
 class Creation:
@@ -35,6 +37,16 @@ class AttachmentLedger:
     def __init__(self) -> None:
         self._creations: dict[str, Creation] = {}  # by name
         self._entries: dict[str, _Entry] = {}  # by UID, for attachments in the cache
+        self._in_doubt_until: dict[str, float] = {}  # by name
+
+    def note_unanswered(self, attachment: Object, now: float) -> None:
+        """Record that a write of the attachment has ended without a definite answer."""
+        self._in_doubt_until = {name: until for name, until in self._in_doubt_until.items() if now < until}
+        self._in_doubt_until[meta.name_of(attachment)] = now + _REQUEST_TIMEOUT_S
+
+    def is_in_doubt(self, attachment: Object, now: float) -> bool:
+        """Tell whether an unanswered write can still take effect, even if its repeat was refused."""
+        return now < self._in_doubt_until.get(meta.name_of(attachment), now)
 
     def begin_creation(self, attachment: Object) -> Creation:
         return self._creations.setdefault(meta.name_of(attachment), Creation(attachment))

@@ -207,3 +207,32 @@ async def test_the_attachment_of_a_replaced_volume_does_not_stand_for_the_new_di
     await attached.step("v")
     expected = attachments.attachment_name(attached.one(PERSISTENT_VOLUMES, "v"), "n1")
     assert attached.names(VOLUME_ATTACHMENTS) == [expected]
+
+
+@pytest.mark.parametrize(("elapsed_s", "expected"), [(1, ["n2"]), (61, ["n1"])])
+async def test_a_timed_out_creation_excludes_other_nodes_while_it_can_take_effect(loop, elapsed_s, expected):
+    add_pod(loop, "b", "n2")
+    loop.fail_next(lambda method, _: method == "POST", lambda: errors.timeout("slow"))
+    assert await loop.step("v") == "Timeout"
+    loop.elapsed_s = elapsed_s
+    loop.refuse("POST", "volumeattachments")
+    assert await loop.step("v") == "Forbidden"
+    add_pod(loop, "a", "n1")
+    await loop.step("v")
+    assert attached_nodes(loop) == expected
+
+
+@pytest.mark.parametrize(("elapsed_s", "expected"), [(1, []), (61, [DISK])])
+async def test_a_node_is_not_offered_a_disk_while_a_lost_deletion_can_take_effect(
+    attached, elapsed_s, expected
+):
+    attached.drop(PODS)
+    lose_answer(attached, "DELETE")
+    with pytest.raises(ConnectionFailed):
+        await attached.step("v")
+    add_pod(attached, "next", "n1")
+    attached.elapsed_s = elapsed_s
+    attached.refuse("DELETE", "volumeattachments")
+    assert await attached.step("v") == "Forbidden"
+    await attached.step("nodes/n1")
+    assert listed(attached) == expected
