@@ -93,6 +93,8 @@ class PersistentVolumeBinder(Controller):
         planned = await self.side.reconcile(volume)
         if planned.look_at_claim:
             self.queue.add(_claim_key(volume))
+            # If the informer lists again after this claim is gone, no event may ever report the claim.
+            return RESYNC_S
         return None
 
     async def _reconcile_claim(self, key: str) -> RequeueAfter:

@@ -125,8 +125,11 @@ def may_go_in_s(volume: Object, node: Object | None, now: float) -> float | None
     The result is 0 if the data stays where it is (Retain, or the node is gone) or is gone already. The delay allows
     for a volume that was mounted so briefly that the node has not reported it yet.
     """
-    if meta.nested(volume, "status", "phase") == "Bound":
+    phase = meta.nested(volume, "status", "phase")
+    if phase == "Bound":
         return None
+    if phase == "Failed" or (phase == "Available" and not meta.nested(volume, "spec", "claimRef", "uid")):
+        return 0.0  # A node deletes only the data of a released volume, and this one will never be released.
     if volume["spec"].get("persistentVolumeReclaimPolicy") != "Delete" or node is None:
         return 0.0
     if meta.name_of(volume) in held(node):

@@ -42,6 +42,7 @@ class LocalPathProvisioner(Controller):
         self.reconcile_each(self.claims)
         self.reconcile_each(self.volumes)
         self.nodes.add_handler(on_update=self._node_changed, on_delete=self._node_gone)
+        self.classes.add_handler(on_add=self._class_seen, on_update=lambda _, new: self._class_seen(new))
 
     async def reconcile(self, key: str) -> RequeueAfter:
         if "/" not in key:
@@ -157,7 +158,12 @@ class LocalPathProvisioner(Controller):
         is_released = meta.nested(volume, "status", "phase") == "Released"
         if is_released and volume["spec"].get("persistentVolumeReclaimPolicy") == "Delete":
             with missing_is_fine():
-                await self.client.delete(PERSISTENT_VOLUMES, meta.name_of(volume), uid=meta.uid_of(volume))
+                await self.client.delete(
+                    PERSISTENT_VOLUMES,
+                    meta.name_of(volume),
+                    uid=meta.uid_of(volume),
+                    resource_version=meta.resource_version_of(volume),
+                )
         return None
 
     async def _let_go(self, volume: Object) -> RequeueAfter:
@@ -170,6 +176,13 @@ class LocalPathProvisioner(Controller):
         changed = {**volume, "metadata": {**volume["metadata"], "finalizers": others}}
         await self.client.update(PERSISTENT_VOLUMES, changed)
         return None
+
+    def _class_seen(self, storage_class: Object) -> None:
+        if storage_class.get("provisioner") != local_path.PROVISIONER:
+            return
+        for claim in self.claims.list():
+            if claims.class_of(claim) == meta.name_of(storage_class):
+                self.enqueue(claim)
 
     def _node_changed(self, old: Object, new: Object) -> None:
         for name in set(local_path.held(old)) ^ set(local_path.held(new)):

@@ -217,3 +217,63 @@ async def test_a_claim_hears_that_its_volume_was_refused() -> None:
         loop.add(CLAIMS, changed(claim(storageClassName="local"), metadata={"annotations": asked}))
         loop.refuse("POST", "persistentvolumes")
         assert (await loop.step(), loop.event_reasons) == ("Forbidden", ["ProvisioningFailed"])
+
+
+LOCAL = object_named("local", provisioner=local_path.PROVISIONER)
+
+
+def local_volume(**patch: object) -> Object:
+    return changed(local_path.make_volume(claim(), LOCAL, node("n1")), **patch)
+
+
+async def test_a_claim_is_retried_while_its_class_is_being_replaced() -> None:
+    async with Stepper(LocalPathProvisioner) as loop:
+        asked = {claims.STORAGE_PROVISIONER: local_path.PROVISIONER}
+        loop.add(CLAIMS, changed(claim(storageClassName="local"), metadata={"annotations": asked}))
+        await loop.woken()
+        loop.add(STORAGE_CLASSES, changed(LOCAL, provisioner="z.example"))
+        assert await loop.woken() == []
+        loop.drop(STORAGE_CLASSES, "local")
+        loop.add(STORAGE_CLASSES, LOCAL)
+        assert await loop.woken() == ["default/web"]
+
+
+async def test_a_resize_is_retried_once_the_class_is_seen_to_allow_it() -> None:
+    async with Stepper(LocalPathProvisioner) as loop:
+        loop.add(STORAGE_CLASSES, LOCAL)
+        status = {"phase": "Bound", "capacity": {"storage": "1Mi"}}
+        loop.add(CLAIMS, changed(claim(storageClassName="local", volumeName="v"), status=status))
+        await loop.woken()
+        loop.edit(STORAGE_CLASSES, "local", allowVolumeExpansion=True)
+        assert await loop.woken() == ["default/web"]
+
+
+async def test_a_volume_is_not_deleted_by_an_outdated_reclaim_policy() -> None:
+    async with Stepper(LocalPathProvisioner) as loop:
+        loop.add(VOLUMES, local_volume(status={"phase": "Released"}))
+        loop.hold(VOLUMES)
+        loop.edit(VOLUMES, "pvc-uid-web", spec={"persistentVolumeReclaimPolicy": "Retain"})
+        await loop.step("pvc-uid-web")
+        assert "deletionTimestamp" not in loop.one(VOLUMES, "pvc-uid-web")["metadata"]
+
+
+@pytest.mark.parametrize(
+    ("volume_phase", "spec", "wait_s"),
+    [("Available", {"claimRef": None}, 0), ("Failed", {}, 0), ("Available", {}, None)],
+    ids=["freed by hand", "failed", "about to be bound"],
+)
+def test_a_deleted_volume_waits_for_its_node_only_if_it_will_be_released(volume_phase, spec, wait_s) -> None:
+    deleted = local_volume(metadata=DELETING, spec=spec, status={"phase": volume_phase})
+    holder = changed(node("n1"), metadata={"annotations": {local_path.HELD_ANNOTATION: "pvc-uid-web"}})
+    assert local_path.may_go_in_s(deleted, holder, 0) == wait_s
+
+
+async def test_a_volume_is_released_even_if_the_cache_never_shows_its_claim() -> None:
+    async with Stepper(PersistentVolumeBinder) as loop:
+        loop.hold(CLAIMS)
+        loop.add(CLAIMS, claim())
+        loop.add(VOLUMES, reserved())
+        assert await loop.step("v") == 15
+        loop.drop(CLAIMS)
+        assert await loop.step("v") is None
+        assert loop.one(VOLUMES, "v")["status"]["phase"] == "Released"
