@@ -11,7 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from control_plane.api import lost_volumes, meta
-from control_plane.api.errors import StatusError, is_already_exists
+from control_plane.api.errors import is_already_exists
 from control_plane.api.meta import Object
 from control_plane.client.gvr import NODES, PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, STORAGE_CLASSES
 from control_plane.client.workers import RequeueAfter
@@ -44,6 +44,9 @@ class LocalCloneController(Controller):
         self._directory = nodes
         self._drafts = drafts
         self._owns = owns
+        # By name, which is also their key in the queue, the volumes that have their data but could not be created.
+        # They are retried even without their claims, because only the data of a volume is ever reclaimed.
+        self._unsaved: dict[str, Object] = {}
         self.claims = self.informer(PERSISTENT_VOLUME_CLAIMS)
         self.volumes = self.informer(PERSISTENT_VOLUMES)
         self.nodes = self.informer(NODES)
@@ -54,14 +57,19 @@ class LocalCloneController(Controller):
             self.enqueue(claim)
 
     async def reconcile(self, key: str) -> RequeueAfter:
+        if key in self._unsaved:
+            await self._save_volume(self._unsaved[key])
+            return None
         claim = named(self.claims, key)
         if claim is None or meta.annotations(claim).get(claims.STORAGE_PROVISIONER) != local_path.PROVISIONER:
             return None
         if not clones.source_name(claim) or self.volumes.get("", local_path.volume_name(claim)) is not None:
             return None
         storage_class = await self.client.find(STORAGE_CLASSES, claims.class_of(claim))
-        if storage_class is None or not plan.is_asked(claim, storage_class):
+        if not plan.is_asked(claim, storage_class or {}):
             return None
+        if storage_class is None:
+            return RETRY_S  # A class is changed by deleting it and creating it again.
         try:
             await self._clone(claim, storage_class)
         except CloudError as error:
@@ -87,16 +95,25 @@ class LocalCloneController(Controller):
             volume = lost_volumes.with_data(volume)
         elif self._had_data(original, data):
             raise CloudError(f"cannot copy the claim {meta.name_of(source)}: {lost_volumes.GONE}")
-        try:
-            await self.client.create(PERSISTENT_VOLUMES, volume)
-        except StatusError as error:
-            if not is_already_exists(error):
-                raise
-        else:
+        if await self._save_volume(volume):
             text = (
                 f"Successfully provisioned volume {meta.name_of(volume)} as a copy of {meta.name_of(source)}"
             )
             self.record(claim, NORMAL, "ProvisioningSucceeded", text)
+
+    async def _save_volume(self, volume: Object) -> bool:
+        """Create a PersistentVolume, and schedule a retry if that fails. Return False if it already exists."""
+        name = meta.name_of(volume)
+        self._unsaved.pop(name, None)
+        try:
+            await self.client.create(PERSISTENT_VOLUMES, volume)
+        except Exception as error:
+            if is_already_exists(error):
+                return False
+            self._unsaved[name] = volume
+            self.queue.add_after(name, RETRY_S)
+            raise
+        return True
 
     def _had_data(self, volume: Object, directory: Path) -> bool:
         node = self._node_in(directory.parent.parent.name) or {"metadata": {}}

@@ -6,6 +6,8 @@ volume's.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from control_plane.api import meta
 from control_plane.api.errors import StatusError, is_already_exists, missing_is_fine
 from control_plane.api.meta import Object
@@ -20,7 +22,7 @@ from control_plane.client.gvr import (
     STORAGE_CLASSES,
     VOLUME_ATTACHMENTS,
 )
-from control_plane.client.rpc import CallFailed
+from control_plane.client.rpc import CallFailed, Fields
 from control_plane.client.workers import RequeueAfter
 from control_plane.cloud.volumes import plan
 from control_plane.cloud.volumes.driver import BUSY_RETRY_S, RETRY_S, UNDER_WAY, DriverClient
@@ -31,6 +33,17 @@ from control_plane.controllers.volumes import claims, clones
 COMING_RETRY_S = 0.2
 DESCRIPTION = "@description"  # a queue key that no object can have
 _BY_VOLUME = "volume"
+# After a CreateVolume call has failed with one of these gRPC codes, the disk may exist or may still appear.
+_UNKNOWN_OUTCOMES = frozenset({"DEADLINE_EXCEEDED", "UNAVAILABLE", "CANCELLED"})
+
+
+@dataclass(frozen=True, slots=True)
+class _Order:
+    """A CreateVolume request, with the objects from which its PersistentVolume is built."""
+
+    claim: Object
+    storage_class: Object
+    request: Fields
 
 
 class VolumeController(Controller):
@@ -41,6 +54,8 @@ class VolumeController(Controller):
         super().__init__(context)
         self._driver = driver
         self._reported: set[str] = set()  # the UIDs of claims that were reported as slow
+        # By volume name, the disks that may exist without a PersistentVolume.
+        self._unfinished: dict[str, _Order] = {}
         self.claims = self.informer(PERSISTENT_VOLUME_CLAIMS)
         self.volumes = self.informer(PERSISTENT_VOLUMES)
         self.attachments = self.informer(VOLUME_ATTACHMENTS)
@@ -57,6 +72,9 @@ class VolumeController(Controller):
             return None
         if "/" not in key:
             volume = self.volumes.get("", key)
+            if volume is None and key in self._unfinished:
+                return await self._finish_order(key)
+            self._unfinished.pop(key, None)
             return await self._sync_volume(volume) if volume is not None and self._is_ours(volume) else None
         claim = named(self.claims, key)
         if claim is None:
@@ -67,8 +85,10 @@ class VolumeController(Controller):
         if meta.annotations(claim).get(claims.STORAGE_PROVISIONER) != self._driver.name:
             return None
         storage_class = await self.client.find(STORAGE_CLASSES, claims.class_of(claim))
-        if storage_class is None or not plan.is_asked(claim, storage_class):
+        if not plan.is_asked(claim, storage_class or {}):
             return None
+        if storage_class is None:
+            return RETRY_S  # A class is changed by deleting it and creating it again.
         if claims.is_left_to_populator(claim):
             self.record(claim, NORMAL, "Provisioning", claims.POPULATOR_WILL_PROVISION)
             return None
@@ -108,6 +128,7 @@ class VolumeController(Controller):
     async def _provision(self, claim: Object, storage_class: Object) -> RequeueAfter:
         uid, is_told = meta.uid_of(claim), meta.uid_of(claim) in self._reported
         request = plan.create_request(claim, storage_class, self._source(claim)[1])
+        order = _Order(claim, storage_class, request)
         try:
             if await self._is_coming(meta.annotations(claim).get(claims.SELECTED_NODE, "")):
                 return COMING_RETRY_S
@@ -116,16 +137,44 @@ class VolumeController(Controller):
                 self.record(claim, NORMAL, "Provisioning", text)
             made = await self._driver.call("CreateVolume", request, "CreateVolumeResponse")
         except CallFailed as error:
+            if error.code in _UNKNOWN_OUTCOMES:
+                self._finish_later(order)
             is_under_way = error.code == UNDER_WAY
             if not (is_under_way and is_told):
                 self.record(claim, WARNING, "ProvisioningFailed", claims.failure(storage_class, str(error)))
             self._reported.add(uid)
             return BUSY_RETRY_S if is_under_way else RETRY_S
-        self._reported.discard(uid)
-        volume = plan.volume(claim, storage_class, self._driver.name, made["volume"])
+        try:
+            await self._save_volume(order, made["volume"])
+        except Exception:
+            self._finish_later(order)
+            raise
+        return None
+
+    async def _save_volume(self, order: _Order, disk: Fields) -> None:
+        self._reported.discard(meta.uid_of(order.claim))
+        volume = plan.volume(order.claim, order.storage_class, self._driver.name, disk)
         if await self._create(PERSISTENT_VOLUMES, volume):
             text = f"Successfully provisioned volume {meta.name_of(volume)}"
-            self.record(claim, NORMAL, "ProvisioningSucceeded", text)
+            self.record(order.claim, NORMAL, "ProvisioningSucceeded", text)
+        self._unfinished.pop(meta.name_of(volume), None)
+
+    def _finish_later(self, order: _Order) -> None:
+        name = plan.volume_name(order.claim)
+        self._unfinished[name] = order
+        self.queue.add_after(name, RETRY_S)
+
+    async def _finish_order(self, name: str) -> RequeueAfter:
+        """Give a disk its PersistentVolume even if the claim is gone, because only a volume is ever reclaimed."""
+        order = self._unfinished[name]
+        try:
+            made = await self._driver.call("CreateVolume", order.request, "CreateVolumeResponse")
+        except CallFailed as error:
+            if error.code == UNDER_WAY or error.code in _UNKNOWN_OUTCOMES:
+                return RETRY_S
+            self._unfinished.pop(name, None)
+        else:
+            await self._save_volume(order, made["volume"])
         return None
 
     async def _is_coming(self, node: str) -> bool:
@@ -168,6 +217,9 @@ class VolumeController(Controller):
         if self.attachments.count_by_index(_BY_VOLUME, name):
             return None  # the deletion of the last attachment requeues the volume
         if plan.is_to_end(volume):
+            current = await self.client.get(PERSISTENT_VOLUMES, name)
+            if meta.resource_version_of(current) != meta.resource_version_of(volume):
+                return None  # The change may be meant to keep the data. Its event requeues the volume.
             try:
                 await self._driver.call("DeleteVolume", {"volume_id": volume["spec"]["csi"]["volumeHandle"]})
             except CallFailed as error:

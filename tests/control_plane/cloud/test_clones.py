@@ -181,3 +181,21 @@ async def test_a_source_whose_data_is_gone_gives_no_empty_clone(loop: Stepper, t
     tree_copy.discard(tmp_path / "n1/local-volumes/pvc-uid-seed")
     assert (await loop.step(), loop.writes) == (5, [])
     assert lost_volumes.GONE in loop.events[0][2]
+
+
+async def test_a_clone_is_retried_while_its_class_is_missing(loop: Stepper) -> None:
+    loop.drop(STORAGE_CLASSES, "standard")
+    assert await loop.step() == 5
+
+
+@pytest.mark.parametrize("deleted", ["web", "seed"])
+async def test_a_finished_copy_gets_its_volume_even_if_a_claim_is_deleted(
+    loop: Stepper, deleted: str
+) -> None:
+    loop.refuse("POST", "persistentvolumes")
+    assert await loop.step() == "Forbidden"
+    loop.drop(CLAIMS, deleted)
+    await loop.clock.advance(6)
+    for key in await loop.woken():
+        await loop.step(key)
+    assert "pvc-uid-web" in loop.names(VOLUMES)

@@ -89,7 +89,6 @@ async def test_a_slow_volume_is_reported_once_and_a_failure_each_time() -> None:
     [
         {"metadata": DELETING},
         {"spec": {"volumeName": "v"}},
-        {"spec": {"storageClassName": "gone"}},
         *({"metadata": {"annotations": {claims.STORAGE_PROVISIONER: each}}} for each in "az"),
     ],
 )
@@ -170,3 +169,45 @@ async def test_the_next_volume_of_a_deleted_ones_name_keeps_its_finalizer() -> N
         loop.controller.client.delete = delete_and_replace
         await loop.step("v")
         assert loop.one(VOLUMES, "v")["metadata"]["finalizers"] == [plan.PROVISIONED]
+
+
+async def test_a_claim_is_retried_while_its_class_is_missing() -> None:
+    async with stepper(driver := Driver()) as loop:
+        loop.add(CLAIMS, claim())
+        assert await loop.step() == 5
+        assert driver.calls == []
+
+
+async def test_a_disk_is_not_deleted_by_an_outdated_reclaim_policy() -> None:
+    async with stepper(driver := Driver()) as loop:
+        loop.add(VOLUMES, volume(status={"phase": "Released"}))
+        loop.hold(VOLUMES)
+        loop.edit(VOLUMES, "v", spec={"persistentVolumeReclaimPolicy": "Retain"})
+        await loop.step("v")
+        assert driver.calls == []
+
+
+@pytest.mark.parametrize(
+    ("failure", "later_failure", "expected"),
+    [
+        pytest.param("", "", ["pvc-uid-web"], id="the volume was refused"),
+        pytest.param("DEADLINE_EXCEEDED", "", ["pvc-uid-web"], id="the driver timed out"),
+        pytest.param("DEADLINE_EXCEEDED", "NOT_FOUND", [], id="the driver failed in the end"),
+        pytest.param("INVALID_ARGUMENT", "", [], id="the driver refused"),
+    ],
+)
+async def test_a_disk_gets_its_volume_even_if_its_claim_is_deleted(failure, later_failure, expected) -> None:
+    async with stepper(driver := Driver()) as loop:
+        loop.add(STORAGE_CLASSES, object_named("c"))
+        loop.add(CLAIMS, claim(metadata={"annotations": {claims.SELECTED_NODE: None}}))
+        driver.failure = failure
+        if not failure:
+            loop.refuse("POST", "persistentvolumes")
+        await loop.step()
+        loop.drop(CLAIMS)
+        await loop.woken()
+        driver.failure = later_failure
+        await loop.clock.advance(6)
+        for key in await loop.woken():
+            assert await loop.step(key) is None
+        assert loop.names(VOLUMES) == expected
