@@ -44,12 +44,23 @@ class ServiceController(Controller):
         self._ensured: dict[str, _Ensured] = {}  # by key; spares the cloud needless questions
         # By key: slow changes, for which one event has been sent.
         self._under_way: dict[str, tuple[Any, ...]] = {}
+        # By key, the Services for which the cloud may have a load balancer. Users can remove the finalizer.
+        self._served: dict[str, Object] = {}
         self.services = self.informer(SERVICES)
         self.reconcile_each(self.services)
 
     async def reconcile(self, key: str) -> RequeueAfter:
         service = named(self.services, key)
-        if service is None or service["spec"].get("loadBalancerClass"):
+        is_ours = service is not None and (
+            meta.is_deleting(service) or not service["spec"].get("loadBalancerClass")
+        )
+        served = self._served.get(key)
+        if served is not None and (
+            service is None or not is_ours or meta.uid_of(service) != meta.uid_of(served)
+        ):
+            await self._balancers.delete(served)
+            del self._served[key]
+        if service is None or not is_ours:
             self._ensured.pop(key, None)
             self._under_way.pop(key, None)
             return None
@@ -85,6 +96,7 @@ class ServiceController(Controller):
             self.record(service, NORMAL, "EnsuringLoadBalancer", "Ensuring load balancer")
         if FINALIZER not in meta.finalizers(service):
             await write_finalizer(self.client, SERVICES, service, FINALIZER, True)
+        self._served[key] = service
         try:
             balancer = await self._balancers.ensure(service)
         except NotYet as error:
@@ -107,10 +119,11 @@ class ServiceController(Controller):
     async def _remove(self, key: str, service: Object) -> None:
         self._ensured.pop(key, None)
         self._under_way.pop(key, None)
-        if FINALIZER not in meta.finalizers(service):
+        if FINALIZER not in meta.finalizers(service) and key not in self._served:
             return
         self.record(service, NORMAL, "DeletingLoadBalancer", "Deleting load balancer")
         await self._balancers.delete(service)
+        self._served.pop(key, None)
         if load_balancers.ingress(service) and not meta.is_deleting(service):
             service = await self._write_ingress(service, None)
         await write_finalizer(self.client, SERVICES, service, FINALIZER, False)

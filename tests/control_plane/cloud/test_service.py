@@ -5,15 +5,18 @@ from __future__ import annotations
 import asyncio
 import copy
 from collections.abc import AsyncIterator, Callable
+from ipaddress import IPv4Network
 from typing import Any
 
 import pytest
 
 from control_plane.client.gvr import EVENTS, SERVICES
+from control_plane.cloud.local.load_balancers import LocalLoadBalancers
 from control_plane.cloud.provider import Balancer, CloudError, ImplementedElsewhere
 from control_plane.cloud.service import FINALIZER, RETRY_S, ServiceController
 from control_plane.controllers.context import Options
 from control_plane.controllers.manager import Manager
+from tests.control_plane.controllers.stepping import Stepper, object_named
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock, settle
 
@@ -167,3 +170,34 @@ async def test_what_may_become_better_is_looked_at_again(world: World) -> None:
     world.cloud.answer = Balancer(INGRESS)
     await passed(world, 6)
     assert world.ingress() == INGRESS
+
+
+@pytest.mark.parametrize("ending", ["deleted", "replaced", "another type", "another class"])
+async def test_an_address_is_freed_even_if_the_finalizer_was_removed(ending: str) -> None:
+    balancers = LocalLoadBalancers(IPv4Network("127.7.0.0/29"), list)
+    spec = {"type": "LoadBalancer", "loadBalancerIP": "127.7.0.1", "ports": []}
+    async with Stepper(lambda context: ServiceController(context, balancers)) as loop:
+        loop.add(SERVICES, object_named("web", "default", spec=spec))
+        await loop.step()
+        loop.edit(SERVICES, metadata={"finalizers": None})
+        if ending == "another type":
+            loop.edit(SERVICES, spec={"type": "ClusterIP"})
+        elif ending == "another class":
+            loop.edit(SERVICES, spec={"loadBalancerClass": "x/y"})
+        else:
+            loop.drop(SERVICES)
+        name = "web" if ending == "replaced" else "next"
+        loop.add(SERVICES, object_named(name, "default", metadata={"uid": "new"}, spec=spec))
+        await loop.step()
+        assert await loop.step(f"default/{name}") is None
+        assert loop.one(SERVICES, name)["status"]["loadBalancer"]["ingress"][0]["ip"] == "127.7.0.1"
+
+
+async def test_a_service_that_has_got_a_class_can_be_deleted(world: World) -> None:
+    world.create()
+    await passed(world)
+    world.change(lambda service: service["spec"].update(type="ClusterIP"))
+    world.change(lambda service: service["spec"].update(type="LoadBalancer", loadBalancerClass="x/y"))
+    await world.api.client().delete(SERVICES, "web", "default")
+    await passed(world)
+    assert world.api.get(SERVICES, "web", "default") is None
