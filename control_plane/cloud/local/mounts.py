@@ -14,6 +14,8 @@ from pathlib import Path
 CLONE_NEWNS = 0x00020000
 READ_ONLY, REMOUNT, BIND, RECURSIVE, SLAVE = 0x1, 0x20, 0x1000, 0x4000, 0x80000
 DETACH = 2
+# A remount in a user namespace is refused if it drops these flags. mount(2) has the same values for them.
+_LOCKED_FLAGS = os.ST_NOSUID | os.ST_NODEV | os.ST_NOEXEC
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -36,7 +38,11 @@ def show(data: Path, target: Path, *, read_only: bool) -> None:
     target.mkdir(mode=0o750, exist_ok=True)
     _mount(data, target, BIND)
     if read_only:
-        _mount(None, target, BIND | REMOUNT | READ_ONLY)
+        try:
+            _mount(None, target, BIND | REMOUNT | READ_ONLY | (os.statvfs(target).f_flag & _LOCKED_FLAGS))
+        except OSError:
+            hide(target)  # Otherwise the next attempt would accept the writable mount.
+            raise
 
 
 def hide(target: Path) -> None:

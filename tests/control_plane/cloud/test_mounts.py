@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import ctypes
 import errno
+import os
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -15,6 +17,7 @@ from tests.control_plane.controllers.stepping import DELETING, changed, object_n
 from tests.tables import parsed
 
 MS_RDONLY, MS_REMOUNT, MS_BIND, MS_REC, MS_SLAVE = 1, 32, 4096, 16384, 1 << 19
+MS_NOSUID = 2
 CLONE_NEWNS, MNT_DETACH = 1 << 17, 2
 
 
@@ -45,6 +48,7 @@ class Libc:
 @pytest.fixture
 def libc(monkeypatch: pytest.MonkeyPatch) -> Libc:
     monkeypatch.setattr(mounts, "_libc", made := Libc())
+    monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_flag=os.ST_NOSUID | os.ST_RELATIME))
     return made
 
 
@@ -62,9 +66,19 @@ def test_without_the_right_nothing_is_mounted(libc: Libc) -> None:
 def test_a_disk_is_bound_and_then_made_read_only(libc: Libc, tmp_path: Path, read_only: bool) -> None:
     target = tmp_path / "target"
     mounts.show(tmp_path, target, read_only=read_only)
-    again = [("mount", None, bytes(target), MS_BIND | MS_REMOUNT | MS_RDONLY)] if read_only else []
+    again = (
+        [("mount", None, bytes(target), MS_BIND | MS_REMOUNT | MS_RDONLY | MS_NOSUID)] if read_only else []
+    )
     assert libc.calls == [("mount", bytes(tmp_path), bytes(target), MS_BIND), *again]
     assert target.stat().st_mode & 0o727 == 0o700
+
+
+def test_a_disk_that_cannot_be_made_read_only_is_unmounted(libc: Libc, tmp_path: Path) -> None:
+    target = tmp_path / "target"
+    libc.errors = [0, errno.EPERM, 0, errno.EINVAL]
+    with pytest.raises(PermissionError):
+        mounts.show(tmp_path, target, read_only=True)
+    assert libc.calls[-1] == ("umount2", bytes(target), MNT_DETACH)
 
 
 def test_a_mount_point_is_not_mounted_again(libc: Libc, tmp_path: Path) -> None:
