@@ -8,7 +8,7 @@ A pod carries a finalizer, so it cannot vanish before it is counted. A finished 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from control_plane.api import meta
 from control_plane.api.meta import Object
@@ -29,7 +29,9 @@ class Counted:
     uncounted: dict[str, list[str]]
     release: list[Object] = field(default_factory=list)  # pods whose finalizer may go once this is written
     failed_indexes: set[int] = field(default_factory=set)
-    held_failures: int = 0  # failed pods that are kept until they are replaced; the status shows them later
+    # The status shows these pods later. They wait for their replacement, or for room in `uncounted`.
+    held_failures: int = 0
+    held_successes: int = 0
 
 
 def completions(job: Object) -> int | None:
@@ -113,6 +115,8 @@ def _add_finished(job: Object, owned: Sequence[Object], counted: Counted) -> Non
         elif len(known) < UNCOUNTED_LIMIT or uid in known:
             _add_pod(job, pod, counted, known)
             counted.release.append(pod)
+        else:
+            _add_unlisted_pod(job, pod, counted)
     if is_indexed(job):
         counted.succeeded = len(counted.completed)
     counted.failed_indexes -= counted.completed
@@ -141,6 +145,14 @@ def _add_pod(job: Object, pod: Object, counted: Counted, known: set[str]) -> Non
         return
     elif has_failed(job, pod) or meta.condition_is_true(job, "FailureTarget"):
         _add_failure(job, pod, counted, known)
+
+
+def _add_unlisted_pod(job: Object, pod: Object, counted: Counted) -> None:
+    """Record the outcome of a pod whose uid does not fit into the status yet, so that its work is not repeated."""
+    unlisted: dict[str, list[str]] = {"succeeded": [], "failed": []}
+    _add_pod(job, pod, replace(counted, uncounted=unlisted), set())  # The copy shares the sets of indexes.
+    counted.held_successes += len(unlisted["succeeded"])
+    counted.held_failures += len(unlisted["failed"])
 
 
 def _add_success(job: Object, pod: Object, counted: Counted, known: set[str]) -> None:

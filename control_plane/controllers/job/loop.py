@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Sequence
 from typing import Any
 
@@ -23,7 +24,7 @@ from control_plane.controllers.job.backoff import Streak
 from control_plane.controllers.job.counting import FINALIZER, Counted
 from control_plane.controllers.job.per_index import INDEX
 from control_plane.controllers.job.plan import Plan
-from control_plane.controllers.pod_control import PodControl
+from control_plane.controllers.pod_control import PodControl, first_failure
 
 MANAGED_BY = "kubernetes.io/job-controller"
 ORPHAN = "orphan:"  # the prefix of a pod's queue key; the other keys are Jobs
@@ -154,9 +155,12 @@ class JobController(Controller):
             self.record(job, NORMAL, reason, condition["message"])
 
     async def _apply_plan(self, key: str, job: Object, owned: Sequence[Object], planned: Plan) -> None:
-        if planned.over is None:
-            await self._remove_finalizers(planned.delete)  # A pod that we delete must not count as a failure.
-        failure = await self.pod_control.delete_all(key, job, planned.delete)
+        async def delete(pod: Object) -> None:
+            if planned.over is None:
+                await self._remove_finalizers([pod])  # A pod that we delete must not count as a failure.
+            await self.pod_control.delete(key, job, pod)
+
+        failure = first_failure(await asyncio.gather(*map(delete, planned.delete), return_exceptions=True))
         creating = [pod_for(job, index, owned) for index in planned.create[: batch.BURST]]
         error = await self.pod_control.create_all(key, job, creating.__getitem__, len(creating))
         if first := error or failure:

@@ -74,7 +74,8 @@ def next_annotations(job: Object, index: int, owned: Sequence[Object]) -> dict[s
     if limit(job) is None:
         return {}
     before = last_of(index, owned)
-    if before is None:
+    # An index that has succeeded runs again if the Job is scaled down and then up.
+    if before is None or meta.nested(before, "status", "phase") == "Succeeded":
         return {FAILURES: "0"}
     ignored = failure_policy.action(job, before) == IGNORE
     counts = {

@@ -299,3 +299,44 @@ async def test_the_final_condition_replaces_a_false_one() -> None:
         await loop.step()
         found = [(each["type"], each["status"]) for each in loop.one(JOBS)["status"]["conditions"]]
         assert found == [("FailureTarget", "True"), ("Failed", "True")]
+
+
+async def test_more_successes_than_one_status_can_list_start_no_new_pod() -> None:
+    size = counting.UNCOUNTED_LIMIT + 1
+    async with Stepper(JobController) as loop:
+        loop.add(JOBS, job(completions=size, parallelism=size))
+        loop.add(PODS, *(tracked(f"p{number}", phase="Succeeded") for number in range(size)))
+        for _ in range(3):
+            await loop.step()
+            assert "POST pods" not in loop.writes
+        assert conditions(loop) == ["SuccessCriteriaMet", "Complete"]
+        assert loop.one(JOBS)["status"]["succeeded"] == size
+
+
+def test_more_failures_than_one_status_can_list_exceed_the_backoff_limit() -> None:
+    limit = counting.UNCOUNTED_LIMIT
+    failed = [tracked(f"p{number}", phase="Failed") for number in range(limit + 1)]
+    assert planned(job(backoffLimit=limit), *failed).over["reason"] == "BackoffLimitExceeded"
+
+
+@pytest.mark.parametrize("phase", ["Succeeded", "Failed"])
+def test_an_index_that_ended_among_many_failures_does_not_run_again(phase: str) -> None:
+    last = counting.UNCOUNTED_LIMIT
+    large_job = job(backoffLimit=1000, backoffLimitPerIndex=0, **{**INDEXED, "completions": last + 2})
+    failed = [tracked(f"p{index}", index, phase="Failed") for index in range(last)]
+    assert planned(large_job, *failed, _ended("last", last, phase, -60)).create == [last + 1]
+
+
+async def test_a_pod_that_keeps_its_finalizer_does_not_keep_others_running_untracked() -> None:
+    async with Stepper(JobController) as loop:
+        loop.add(JOBS, job(parallelism=2, suspend=True))
+        loop.add(PODS, tracked("a"), tracked("b"))
+        loop.refuse("PATCH", "/pods/a")
+        assert await loop.step() == "Forbidden"
+        assert [write for write in loop.writes if write.startswith("DELETE")] == ["DELETE pods b"]
+
+
+def test_an_index_that_is_scaled_away_and_back_does_not_count_its_success_as_a_failure() -> None:
+    earlier = tracked("a", 1, phase="Succeeded", finalizers=[])
+    new_pod = pod_for(job(backoffLimitPerIndex=1, **INDEXED), 1, [earlier])
+    assert meta.annotations(new_pod)[per_index.FAILURES] == "0"
