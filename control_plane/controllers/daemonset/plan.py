@@ -54,7 +54,9 @@ def plan(
     homeless = [pod for left in placed.values() for pod in left if not meta.is_deleting(pod)]
     planned.delete += [pod for pod in homeless if not meta.nested(pod, "spec", "nodeName")]
     if update.is_rolling(daemon_set):
-        going = {meta.uid_of(pod) for pod in (*planned.delete, *planned.ended, *homeless)}
+        # A new pod that has ended stays during its backoff. Until it goes, a surge must not add another.
+        ended = [pod for pod in planned.ended if not (surges(daemon_set) and is_current(pod, digest))]
+        going = {meta.uid_of(pod) for pod in (*planned.delete, *ended, *homeless)}
         staying = by_node(
             [pod for pod in owned if not meta.is_deleting(pod) and meta.uid_of(pod) not in going]
         )

@@ -100,7 +100,7 @@ def plan(
     ready_s = min_ready_s(daemon_set)
 
     def available(pod: Object) -> bool:
-        return pods.is_available(pod, ready_s, now)
+        return not pods.is_finished(pod) and pods.is_available(pod, ready_s, now)
 
     limit = at_once(daemon_set, len(nodes) + sum(quiet))
     if surges(daemon_set) and limit:

@@ -237,3 +237,25 @@ async def test_a_change_of_the_set_ends_the_backoff_of_failed_pods() -> None:
         loop.edit(DAEMON_SETS, metadata={"generation": 2}, spec={"template": with_image("web:2")})
         await loop.step()
         assert "DELETE pods b" in loop.writes
+
+
+async def test_a_surge_does_not_pile_up_pods_on_a_node_that_rejects_them() -> None:
+    async with Stepper(DaemonSetController) as loop:
+        daemon_set = loop.create(DAEMON_SETS, web(updateStrategy=SURGE))
+        loop.add(NODES, N1)
+        loop.add(PODS, daemon("old", "old", owner=daemon_set))
+        for _ in range(10):
+            await loop.step()
+            for name in set(loop.names(PODS)) - {"old"}:
+                loop.edit(PODS, name, status={"phase": "Failed"})
+        assert len(loop.names(PODS)) == 2
+        loop.elapsed_s += await loop.step()
+        await loop.step()
+        assert loop.names(PODS) == ["old"]
+        await loop.step()
+        assert "POST pods" in loop.writes
+
+
+def test_a_failed_pod_whose_ready_condition_is_stale_does_not_replace_the_old_one() -> None:
+    owned = [daemon("a", "old"), daemon("b", "new", phase="Failed")]
+    assert plan(web(updateStrategy=SURGE), [N1], owned, "new", NOW).delete == []
