@@ -220,7 +220,7 @@ class StatefulSetController(Controller):
             if number is None:
                 continue
             is_pending = meta.nested(pod, "status", "phase") == "Pending"
-            if is_pending and not meta.is_deleting(pod):
+            if is_pending and not meta.is_deleting(pod) and number in identity.ordinals(stateful_set):
                 await self._ensure_claims(stateful_set, number)
             for made in identity.make_claims(stateful_set, number):
                 claim = self.claims.get(meta.namespace_of(made), meta.name_of(made))

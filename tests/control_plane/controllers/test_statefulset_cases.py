@@ -202,3 +202,12 @@ async def test_a_new_owner_of_a_running_pods_claim_is_reported(phase: str, reaso
             1,
             reasons,
         )
+
+
+async def test_a_pending_pod_is_scaled_away_though_its_lost_claim_cannot_be_created() -> None:
+    async with Stepper(StatefulSetController) as loop:
+        stateful_set = loop.create(STATEFUL_SETS, web(replicas=0, volumeClaimTemplates=DATA))
+        loop.add(PODS, pod("web-0", phase="Pending", owner=stateful_set))
+        loop.refuse("POST", "persistentvolumeclaims")
+        await loop.step()
+        assert "DELETE pods web-0" in loop.writes
