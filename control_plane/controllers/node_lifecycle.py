@@ -189,13 +189,15 @@ class NodeLifecycleController(Controller):
         if is_silent:
             node = await self._mark_status_unknown(node, now) or node
             self.zones.observe(node)
-        await self._sync_taints_and_labels(node, now)
         ready = meta.condition(node, "Ready") or {}
-        if ready.get("status") == "True":
-            return max(options.node_monitor_period_s, left_s)
         # A node that is heard from again reports its pods' readiness itself.
         if is_silent or ready.get("status") == "False":
-            await self._unready_pods(key, now)
+            # Neither write waits for the other, since a webhook on the failed node may block one of them.
+            await gather_all(self._sync_taints_and_labels(node, now), self._unready_pods(key, now))
+        else:
+            await self._sync_taints_and_labels(node, now)
+        if ready.get("status") == "True":
+            return max(options.node_monitor_period_s, left_s)
         return options.node_monitor_period_s
 
     def _silent_at_s(self, node: Object, heartbeat: Heartbeat) -> float:

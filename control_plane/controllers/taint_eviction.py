@@ -157,6 +157,7 @@ class TaintEvictionController(Controller):
         name, now = meta.name_of(node), self.context.now()
         known = self._seen.get(name, {})
         taints = meta.nested(node, "spec", "taints", default=())
-        self._seen[name] = {identity(each): known.get(identity(each), now) for each in taints}
+        evicting = (identity(taint) for taint in taints if taint.get("effect") == NO_EXECUTE)
+        self._seen[name] = {taint: known.get(taint, now) for taint in evicting}
         for pod in self.pods.by_index(pods.BY_NODE, name):
             self.enqueue(pod)

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from control_plane.api import meta
+from control_plane.api.errors import StatusError
 from control_plane.client.gvr import NODES, PODS
 from control_plane.controllers import node_lifecycle, node_zones
 from control_plane.controllers.node_lifecycle import NOT_READY, UNREACHABLE, NodeLifecycleController
 from control_plane.controllers.taint_eviction import TaintEvictionController
-from tests.control_plane.controllers.objects import NOW, node
+from tests.control_plane.controllers.objects import NOW, node, pod
 from tests.control_plane.controllers.stepping import Stepper, at, changed, object_named
 from tests.control_plane.controllers.test_node_steps import TAINT, step_at, tolerant
 
@@ -99,3 +100,28 @@ async def test_the_mark_of_an_eviction_names_the_generation_of_the_pod() -> None
         loop.add(PODS, changed(tolerant(), metadata={"generation": 1}))
         await loop.step()
         assert loop.one(PODS)["status"]["conditions"][-1]["observedGeneration"] == 1
+
+
+async def test_an_earlier_no_schedule_taint_of_the_same_key_does_not_use_up_a_toleration() -> None:
+    async with Stepper(TaintEvictionController) as loop:
+        no_schedule = {**TAINT, "effect": "NoSchedule"}
+        loop.add(NODES, node("n1", taints=[no_schedule]))
+        loop.add(PODS, tolerant(300))
+        await loop.step()
+        loop.elapsed_s = 3600
+        loop.edit(NODES, "n1", spec={"taints": [no_schedule, TAINT]})
+        assert await loop.step() == 300
+        assert loop.writes == []
+
+
+async def test_the_pods_of_a_silent_node_become_unready_though_its_taints_are_refused() -> None:
+    async with Stepper(NodeLifecycleController) as loop:
+        loop.add(NODES, node("n1", ready="Unknown"), node("n2"))
+        loop.add(PODS, pod("web", ready=True))
+        for elapsed_s in (0, 50):
+            loop.fail_next(
+                lambda method, target: method == "PUT" and "/status" not in target,
+                lambda: StatusError(403, "Forbidden", "no"),
+            )
+            assert await step_at(loop, elapsed_s) == "Forbidden"
+        assert not meta.condition_is_true(loop.one(PODS), "Ready")
