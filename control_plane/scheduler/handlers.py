@@ -15,7 +15,7 @@ from control_plane.api import meta
 from control_plane.api.meta import Object
 from control_plane.client.informer import Informer
 from control_plane.scheduler.cache import Cache
-from control_plane.scheduler.framework.annotations import group_of
+from control_plane.scheduler.framework.annotations import PREFIX, group_of
 from control_plane.scheduler.framework.events import Action, ClusterEvent, Kind
 from control_plane.scheduler.framework.pod_info import DEFAULT_SCHEDULER_NAME, PodInfo, pod_info
 from control_plane.scheduler.nominator import Nominator
@@ -173,6 +173,7 @@ def _decides(obj: Object) -> tuple[object, ...]:
     return (
         obj["spec"],
         metadata.get("labels"),
+        _scheduling_annotations(obj),
         metadata.get("deletionTimestamp"),
         status.get("containerStatuses"),
         status.get("initContainerStatuses"),
@@ -183,12 +184,18 @@ def _decides(obj: Object) -> tuple[object, ...]:
     )
 
 
+def _scheduling_annotations(obj: Object) -> dict[str, str]:
+    return {key: value for key, value in meta.annotations(obj).items() if key.startswith(PREFIX)}
+
+
 def _pod_changes(old: PodInfo, new: PodInfo) -> Action:
     action = Action(0)
     if old.labels != new.labels:
         action |= Action.UPDATE_POD_LABEL
     if old.requests != new.requests:
         action |= Action.UPDATE_POD_SCALE_DOWN
+    if _scheduling_annotations(old.pod) != _scheduling_annotations(new.pod):
+        action |= Action.UPDATE_POD_OTHER
     return action
 
 

@@ -24,6 +24,7 @@ PRESSURE = PREFIX + "pressure"
 DEADLINE, DEADLINE_POLICY = PREFIX + "deadline", PREFIX + "deadline-policy"
 
 DEFAULT_GROUP_TIMEOUT_S = 60.0
+_MAX_DIGITS = 63  # This is the limit of a label value. `int` raises an error for very long numbers.
 
 
 def said(obj: Object, key: str) -> str:
@@ -72,7 +73,7 @@ class Group:
 def group_of(pod: Object) -> Group | None:
     """Return the gang that a pod belongs to, or None if it has none or the gang needs only one member."""
     name, least = said(pod, GROUP), said(pod, MIN_MEMBER)
-    if not name or not least.isdigit() or int(least) < 2:
+    if not name or not least.isdecimal() or len(least) > _MAX_DIGITS or int(least) < 2:
         return None
     timeout_s = duration_s(said(pod, GROUP_TIMEOUT))
     return Group(meta.namespace_of(pod), name, int(least), timeout_s or DEFAULT_GROUP_TIMEOUT_S)

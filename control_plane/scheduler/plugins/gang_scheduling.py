@@ -96,7 +96,9 @@ class GangScheduling(PreEnqueuePlugin, PostFilterPlugin, ReservePlugin, PermitPl
         return None, 0.0
 
     def interests(self) -> Sequence[Interest]:
+        joined = Action.ADD | Action.UPDATE_POD_LABEL | Action.UPDATE_POD_OTHER
         return (
+            Interest(ClusterEvent(Kind.ASSIGNED_POD, joined), _joined_group),
             Interest(ClusterEvent(Kind.UNSCHEDULED_POD, Action.ADD), _is_sibling_event),
             Interest(ClusterEvent(Kind.ASSIGNED_POD, Action.DELETE), _stranger),
             Interest(
@@ -130,6 +132,10 @@ def _in_same_group(pod: PodInfo, other: Object | None) -> bool:
 
 def _is_sibling_event(pod: PodInfo, old: Object | None, new: Object | None) -> bool:
     return _in_same_group(pod, new)
+
+
+def _joined_group(pod: PodInfo, old: Object | None, new: Object | None) -> bool:
+    return _in_same_group(pod, new) and not _in_same_group(pod, old)
 
 
 def _stranger(pod: PodInfo, old: Object | None, new: Object | None) -> bool:

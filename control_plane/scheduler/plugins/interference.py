@@ -78,8 +78,9 @@ class Interference(PreFilterPlugin, FilterPlugin, ScorePlugin):
         return default_normalize(scores, reverse=True)
 
     def interests(self) -> Sequence[Interest]:
+        changed = Action.DELETE | Action.UPDATE_POD_LABEL | Action.UPDATE_POD_OTHER
         return (
-            Interest(ClusterEvent(Kind.ASSIGNED_POD, Action.DELETE)),
+            Interest(ClusterEvent(Kind.ASSIGNED_POD, changed)),
             Interest(ClusterEvent(Kind.NODE, Action.ADD)),
         )
 

@@ -162,3 +162,14 @@ async def test_an_urgent_pod_preempts(
     await cluster.clock.advance(10)
     found = cluster.api.get(PODS, "other", "default")
     assert (found is None or "deletionTimestamp" in found["metadata"]) is gone
+
+
+async def test_interference_follows_the_annotations_of_a_bound_pod(cluster: Cluster) -> None:
+    cluster.add(node("n1"), pod("first", on="n1"))
+    cluster.api.update(PODS, saying(cluster.pod("first"), sensitive="cpu", interference="forbid"))
+    cluster.add(saying(pod("p"), noisy="cpu"))
+    await cluster.clock.advance(1)
+    assert cluster.node_of("p") == ""
+    cluster.api.update(PODS, saying(cluster.pod("first")))
+    await cluster.clock.advance(1)
+    assert cluster.node_of("p") == "n1"

@@ -98,3 +98,23 @@ async def test_the_deleted_pods_of_a_group_do_not_count_for_the_next_of_its_name
     cluster.add(*(member(name, cpu="2") for name in "xyz"))
     await cluster.clock.advance(2)
     assert placed(cluster) == set()
+
+
+async def test_a_member_that_is_seen_before_its_bound_siblings_is_placed(cluster: Cluster) -> None:
+    """A scheduler that takes over a partly bound group lists its pods by name."""
+    cluster.add(node("n1"), member("a"))
+    for name in "bc":
+        sibling = member(name)
+        sibling["spec"]["nodeName"] = "n1"
+        cluster.add(sibling)
+    await settle()
+    assert cluster.node_of("a") == "n1"
+
+
+@pytest.mark.parametrize("size", ["²", "9" * 5000], ids=["superscript", "too many digits"])
+async def test_an_unreadable_group_size_does_not_stop_scheduling(cluster: Cluster, size: str) -> None:
+    invalid = member("invalid")
+    invalid["metadata"]["annotations"]["scheduling.balsa.dev/min-member"] = size
+    cluster.add(node("n1"), invalid, pod("other"))
+    await settle()
+    assert placed(cluster) == {"invalid", "other"}
