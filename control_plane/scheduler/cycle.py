@@ -68,8 +68,11 @@ class Scheduling:
         self._choose = choose
         self._start = 0
 
-    def feasible(self, profile: Profile, pod: PodInfo) -> list[str]:
-        """Return the names of the feasible nodes for a pod. Raises FitError or PluginError."""
+    def feasible(self, profile: Profile, pod: PodInfo, prefer_nominated: bool = True) -> list[str]:
+        """Return the names of the feasible nodes for a pod. Raises FitError or PluginError.
+
+        With `prefer_nominated`, a nominated node that is feasible is the only one returned.
+        """
         nodes = self._cache.all()
         if not nodes:
             raise FitError(0, Diagnosis())
@@ -77,7 +80,7 @@ class Scheduling:
         diagnosis = Diagnosis()
         wanted = self._pre_filter(profile, state, pod, diagnosis, len(nodes))
         table = profile.tables.table(pod, self._cache)
-        search = self._feasible(profile, state, pod, table, wanted, diagnosis)
+        search = self._feasible(profile, state, pod, table, wanted, diagnosis, None, prefer_nominated)
         if not search.found:
             raise FitError(len(nodes), diagnosis)
         return [nodes[position].name for position in search.found]
@@ -118,6 +121,10 @@ class Scheduling:
             best = ties[0] if len(ties) == 1 else self._choose(ties)
         chosen = nodes[search.found[best]]
         return Placement(chosen.name, state, search.evaluated, len(search.found), score)
+
+    def nominated_node(self, pod: PodInfo) -> str:
+        """Return the name of the node that is tried first for a pod, or ""."""
+        return self._nominator.node_of(pod.uid) or pod.nominated_node
 
     def state_for(self, profile: Profile, pod: PodInfo) -> CycleState:
         """Run a pod's PreFilter plugins and return their state, for trying preemption after a failed cycle."""
@@ -181,14 +188,16 @@ class Scheduling:
         wanted: frozenset[str] | None,
         diagnosis: Diagnosis,
         limit: int | None = None,
+        prefer_nominated: bool = True,
     ) -> _Search:
         """Search for feasible nodes, trying the nominated node first.
 
         `limit` is how many to find: one if no plugin scores, or all if the nodes were chosen beforehand.
         """
         nodes = self._cache.all()
-        nominated = self._nominator.node_of(pod.uid) or pod.nominated_node
-        if nominated and (position := table.position(nominated)) is not None:
+        nominated = self.nominated_node(pod) if prefer_nominated else ""
+        is_allowed = wanted is None or nominated in wanted
+        if nominated and is_allowed and (position := table.position(nominated)) is not None:
             search = self._filter_until_enough(profile, state, pod, table, [range(position, position + 1)], 1)
             if search.found:
                 return search

@@ -43,17 +43,20 @@ class Consultation:
     algorithm: Scheduling
     extenders: Extenders
 
-    async def about(self, profile: Profile, pod: PodInfo) -> Consulted:
+    async def about(self, profile: Profile, pod: PodInfo, prefer_nominated: bool = True) -> Consulted:
         """Filter a pod's nodes with the plugins, then have the extenders filter and score the rest. Raises
         PluginError, ExtenderError."""
         try:
-            names = self.algorithm.feasible(profile, pod)
+            names = self.algorithm.feasible(profile, pod, prefer_nominated)
         except FitError as failure:
             return Consulted(refusal=failure, reviewed=await self._review_preemption(profile, pod, failure))
+        is_only_nominated = prefer_nominated and names == [self.algorithm.nominated_node(pod)]
         nodes = {name: node for name in names if (node := self.cache.get(name)) is not None}
         advice = await self.extenders.advise(pod, nodes)
         if advice.names:
             return Consulted(frozenset(advice.names), advice.scores)
+        if is_only_nominated:
+            return await self.about(profile, pod, prefer_nominated=False)
         refusal = FitError(len(nodes), _diagnosis_from(advice))
         return Consulted(refusal=refusal, reviewed=await self._review_preemption(profile, pod, refusal))
 

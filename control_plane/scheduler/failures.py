@@ -71,10 +71,17 @@ class FailureHandler:
     def no_fit(
         self, profile: Profile, queued: QueuedPod, failure: FitError, reviewed: Reviewed | None = None
     ) -> None:
+        if self.is_settled(queued.pod):  # It may have been deleted or bound while extenders were asked.
+            self.queue.done(queued.pod.uid)
+            return
         diagnosis = failure.diagnosis
         nominated: str | None = ""
         if profile.post_filters and failure.all_nodes:
-            result, status = self._post_filter(profile, queued.pod, diagnosis, reviewed)
+            try:
+                result, status = self._post_filter(profile, queued.pod, diagnosis, reviewed)
+            except Exception as error:
+                self.broken(profile, queued, error)
+                return
             diagnosis.post_filter_message = status.message if status else ""
             nominated = result
         self._handle_unschedulable(profile, queued, str(failure), diagnosis, nominated)

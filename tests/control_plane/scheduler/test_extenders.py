@@ -16,7 +16,7 @@ from aiohttp import web
 from certs import tls
 from certs.ca import CertificateAuthority
 from control_plane.api.meta import Object
-from control_plane.client.gvr import PODS
+from control_plane.client.gvr import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
 from control_plane.scheduler import config
 from control_plane.scheduler.config import ConfigError, ProfileConfig
 from control_plane.scheduler.extenders import Extenders
@@ -40,7 +40,9 @@ class Server:
     async def handle(self, request: web.BaseRequest) -> web.Response:
         verb, body = request.path.rpartition("/")[2], orjson.loads(await request.read())
         self.asked.append((verb, body))
-        return web.json_response(self.answers[verb](body))
+        answer = self.answers[verb](body)
+        await settle()  # The scheduler sees what the function changed before it gets the answer.
+        return web.json_response(answer)
 
     @asynccontextmanager
     async def running(self, context: ssl.SSLContext | None = None) -> AsyncIterator[Server]:
@@ -290,3 +292,57 @@ def test_a_timeout_is_read() -> None:
     (parsed,) = config.parse(document({"urlPrefix": "http://x/", "httpTimeout": "150ms"})).extenders
     assert (parsed.timeout_s, parsed.url) == (0.15, "http://x")
     assert config.parse(document({"urlPrefix": "x"})).profiles == [ProfileConfig()]
+
+
+async def test_other_nodes_are_offered_if_it_refuses_the_nominated_one() -> None:
+    async with Server({"filter": only("n2")}).running() as server, cluster(server, **FILTER) as made:
+        made.add(pod("p", status={"nominatedNodeName": "n1"}))
+        await settled(lambda: made.node_of("p") or made.events("FailedScheduling"))
+        assert made.node_of("p") == "n2"
+
+
+async def test_a_nominated_node_that_it_did_not_approve_is_not_used() -> None:
+    def free_nominated_node(body: Object) -> Object:
+        made.api.delete(PODS, "victim", "default")
+        return {"NodeNames": ["n2"]}
+
+    async with Server({"filter": free_nominated_node}).running() as server, cluster(server, **FILTER) as made:
+        made.add(low("victim", "n1"), pod("p", cpu="1", status={"nominatedNodeName": "n1"}))
+        assert await settled(lambda: made.node_of("p")) == "n2"
+
+
+async def test_a_pod_that_is_deleted_while_it_is_asked_preempts_nobody() -> None:
+    def delete_preemptor(body: Object) -> Object:
+        made.api.delete(PODS, "vip", "default")
+        made.add(pod("next"))
+        return named(body, "n1")
+
+    server = Server({"preempt": delete_preemptor})
+    async with server.running(), cluster(server, preemptVerb="preempt") as made:
+        made.add(low("a", "n1"), low("b", "n2"), low("c", "n3"), pod("vip", cpu="4", priority=10))
+        await settled(lambda: made.events("Scheduled"))
+        assert made.scheduler.nominator.on("n1") == []
+        assert made.api.requests("DELETE", "/pods") == []
+
+
+async def test_a_claim_that_is_deleted_while_it_is_asked_does_not_stop_scheduling() -> None:
+    def delete_claim(body: Object) -> Object:
+        if body["Pod"]["metadata"]["name"] == "next":
+            return {"NodeNames": ["n2"]}
+        made.api.delete(PERSISTENT_VOLUME_CLAIMS, "data", "default")
+        made.add(pod("next"))
+        return {"NodeNames": []}
+
+    claim = {
+        "metadata": {"name": "data", "namespace": "default"},
+        "spec": {"volumeName": "disk"},
+        "status": {"phase": "Bound"},
+    }
+    volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
+    async with Server({"filter": delete_claim}).running() as server, cluster(server, **FILTER) as made:
+        made.api.create(PERSISTENT_VOLUMES, {"metadata": {"name": "disk"}, "spec": {}})
+        made.api.create(PERSISTENT_VOLUME_CLAIMS, claim)
+        await settle()
+        made.add(low("a", "n1"), pod("vip", priority=10, volumes=volumes))
+        await settled(lambda: made.events("Scheduled"))
+        assert made.node_of("next") == "n2"
