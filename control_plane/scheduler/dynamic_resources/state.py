@@ -170,6 +170,9 @@ class InformedDevices:
     def _assume_claim(self, claim: Object) -> None:
         informer = self._informers[RESOURCE_CLAIMS]
         known = informer.get(meta.namespace_of(claim), meta.name_of(claim))
+        assumed = self._assumed.get(meta.key_of(claim))
+        if assumed is not None and meta.uid_of(assumed) == meta.uid_of(claim):
+            claim = max(claim, assumed, key=_version)  # Answers may arrive out of order.
         if informer.applied_version < _version(claim):
             self._assumed[meta.key_of(claim)] = claim
             self._replace_usage(meta.uid_of(claim), allocation_of(claim))

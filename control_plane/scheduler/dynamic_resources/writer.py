@@ -6,6 +6,7 @@ resourceVersion of what it is based on.
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import TYPE_CHECKING
 
 from control_plane.api import meta
@@ -15,7 +16,13 @@ from control_plane.client.errors import ConnectionFailed
 from control_plane.client.gvr import PODS, RESOURCE_CLAIMS
 from control_plane.scheduler import lookup
 from control_plane.scheduler.dynamic_resources import extended
-from control_plane.scheduler.dynamic_resources.claims import FINALIZER, released, reserved
+from control_plane.scheduler.dynamic_resources.claims import (
+    FINALIZER,
+    MAX_RESERVED,
+    is_reserved_for,
+    released,
+    reserved,
+)
 from control_plane.scheduler.dynamic_resources.errors import ClaimError
 
 if TYPE_CHECKING:
@@ -28,6 +35,8 @@ TRY_AGAIN_S = 0.5
 class ClaimWriter:
     def __init__(self, handle: Handle) -> None:
         self._handle = handle
+        self._releases: Counter[str] = Counter()  # The releases under way are counted by the pod's UID.
+        self._held_back: set[str] = set()  # These pods are activated when their last release ends.
 
     async def reserve(
         self, claim: Object, allocation: Object | None, pod: Object, unsure: set[str]
@@ -109,18 +118,49 @@ class ClaimWriter:
     async def release(self, claim: Object, pod_uid: str, deallocate: bool) -> None:
         """Remove a pod's reservation from a claim.
 
-        A conflict is ignored: the other change causes an event and another attempt.
+        The write is repeated after a conflict, because all users of a claim may release it at once. If there is
+        only an allocation to remove, a conflict is ignored: the other change causes another scheduling attempt.
         """
-        changed = released(claim, pod_uid, deallocate)
-        if changed is None:
-            return
+        devices, uid = self._handle.devices, meta.uid_of(claim)
+        for _ in range(MAX_RESERVED):
+            changed = released(claim, pod_uid, deallocate)
+            if changed is None:
+                return
+            try:
+                written = await self._handle.client.update(RESOURCE_CLAIMS, changed, "status")
+            except StatusError as failure:
+                if not (is_conflict(failure) or is_not_found(failure)):
+                    raise
+            else:
+                if not devices.is_pending(uid):  # Another pod may be allocating the claim by now.
+                    devices.settle(uid, written)
+                return
+            latest = await self._until_known(claim) if is_reserved_for(claim, pod_uid) else None
+            if latest is None or meta.uid_of(latest) != uid or not is_reserved_for(latest, pod_uid):
+                return
+            claim = latest
+
+    def release_later(self, claim: Object, pod_uid: str, deallocate: bool) -> None:
+        """Run `release` in the background."""
+        self._releases[pod_uid] += 1
+        self._handle.devices.later(self._release_and_activate(claim, pod_uid, deallocate))
+
+    def holds_back(self, pod_uid: str) -> bool:
+        """Tell whether a pod must wait for a release of its claims. If so, it is activated after that."""
+        if pod_uid in self._releases:
+            self._held_back.add(pod_uid)
+        return pod_uid in self._releases
+
+    async def _release_and_activate(self, claim: Object, pod_uid: str, deallocate: bool) -> None:
         try:
-            written = await self._handle.client.update(RESOURCE_CLAIMS, changed, "status")
-        except StatusError as failure:
-            if not (is_conflict(failure) or is_not_found(failure)):
-                raise
-            return
-        self._handle.devices.settle(meta.uid_of(claim), written)
+            await self.release(claim, pod_uid, deallocate)
+        finally:
+            self._releases[pod_uid] -= 1
+            if not self._releases[pod_uid]:
+                del self._releases[pod_uid]
+                if pod_uid in self._held_back:
+                    self._held_back.remove(pod_uid)
+                    self._handle.activate([pod_uid])
 
     async def _refetch(self, claim: Object) -> Object:
         latest = await self._handle.client.get(RESOURCE_CLAIMS, meta.name_of(claim), meta.namespace_of(claim))

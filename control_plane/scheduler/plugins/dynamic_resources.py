@@ -82,6 +82,7 @@ class _State:
     found: dict[str, list[Object]] = field(default_factory=dict)  # by node: the allocations for `new`
     unsure: set[str] = field(default_factory=set)  # uids of claims that may have been written or not
     extended: dict[str, _Extended] = field(default_factory=dict)  # by node
+    settled: set[str] = field(default_factory=set)  # UIDs of claims that this binding has written
     useless: bool = False  # a device was not made ready
     making: bool = False  # the claim for extended resources may have been made
 
@@ -125,6 +126,8 @@ class DynamicResources(
             backed = self._backed(pod)
             if not claims and not backed:
                 return SKIP
+            if self._writer.holds_back(pod.uid):
+                return unschedulable("a resource claim of the pod is being released")
             if backed and self._is_left_over(pod):
                 return unschedulable("a claim for its extended resources is being replaced")
             if any(
@@ -180,7 +183,7 @@ class DynamicResources(
             users = reserved_for(claim)
             is_free = not users or (len(users) == 1 and is_reserved_for(claim, pod.uid))
             if is_free and _keeps_from_any(claim, nodes):
-                self.handle.devices.later(self._writer.release(claim, pod.uid, deallocate=True))
+                self._writer.release_later(claim, pod.uid, deallocate=True)
                 return None, unschedulable("deallocation of ResourceClaim completed")
         return None, unschedulable(NOTHING_TO_GIVE_BACK if mine is None else "still not schedulable")
 
@@ -215,7 +218,7 @@ class DynamicResources(
             for claim in mine.new:
                 if meta.uid_of(claim) in mine.unsure:
                     devices.later(self._writer.find_out(claim, pod.uid))
-                else:
+                elif meta.uid_of(claim) not in mine.settled:
                     devices.settle(meta.uid_of(claim))
         if (more := mine.extended.get(node_name)) is not None:
             if mine.making:
@@ -225,7 +228,7 @@ class DynamicResources(
         for claim in mine.claims:
             current = devices.claim(meta.namespace_of(claim), meta.name_of(claim))
             if current is not None and is_reserved_for(current, pod.uid):
-                devices.later(self._writer.release(current, pod.uid, deallocate=mine.useless))
+                self._writer.release_later(current, pod.uid, deallocate=mine.useless)
 
     async def pre_bind(self, state: CycleState, pod: PodInfo, node_name: str) -> Status | None:
         mine: _State | None = state.get(self.name)
@@ -241,6 +244,7 @@ class DynamicResources(
                 uid = meta.uid_of(claim)
                 written = await self._writer.reserve(claim, allocations.get(uid), pod.pod, mine.unsure)
                 mine.unsure.discard(uid)
+                mine.settled.add(uid)
                 self.handle.devices.settle(uid, written)
             if (more := mine.extended.get(node_name)) is not None:
                 await self._create_extended_claim(mine, more, allocations[meta.uid_of(more.claim)], pod)
@@ -248,7 +252,7 @@ class DynamicResources(
             if any(map(_has_conditions, (*allocations.values(), *map(allocation_of, mine.claims)))):
                 text = f"waiting for binding conditions for device on node {node_name}"
                 self.handle.record(pod, "BindingConditionsPending", text)
-            await self._until_ready(mine, claims)
+            await self._until_ready(mine, claims, pod.uid)
         except (StatusError, ConnectionFailed, ClaimError) as failure:
             return error(str(failure))
         return None
@@ -311,7 +315,7 @@ class DynamicResources(
         self.handle.devices.settle(meta.uid_of(made), written)
         self.handle.devices.settle(meta.uid_of(more.claim))
 
-    async def _until_ready(self, mine: _State, claims: Sequence[Object]) -> None:
+    async def _until_ready(self, mine: _State, claims: Sequence[Object], pod_uid: str) -> None:
         """Wait until the claims' devices meet their binding conditions. Raises ClaimError on failure or
         timeout; other devices may then be chosen."""
         devices, clock = self.handle.devices, self.handle.clock
@@ -321,6 +325,8 @@ class DynamicResources(
             current = [each for each in known if each is not None]
             if len(current) < len(claims):
                 raise ClaimError("a claim got deleted in the meantime")
+            if not all(is_reserved_for(claim, pod_uid) for claim in current):
+                raise ClaimError("a claim lost its reservation in the meantime")
             why = next(filter(None, map(readiness.failure, current)), "")
             waiting = [each for claim in current for each in readiness.missing(claim)]
             if not why and not waiting:

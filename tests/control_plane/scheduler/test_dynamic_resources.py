@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from typing import Any
 
@@ -10,7 +11,7 @@ import pytest
 from control_plane.api import errors, meta
 from control_plane.api.meta import Object
 from control_plane.client.errors import ConnectionFailed
-from control_plane.client.gvr import DEVICE_CLASSES, PODS, RESOURCE_CLAIMS, RESOURCE_SLICES
+from control_plane.client.gvr import DEVICE_CLASSES, NODES, PODS, RESOURCE_CLAIMS, RESOURCE_SLICES
 from tests.control_plane.scheduler.build import node, pod
 from tests.control_plane.scheduler.devices import (
     CLASSES,
@@ -295,3 +296,89 @@ async def test_the_wait_times_out(cluster: Cluster) -> None:
     await cluster.clock.advance(599)
     message = cluster.condition("p")["message"] or ""
     assert "timed out waiting for Attached of device" in message
+
+
+async def test_a_pod_is_not_bound_if_its_claim_is_deallocated_while_it_waits(cluster: Cluster) -> None:
+    await slow_pod(cluster)
+    (allocated,) = cluster.api.list(RESOURCE_CLAIMS)
+    cluster.api.update(RESOURCE_CLAIMS, {**allocated, "status": {}})
+    await cluster.clock.advance(5)
+    assert cluster.node_of("p") == ""
+
+
+async def test_a_broken_device_that_several_pods_share_is_given_back(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await slow_pod(cluster)
+    cluster.add(with_claims("q", "c"), with_claims("r", "c"))
+    await settle()
+    update = cluster.scheduler.client.update
+
+    async def slow_update(*args: Any) -> Object:
+        await cluster.clock.sleep(0.01)
+        return await update(*args)
+
+    monkeypatch.setattr(cluster.scheduler.client, "update", slow_update)
+    cluster.api.delete(NODES, "n1")
+    devices_on(cluster, "n2", "d1")
+    made_ready(cluster, "c", "Broken")
+    await cluster.clock.advance(30)
+    assert [cluster.node_of(name) for name in "pqr"] == ["n2"] * 3
+
+
+async def test_a_late_answer_to_a_deallocation_does_not_free_the_next_allocation(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    update = cluster.scheduler.client.update
+    may_answer, may_allocate = asyncio.Event(), asyncio.Event()
+
+    async def delayed_update(gvr: Any, changed: Object, *subresource: str) -> Object:
+        is_deallocation = subresource and not changed["status"]
+        if not is_deallocation:
+            await may_allocate.wait()
+        written = await update(gvr, changed, *subresource)
+        await may_answer.wait()
+        return written
+
+    monkeypatch.setattr(cluster.scheduler.client, "update", delayed_update)
+    devices_on(cluster, "n2", "d1")
+    held = {**claim(ask()), "status": {"allocation": {**taken("d1"), "nodeSelector": LOCAL}}}
+    create(cluster, held, claim(ask(), name="rival"))
+    cluster.add(with_claims("p", "c", nodeSelector={"kubernetes.io/hostname": "n2"}))
+    await settle()
+    cluster.add(with_claims("sharer", "c"))
+    await settle()
+    may_answer.set()
+    await settle()
+    cluster.add(with_claims("rival", "rival"))
+    await settle()
+    may_allocate.set()
+    await cluster.clock.advance(15)
+    assert "allocation" not in status(cluster, "rival")
+    assert cluster.node_of("p") == "n2"
+
+
+async def test_a_pod_is_not_bound_with_devices_that_are_being_given_back(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    update = cluster.scheduler.client.update
+    may_write = asyncio.Event()
+
+    async def delayed_update(*args: Any) -> Object:
+        await may_write.wait()
+        return await update(*args)
+
+    monkeypatch.setattr(cluster.scheduler.client, "update", delayed_update)
+    devices_on(cluster, "n1", "d1")
+    waiting = with_claims("p", "c", cpu="1")
+    users = [{"resource": "pods", "name": "p", "uid": meta.uid_of(waiting)}]
+    allocation = {**taken("d1"), "nodeSelector": LOCAL}
+    create(cluster, {**claim(ask()), "status": {"allocation": allocation, "reservedFor": users}})
+    cluster.add(pod("blocker", on="n1", cpu="4"), waiting)
+    await settle()
+    cluster.api.delete(PODS, "blocker", "default")
+    await settle()
+    may_write.set()
+    await settle()
+    assert cluster.node_of("p") == "n1"
+    assert "allocation" in status(cluster, "c")
