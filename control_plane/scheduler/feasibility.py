@@ -70,7 +70,17 @@ class LocalPlugins:
 class Table:
     """The cached filter and score results for one class of pods, by position in the cache's order of nodes."""
 
-    __slots__ = ("_generation", "_order", "_plugins", "_positions", "_stamp", "flat", "normalized", "rows")
+    __slots__ = (
+        "_generation",
+        "_order",
+        "_plugins",
+        "_positions",
+        "_stamp",
+        "_stamping",
+        "flat",
+        "normalized",
+        "rows",
+    )
 
     def __init__(self, plugins: LocalPlugins, pod: PodInfo) -> None:
         self._plugins = plugins
@@ -82,12 +92,16 @@ class Table:
         state: CycleState = {}
         self.flat = [each for each in plugins.flat if not _skips_scoring(each[0], state, pod)]
         self.normalized = [each for each in plugins.normalized if not _skips_scoring(each[0], state, pod)]
+        # A filter's results depend on its stamp even if the profile does not use the plugin for scoring.
+        filters = [plugin for plugin in plugins.filters if isinstance(plugin, ScorePlugin)]
+        scorers = [plugin for plugin, _ in (*self.flat, *self.normalized)]
+        self._stamping = tuple(dict.fromkeys([*scorers, *filters]))
 
     def sync(self, cache: Cache, pod: PodInfo) -> None:
         """Drop the cached filter and score results of the nodes that have changed, or of all nodes if their
         order or a score plugin's other inputs have changed."""
         nodes = cache.all()
-        stamp = tuple([plugin.stamp(pod) for plugin, _ in (*self.flat, *self.normalized)])
+        stamp = tuple([plugin.stamp(pod) for plugin in self._stamping])
         if self._order != cache.order or self._stamp != stamp:
             self._stamp = stamp
             self._order = cache.order

@@ -11,6 +11,7 @@ from control_plane.api import errors, meta
 from control_plane.api.meta import Object
 from control_plane.client.errors import ConnectionFailed
 from control_plane.client.gvr import DEVICE_CLASSES, PODS, RESOURCE_CLAIMS, RESOURCE_SLICES
+from control_plane.scheduler.config import ProfileConfig
 from control_plane.scheduler.dynamic_resources.extended import IMPLICIT, asked, backing, claim_for
 from tests.control_plane.scheduler.build import node, pod
 from tests.control_plane.scheduler.devices import A, device, device_class, slice_of
@@ -196,3 +197,16 @@ async def test_a_watch_that_lags_is_waited_for(cluster: Cluster) -> None:
 
 def _follows_claims(method: str, target: str) -> bool:
     return "resourceclaims" in target and (method == "WATCH" or "resourceclaims/" not in target)
+
+
+async def test_a_deleted_class_is_noticed_by_a_profile_that_does_not_score() -> None:
+    cluster = Cluster((ProfileConfig(plugins={"score": {"disabled": [{"name": "*"}]}}),))
+    cluster.api.create(DEVICE_CLASSES, backed("a"))
+    cluster.add(node("n1"), wants("before"))
+    await cluster.start()
+    cluster.api.delete(DEVICE_CLASSES, "a")
+    await settle()
+    cluster.add(wants("after"))
+    await settle()
+    await cluster.stop()
+    assert cluster.node_of("after") == ""
