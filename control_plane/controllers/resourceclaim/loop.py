@@ -16,6 +16,7 @@ BY_CLAIM = "resource claim"
 BY_POD = "pod"  # indexes a claim by the UIDs of its owner and of the pods it is reserved for
 POD, CLAIM = "pods/", "claims/"
 _BY_TEMPLATE = "resource claim template"
+_CACHE_LAG_S = 1.0
 
 
 class ResourceClaimController(Controller):
@@ -44,9 +45,8 @@ class ResourceClaimController(Controller):
     async def reconcile(self, key: str) -> RequeueAfter:
         if key.startswith(POD):
             await self._sync_pod(key.removeprefix(POD))
-        else:
-            await self._sync_claim(key.removeprefix(CLAIM))
-        return None
+            return None
+        return await self._sync_claim(key.removeprefix(CLAIM))
 
     # ---- pods
 
@@ -137,11 +137,16 @@ class ResourceClaimController(Controller):
 
     # ---- claims
 
-    async def _sync_claim(self, key: str) -> None:
+    async def _sync_claim(self, key: str) -> RequeueAfter:
         claim = self.claims.get(*meta.split_key(key))
         if claim is None:
-            return
-        found = {each["name"]: await self._pod_of(claim, each) for each in _users(claim)}
+            return None
+        found: dict[str, Object | None] = {}
+        for user in _users(claim):
+            pod = await self._pod_of(claim, user)
+            earlier = found.setdefault(user["name"], pod)
+            if (earlier and meta.uid_of(earlier)) != (pod and meta.uid_of(pod)):
+                return _CACHE_LAG_S  # The cache and the API disagree about which pod has this name.
         wanted = plan.plan(claim, lambda _, name: found.get(name))
         if wanted.status is not None:
             claim = await self.client.update(RESOURCE_CLAIMS, wanted.status, "status")
@@ -151,6 +156,7 @@ class ResourceClaimController(Controller):
             await self.client.update(RESOURCE_CLAIMS, {**claim, "metadata": metadata})
         if wanted.delete:
             await self._delete(claim)
+        return None
 
     async def _pod_of(self, claim: Object, user: Object) -> Object | None:
         """Find a claim's consumer pod. The informer may lag, so the API is asked before a pod loses its devices."""

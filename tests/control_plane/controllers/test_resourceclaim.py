@@ -343,3 +343,26 @@ async def test_a_claim_that_was_deleted_is_made_again(world: World) -> None:
     world.api.delete(RESOURCE_CLAIMS, name, "default")
     await world.turn()
     assert len(world.claims()) == 1
+
+
+async def test_a_pod_keeps_its_claim_while_the_cache_shows_its_predecessor(world: World) -> None:
+    world.api.create(PODS, pod("p", DIRECT, node="n1"))
+    await world.turn()
+    is_lagging = True
+    world.api.fail_next(
+        lambda _, target: is_lagging and "pods" in target and "/pods/" not in target,
+        lambda: ConnectionFailed("the watch lags"),
+        10_000,
+    )
+    world.api.break_watches()
+    await world.turn()
+    world.api.delete(PODS, "p", "default")
+    successor = pod("p", DIRECT, node="n1")
+    successor["metadata"]["uid"] = "successor"
+    world.api.create(PODS, successor)
+    world.api.create(RESOURCE_CLAIMS, claim(user(uid="successor")))
+    await world.turn(5)
+    assert user(uid="successor") in world.status("c")["reservedFor"]
+    is_lagging = False
+    await world.turn(60)
+    assert world.status("c") == {"allocation": ALLOCATION, "reservedFor": [user(uid="successor")]}
