@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Any
 
 from control_plane.api.meta import Object
-from node.agent.pod_conditions import PASSING
+from node.agent.pod_conditions import OWNED, PASSING
 
 
 def make(pod_uid: str, old: Object, new: Object) -> Object | None:
@@ -36,12 +36,19 @@ def _conditions_patch(old: list[Object], new: list[Object]) -> list[Object]:
     changed = [
         _changed_fields(before.get(each["type"], {}), each)
         for each in new
-        if not same(before.get(each["type"]), each)
+        if _is_ours(each) and not same(before.get(each["type"]), each)
     ]
     kept = {each["type"] for each in new}
     return changed + [
         {"type": kind, "$patch": "delete"} for kind in PASSING if kind in before and kind not in kept
     ]
+
+
+def _is_ours(condition: Object) -> bool:
+    """Return whether the agent sets this condition. Its copy of any other may be older than the stored one."""
+    if condition["type"] == "DisruptionTarget":
+        return condition.get("reason") == "TerminationByKubelet"
+    return condition["type"] in OWNED
 
 
 def _changed_fields(before: Object, now: Object) -> Object:

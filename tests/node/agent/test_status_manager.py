@@ -171,3 +171,17 @@ async def test_a_patch_whose_answer_was_lost_does_not_leave_a_failed_pod_ready(a
     api.manager.set(pod, RUNNING)
     await eventually(lambda: len(stored) > 1)
     assert stored[1]["status"]["conditions"] == failed["conditions"]
+
+
+@pytest.mark.parametrize("kind", ["example.com/gate", "DisruptionTarget"])
+async def test_a_condition_that_its_owner_has_just_changed_is_not_reverted(api: Api, kind: str) -> None:
+    async def write(condition: Object) -> Object:
+        patch = {"status": {"conditions": [condition]}}
+        return await api.client.patch(gvr.PODS, "web", patch, "default", "strategic", subresource="status")
+
+    old, new = {"type": kind, "status": "False"}, {"type": kind, "status": "True"}
+    seen = await write(old)
+    await write(new)
+    api.manager.set(seen, {"phase": "Running", "conditions": [old]})
+    await api.manager.close()
+    assert (api.stored() or {})["status"]["conditions"] == [new]
