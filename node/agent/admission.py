@@ -14,7 +14,7 @@ from control_plane.api.meta import Object
 from control_plane.api.quantity import ZERO, Quantity
 from node.agent import confinement, dynamic_resources, qos
 from node.agent.errors import Rejected
-from node.agent.pod_spec import containers_by_role, host_network, is_static
+from node.agent.pod_spec import host_network, is_static, main_containers, sidecars
 
 
 def admit(pod: Object, node: Object, others: Iterable[Object]) -> None:
@@ -79,7 +79,7 @@ def _fail_insufficient(name: str, requested: int, used: int, capacity: int) -> N
 
 
 def _host_ports(pod: Object) -> Iterator[tuple[str, str, int]]:
-    for _, container in containers_by_role(pod):
+    for container in (*sidecars(pod), *main_containers(pod)):
         for port in container.get("ports") or []:
             number = port.get("hostPort") or (port["containerPort"] if host_network(pod) else 0)
             if number:

@@ -9,7 +9,7 @@ import pytest
 from control_plane.api.meta import Object
 from node.agent import admission, dynamic_resources
 from node.agent.errors import Rejected
-from tests.node.agent.conftest import make_pod
+from tests.node.agent.conftest import make_pod, sidecar
 
 
 def node(**spec: Any) -> Object:
@@ -119,3 +119,12 @@ def test_a_resource_that_devices_stand_for_needs_no_capacity() -> None:
     admission.admit(pod, node(), [])
     (use,) = dynamic_resources.of_container(dynamic_resources.uses(pod), pod["spec"]["containers"][0])
     assert (use.claim, use.request) == ("web-extended-resources-x", "container-0-request-0")
+
+
+def test_an_init_container_holds_no_host_port() -> None:
+    admission.admit(asking(**port(80)), node(), [make_pod(init=[{"name": "init", **port(80)}])])
+
+
+def test_a_sidecar_holds_its_host_port() -> None:
+    with pytest.raises(Rejected, match="NodePorts"):
+        admission.admit(asking(**port(80)), node(), [make_pod(init=[sidecar("proxy", **port(80))])])
