@@ -84,7 +84,7 @@ class StaticPods:
                 yield from (
                     decode(each, self._node_name, str(path)) for each in yaml_text.load_all(text) if each
                 )
-            except (OSError, yaml.YAMLError, KeyError, TypeError, ValueError) as error:
+            except (OSError, yaml.YAMLError, AttributeError, KeyError, TypeError, ValueError) as error:
                 if str(path) not in self._complained:
                     self._complained.add(str(path))
                     log.warning("manifest not used", file=path, error=repr(error))
@@ -118,12 +118,12 @@ class StaticPods:
             await self._client.create(gvr.PODS, mirror)
         except StatusError as error:
             if not is_already_exists(error):
-                raise
+                log.warning("mirror pod not created", pod=name(pod), error=str(error))
 
 
 def decode(document: Object, node_name: str, source: str) -> Object:
-    """Return the pod of a manifest, as this node runs it. Raises KeyError, TypeError or ValueError for an invalid
-    one.
+    """Return the pod of a manifest, as this node runs it. Raises AttributeError, KeyError, TypeError or
+    ValueError for an invalid one.
     """
     if document.get("kind") != "Pod" or not document["spec"]["containers"]:
         raise ValueError("a manifest must hold a Pod")
@@ -137,6 +137,7 @@ def decode(document: Object, node_name: str, source: str) -> Object:
     meta["name"] = f"{meta['name']}-{node_name}"
     meta.setdefault("namespace", "default")
     meta["uid"] = digest
+    meta.pop("resourceVersion", None)
     annotations = meta.get("annotations") or {}
     meta["annotations"] = {**annotations, SOURCE_ANNOTATION: "file", HASH_ANNOTATION: digest}
     pod["spec"]["nodeName"] = node_name

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from control_plane.api import errors
 from control_plane.client import gvr
 from node.agent import static_pods
 from node.agent.agent import Agent, Options
@@ -106,3 +107,25 @@ def test_a_key_without_a_value_is_not_given() -> None:
     document["metadata"]["name"] = None  # type: ignore[index]
     with pytest.raises(ValueError, match=r"metadata\.name is not given"):
         decode(document, "node-1", "/a.yaml")
+
+
+@pytest.mark.parametrize("text", ["apiVers", "- kind: Pod", MANIFEST.replace("[{name", "[main, {name")])
+async def test_a_manifest_of_the_wrong_shape_is_skipped(node: StaticNode, text: str) -> None:
+    await node.stop()
+    (node.root / "manifests" / "broken.yaml").write_text(text)
+    (node.root / "manifests" / "later.yaml").write_text(MANIFEST.replace("proxy", "later"))
+    await node.start()
+    await eventually(lambda: node.api.get(gvr.PODS, "later-node-1", "kube-system"))
+
+
+async def test_a_refused_mirror_does_not_hold_back_the_others(node: StaticNode) -> None:
+    node.api.fail_next(
+        lambda method, target: method == "POST" and "/absent/pods" in target,
+        lambda: errors.bad_request("no such namespace"),
+        times=10_000,
+    )
+    refused = MANIFEST.replace("kube-system", "absent").replace("main", "refused")
+    (node.root / "manifests" / "refused.yaml").write_text(refused)
+    await eventually(lambda: node.runtime.running("refused"))
+    (node.root / "manifests" / "later.yaml").write_text(MANIFEST.replace("proxy", "later"))
+    await eventually(lambda: node.api.get(gvr.PODS, "later-node-1", "kube-system"))
