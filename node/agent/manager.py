@@ -29,7 +29,7 @@ from node.agent.pod_spec import (
 from node.agent.pod_worker import PodWorker
 from node.agent.resizer import urgency
 from node.agent.volumes import pod_files
-from node.runtime.interface import ContainerStatus, SandboxState, SandboxStatus
+from node.runtime.interface import ContainerStatus, RuntimeError_, SandboxState, SandboxStatus
 
 FAILED_WORKER_DELAY_S = 1.0
 
@@ -73,6 +73,11 @@ class PodManager:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     # ---- desired pods
+
+    def adopt(self, pod: Object) -> None:
+        """Add a pod only if an earlier agent has started it. Such pods must count before a new one is admitted."""
+        if uid(pod) in self._found:
+            self.added(pod)
 
     def added(self, pod: Object) -> None:
         if is_mirror(pod):
@@ -212,8 +217,13 @@ class PodManager:
 
     async def _again(self, worker: PodWorker) -> None:
         """Replace a pod's crashed worker after a delay, with a new one that starts from the runtime's state."""
-        await self._parts.clock.sleep(FAILED_WORKER_DELAY_S)
-        sandboxes = await self._parts.runtime.list_pod_sandboxes()
+        sandboxes = None
+        while sandboxes is None:
+            await self._parts.clock.sleep(FAILED_WORKER_DELAY_S)
+            try:
+                sandboxes = await self._parts.runtime.list_pod_sandboxes()
+            except (RuntimeError_, OSError) as error:
+                log.warning("cannot list sandboxes", pod=full_name(worker.pod), error=repr(error))
         mine = tuple(each.id for each in sandboxes if each.config.uid == worker.uid)
         given, ended = worker.resizer.given, worker.ended_with_node
         fresh = PodWorker(self._parts, worker.resizer.desired, mine, given, ended)

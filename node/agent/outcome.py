@@ -9,6 +9,7 @@ from __future__ import annotations
 from control_plane.api import skipped_time
 from control_plane.api.meta import Object
 from node.agent import restart, times
+from node.agent.container_status import GONE_EXIT_CODE
 from node.agent.pod_spec import (
     Role,
     init_containers,
@@ -75,11 +76,24 @@ def _sandbox_lost_for_good(view: View) -> bool:
 def _by_main_containers(view: View) -> Outcome | None:
     """Return the pod's outcome, Succeeded or Failed, if all its main containers have exited and none will
     restart, else None."""
-    containers = main_containers(view.pod)
-    if not containers or not all(has_ended(view, each) for each in containers):
+    codes = [_final_exit_code(view, container) for container in main_containers(view.pod)]
+    if not codes or None in codes:
         return None
-    statuses = (view.latest(each["name"]) for each in containers)
-    return Outcome("Failed" if any(each and each.exit_code for each in statuses) else "Succeeded")
+    return Outcome("Failed" if any(codes) else "Succeeded")
+
+
+def _final_exit_code(view: View, container: Object) -> int | None:
+    """Return the exit code of a main container that will not run again, or None. If the runtime has lost the
+    container, only the pod's status in the API shows that it has run."""
+    name = container["name"]
+    if (latest := view.latest(name)) is not None:
+        return latest.exit_code if has_ended(view, container) else None
+    reported = (view.pod.get("status") or {}).get("containerStatuses") or []
+    state: Object = next((status.get("state") or {} for status in reported if status.get("name") == name), {})
+    code = GONE_EXIT_CODE if "running" in state else (state.get("terminated") or {}).get("exitCode")
+    if code is None or name in view.starting or restart.wants_restart(view.pod, container, Role.MAIN, code):
+        return None
+    return code
 
 
 def has_ended(view: View, container: Object) -> bool:

@@ -14,6 +14,7 @@ from node.agent.parts import Parts
 from node.agent.pod_observer import PodObserver
 from node.agent.pod_spec import uid
 from node.agent.volumes import empty_dir
+from node.network.errors import NetworkError
 from node.runtime.interface import RuntimeError_, SandboxConfig
 
 FIRST_RETRY_S = 0.5
@@ -74,10 +75,14 @@ class PodGround:
             directory.mkdir(parents=True, exist_ok=True)
             ended_logs.note_labels(pod, directory)
             sandbox_id = await parts.runtime.run_pod_sandbox(config)
-            await parts.build_walls(pod, sandbox_id)
+            try:
+                await parts.build_walls(pod, sandbox_id)
+            except Exception:
+                await parts.runtime.remove_pod_sandbox(sandbox_id)  # The next attempt creates another.
+                raise
             self._observer.add(sandbox_id)
             self.sandbox.succeeded()
-        except (ConfigError, RuntimeError_, OSError) as error:
+        except (ConfigError, NetworkError, RuntimeError_, OSError) as error:
             self.sandbox.failed(parts.clock.wall())
             parts.warn(pod, "FailedCreatePodSandBox", f"Failed to create pod sandbox: {error}")
         finally:
@@ -119,5 +124,5 @@ class PodGround:
 
 
 def retry_s(failures: int) -> float:
-    delay_s = min(FIRST_RETRY_S * 2.0 ** (failures - 1), MAX_RETRY_S)
+    delay_s = min(FIRST_RETRY_S * 2.0 ** min(failures - 1, 16), MAX_RETRY_S)
     return delay_s * (0.75 + random.random() / 4)  # noqa: S311

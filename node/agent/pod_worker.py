@@ -245,6 +245,9 @@ class PodWorker:
         return ips[0] if ips else ""
 
     async def _sleep_until_woken(self, wake_at_s: float | None) -> None:
+        if self._wake.is_set():
+            # Let new tasks begin. One that the next step cancelled before it began would never clean up.
+            await asyncio.sleep(0)
         now_s, self._has_timer = self._parts.clock.wall(), wake_at_s is not None
         wait_s = RESYNC_S if wake_at_s is None else min(max(wake_at_s - now_s, 0.0) + 0.001, RESYNC_S)
         with suppress(TimeoutError):
@@ -296,6 +299,9 @@ class PodWorker:
             self._replaced[action.name] = action.container_id
         under_way = self._stops.get(action.container_id)
         if under_way is not None:
+            if self._stopper.shorten_hook(action):
+                self._stops[action.container_id] = (action.deadline_s, under_way[1])
+                return
             under_way[1].cancel()
         task = self._spawn(self._stop_container(action, self._pod_ip(view)))
         self._stops[action.container_id] = (action.deadline_s, task)

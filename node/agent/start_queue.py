@@ -14,6 +14,7 @@ from node.agent.pod_observer import PodObserver
 from node.agent.pod_spec import find_container
 from node.agent.starter import Starter
 from node.agent.view import Problem, StartContainer
+from node.runtime.interface import SandboxStatus
 
 
 class StartQueue:
@@ -21,31 +22,34 @@ class StartQueue:
         self._observer = observer
         self._wake = wake
         self._starter = Starter(parts)
-        self._queue: deque[StartContainer] = deque()
+        # Each start is queued with the sandbox for which it was planned.
+        self._queue: deque[tuple[StartContainer, SandboxStatus | None]] = deque()
         self.starting: dict[str, StartContainer] = {}  # by container, including those still queued
         self.problems: dict[str, Problem] = {}  # by container
 
     def add(self, action: StartContainer) -> None:
         self.starting[action.name] = action
-        self._queue.append(action)
+        self._queue.append((action, self._observer.sandbox))
 
     async def run(self, pod: Callable[[], Object]) -> None:
         """Start the queued containers one after the other. Cancelling this empties the queue."""
         try:
             while self._queue:
-                action = self._queue.popleft()
-                await self._start(pod(), action)
+                action, planned_for = self._queue.popleft()
+                await self._start(pod(), action, planned_for)
                 self.starting.pop(action.name, None)
                 self._wake()
         finally:
             self._queue.clear()
             self.starting.clear()
 
-    async def _start(self, pod: Object, action: StartContainer) -> None:
+    async def _start(self, pod: Object, action: StartContainer, planned_for: SandboxStatus | None) -> None:
         found = find_container(pod, action.name)
         sandbox = self._observer.sandbox
         if found is None or sandbox is None:
             return
+        if planned_for is None or planned_for.id != sandbox.id:
+            return  # In a new sandbox, the init containers have to run first.
         old = self._observer.latest(action.name)
         before = self.problems.get(action.name)
         problem = await self._starter.start(pod, found[1], action, sandbox, old, before)

@@ -258,9 +258,9 @@ class Starter:
         if failed.reason in _ENDS_THE_CONTAINER:
             delay_s = CONFIG_RETRY_S  # the backoff of its restarts follows
         elif failed.image:
-            delay_s = min(IMAGE_BACKOFF_S * 2.0 ** (failures - 1), MAX_IMAGE_BACKOFF_S)
+            delay_s = min(IMAGE_BACKOFF_S * 2.0 ** min(failures - 1, 16), MAX_IMAGE_BACKOFF_S)
         else:
-            delay_s = min(CONFIG_RETRY_S * 2.0 ** (failures - 1), MAX_CONFIG_RETRY_S)
+            delay_s = min(CONFIG_RETRY_S * 2.0 ** min(failures - 1, 16), MAX_CONFIG_RETRY_S)
         return Problem(container, failed.reason, str(failed), now_s, now_s + delay_s, failures, failed.image)
 
     def _record_event(self, pod: Object, spec: Object, reason: str, message: str) -> None:

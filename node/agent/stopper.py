@@ -25,6 +25,8 @@ class Stopper:
     parts: Parts
     # By container ID; each is set when its preStop hook ends.
     _hooks: dict[str, asyncio.Event] = field(default_factory=dict)
+    # By container ID, for each stop that is running its own preStop hook. Only `shorten_hook` sets their time.
+    _cutoffs: dict[str, asyncio.Timeout] = field(default_factory=dict)
 
     @property
     def prepared(self) -> frozenset[str]:
@@ -49,14 +51,32 @@ class Stopper:
     async def stop(self, pod: Object, action: StopContainer, address: str) -> None:
         """Stop a container, and return when it has ended. `action.run_pre_stop` is False if the preStop hook
         has already begun, or if only the grace period of an earlier stop got shorter."""
+        cutoff = asyncio.timeout(None)
         if action.run_pre_stop:
             self.parts.tell(pod, "Killing", action.message, action.name)
-            await self._run_pre_stop_hook(pod, action, address)
+            self._cutoffs[action.container_id] = cutoff
+            try:
+                with suppress(TimeoutError):
+                    async with cutoff:
+                        await self._run_pre_stop_hook(pod, action, address)
+            finally:
+                del self._cutoffs[action.container_id]
         elif action.container_id in self._hooks:
             await self._wait_for_hook(action)
         left_s = max(action.deadline_s - self.parts.clock.wall(), MIN_GRACE_S)
+        if (cutoff_s := cutoff.when()) is not None:
+            left_s = max(cutoff_s - asyncio.get_running_loop().time(), MIN_GRACE_S)
         with suppress(NotFound):
             await self.signal(pod, action.container_id, action.name, left_s)
+
+    def shorten_hook(self, action: StopContainer) -> bool:
+        """Give an earlier deadline to a stop that is still running its preStop hook. Return False if there is no
+        such stop, or if the new grace period leaves no time for a hook."""
+        cutoff = self._cutoffs.get(action.container_id)
+        if cutoff is None or cutoff.expired() or action.hook_s is not None:
+            return False
+        cutoff.reschedule(asyncio.get_running_loop().time() + action.deadline_s - self.parts.clock.wall())
+        return True
 
     async def signal(self, pod: Object, container_id: str, name: str, grace_s: float) -> None:
         """Send a container its stop signal, and return when it has ended. If its image names a signal that

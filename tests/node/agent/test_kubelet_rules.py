@@ -11,19 +11,22 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from node.agent import container_files
+from node.agent import container_files, pod_ground
 from node.agent.errors import VolumeError, VolumeErrors
 from node.agent.handlers import Handlers
 from node.agent.manager import PodManager
-from node.agent.view import Outcome
+from node.agent.starter import Failed, Starter
+from node.agent.view import Outcome, Problem
 from node.images.errors import InvalidName
 from node.images.reference import normalise
+from node.network.errors import FilterError
 from node.runtime.cri import requests
 from node.runtime.interface import (
     ContainerConfig,
     ExecResult,
     ExecTimeout,
     ImageError,
+    RuntimeError_,
     StartError,
 )
 from node.runtime.process.runtime import ProcessRuntime
@@ -655,3 +658,93 @@ async def test_a_sidecar_does_not_wait_for_an_init_container_to_stop(life):
     await life.start(init=[sidecar("proxy"), "setup"])
     await life.edit(deleted(30))
     assert set(stopped) == {life.runtime.running(each).id for each in ("proxy", "setup")}
+
+
+# ---- interruptions
+
+
+def started(life):
+    return [name for call, name in life.runtime.calls if call == "start"]
+
+
+async def test_a_pod_that_is_deleted_just_as_a_restart_is_planned_finishes(life):
+    remove_container = life.runtime.remove_container
+
+    async def delete_pod_meanwhile(container_id):
+        await life.edit(deleted(30), 0)
+        await remove_container(container_id)
+
+    await life.start(containers=["main", "other"])
+    await life.end("main", 1)
+    start_container = life.runtime.start_container
+
+    async def crash_other_meanwhile(container_id):
+        life.runtime.start_container = start_container
+        await start_container(container_id)
+        life.runtime.exit(life.runtime.running("other").id, 1)
+
+    life.runtime.remove_container = delete_pod_meanwhile
+    life.runtime.start_container = crash_other_meanwhile
+    await life.end("main", 1, 200)
+    assert life.status.finished == ["uid-web"]
+
+
+async def test_a_queued_container_waits_for_the_init_containers_of_a_new_sandbox(life):
+    slow = {"name": "slow", "lifecycle": {"postStart": {"sleep": {"seconds": 5}}}}
+    init = [{"name": name, "image": "exit:0"} for name in ("one", "two")]
+    await life.start(init=init, containers=[slow, "main"])
+    life.runtime.calls.clear()
+    life.runtime.kill_sandbox()
+    await asyncio.sleep(30)
+    assert started(life) == ["one", "two", "slow", "main"]
+
+
+@pytest.mark.parametrize(("policy", "phase", "runs"), [("Never", "Failed", 1), ("OnFailure", "Running", 2)])
+async def test_the_restart_policy_holds_when_the_runtime_has_lost_a_pod(life, policy, phase, runs):
+    await life.start(restartPolicy=policy)
+    await life.edit(lambda pod: pod.update(status=life.of(pod)))
+    await life.runtime.remove_pod_sandbox(life.runtime.running("main").sandbox_id)
+    await asyncio.sleep(100)
+    assert started(life) == ["main"] * runs
+    assert life.phase(life.pod) == phase
+
+
+@pytest.mark.parametrize(("grace_s", "signal_s", "kill_s"), [(20, 10, 20), (6, 6, 8)])
+async def test_a_pre_stop_hook_may_use_a_shortened_grace_period(life, grace_s, signal_s, kill_s):
+    life.runtime.stubborn = True
+    await life.start(containers=main(lifecycle={"preStop": run("sleep", "10")}))
+    await life.edit(deleted(60))
+    await life.edit(deleted(grace_s), signal_s - 1)
+    assert ("stop", "main") not in life.runtime.calls
+    await asyncio.sleep(1)
+    assert life.runtime.calls.count(("stop", "main")) == 1
+    await asyncio.sleep(kill_s - signal_s)
+    assert life.runtime.running("main") is None
+
+
+@pytest.mark.parametrize("error", [OSError("full"), FilterError("refused")])
+async def test_a_sandbox_whose_packet_filter_fails_is_removed(life, error):
+    life.parts = replace(life.parts, build_walls=AsyncMock(side_effect=[error, error, None]))
+    await life.start(30)
+    assert list(life.runtime.sandboxes) == [life.runtime.running("main").sandbox_id]
+
+
+@pytest.mark.parametrize(("image", "delay_s"), [("busybox", 300), ("", 20)])
+async def test_a_start_still_backs_off_after_days_of_failures(life, image, delay_s):
+    before = Problem("main", "Why", "text", 0, 0, 5000, image)
+    problem = Starter(life.parts)._problem("main", Failed("Why", "text", image), before)
+    assert problem.retry_at_s - problem.at_s == delay_s
+
+
+def test_a_mount_still_backs_off_after_days_of_failures():
+    assert 12 <= pod_ground.retry_s(5000) <= 16
+
+
+async def test_a_crashed_worker_is_replaced_once_the_runtime_answers(life, manager):
+    await manager.start()
+    life.volumes.tear_down = AsyncMock(side_effect=[ValueError("unforeseen"), None])
+    life.runtime.list_pod_sandboxes = AsyncMock(side_effect=[RuntimeError_("down"), []])
+    deleted(30)(pod := make_pod())
+    manager.added(pod)
+    await asyncio.sleep(100)
+    assert life.status.finished == ["uid-web"]
