@@ -112,6 +112,7 @@ class Informer:
         optional: bool = False,
     ) -> None:
         self.gvr = gvr
+        self.deletions_first = False  # If set, a new list reports deletions before all other changes.
         self._optional = optional
         self._client = client
         self._query = watching.Query(gvr, namespace, label_selector, field_selector)
@@ -298,6 +299,10 @@ class Informer:
 
     async def _replace(self, items: Iterable[Object]) -> None:
         """Replace the cache's contents with `items`, which are already transformed, and notify the handlers."""
+        if self.deletions_first:
+            items = tuple(items)
+            for key in self._store.keys() - set(map(key_of, items)):
+                self._remove(key)
         gone = self._store.keys()
         for count, obj in enumerate(items, start=1):
             gone.discard(key_of(obj))

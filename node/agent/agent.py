@@ -67,6 +67,7 @@ class Agent:
         self._tasks: list[asyncio.Task[None]] = []
         self._informers = InformerFactory(client)
         self._pods = self._informers.informer(gvr.PODS, field_selector=f"spec.nodeName={name}")
+        self._pods.deletions_first = True  # A new pod may need the resources of a deleted one.
         self._services = self._informers.informer(gvr.SERVICES)
         self._node = OwnNode(self._informers, name, lambda: self._node_status.node)
         self._events = EventRecorder(client.named("kubelet", "kubelet"), "kubelet", name)
@@ -149,10 +150,11 @@ class Agent:
             self._services.wait_synced(), self._node.informer.wait_synced(), self._pods.wait_synced(),
             self._networking.policies.wait_synced(),
         )  # fmt: skip
-        self._pods.add_handler(self._manager.added, self._on_pod_update, self._manager.deleted)
+        self._pods.add_handler(self._manager.adopt)
         if self._static is not None:
             self._static.look()
             self._spawn(self._static.run())
+        self._pods.add_handler(self._manager.added, self._on_pod_update, self._manager.deleted)
         self._manager.synced()
         self._are_pods_known = True
         await self._release_orphans()

@@ -92,8 +92,9 @@ def is_deleting(pod: Object) -> bool:
 
 
 def is_static(pod: Object) -> bool:
+    """Return whether the pod comes from a manifest. One from the API does not, whatever its annotations say."""
     source = (pod["metadata"].get("annotations") or {}).get(SOURCE_ANNOTATION)
-    return source is not None and source != "api"
+    return source is not None and source != "api" and "resourceVersion" not in pod["metadata"]
 
 
 def is_mirror(pod: Object) -> bool:

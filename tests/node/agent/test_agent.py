@@ -219,3 +219,35 @@ async def test_nobody_comes_in_without_a_name(node: Node) -> None:
     anonymous = tls.client_context(node.root / "ca.crt")
     for path in ("/healthz", "/pods", "/metrics", "/exec/default/web/main"):
         assert await node.get(path, anonymous) == (401, "Unauthorized")
+
+
+async def test_an_annotation_does_not_make_a_pod_of_the_api_static(node: Node) -> None:
+    pod = wanted()
+    pod["metadata"]["annotations"] = {"kubernetes.io/config.source": "file"}
+    node.api.create(gvr.PODS, pod)
+    await eventually(lambda: node.phase("web") == "Running")
+
+
+def with_host_port(name: str) -> Object:
+    return wanted(name, containers=[{"name": name, "ports": [{"containerPort": 80, "hostPort": 8080}]}])
+
+
+async def test_a_restarted_agent_counts_running_pods_before_it_admits_new_ones(node: Node) -> None:
+    node.api.create(gvr.PODS, with_host_port("old"))
+    await eventually(lambda: node.phase("old") == "Running")
+    await node.stop()
+    node.api.create(gvr.PODS, with_host_port("new"))
+    await node.start()
+    await eventually(lambda: node.phase("new") in ("Running", "Failed"))
+    assert node.pod("new")["status"].get("reason") == "NodePorts"
+
+
+async def test_a_pod_that_was_deleted_during_a_gap_in_the_watch_makes_room(node: Node) -> None:
+    node.api.create(gvr.PODS, with_host_port("old"))
+    await eventually(lambda: node.phase("old") == "Running")
+    node.api.break_watches()
+    node.api.delete(gvr.PODS, "old", "default")
+    node.api.create(gvr.PODS, with_host_port("new"))
+    node.api.compact()
+    await eventually(lambda: node.phase("new") in ("Running", "Failed"))
+    assert node.phase("new") == "Running"
