@@ -123,10 +123,12 @@ def _block_device_path(volume: Object) -> Path:
 async def _volume_from_node_path(request: Request, volume: Object, read_only: bool) -> Volume:
     spec = volume["spec"]
     if "hostPath" in spec:
-        return replace(await host_path.provide(spec["hostPath"], request.services), read_only=read_only)
+        found = await host_path.provide(spec["hostPath"], request.services)
+        return replace(found, read_only=read_only or found.read_only)
     if "local" not in spec:
         raise VolumeError(f"no volume plugin matched name: {volume['metadata']['name']}")
     found = host_path.find(spec["local"]["path"], request.services)
+    read_only = read_only or found.read_only
     seen = host_path.reach(found, request.services)
     if not (seen or found.path).exists():
         raise VolumeError(f'path "{spec["local"]["path"]}" does not exist')

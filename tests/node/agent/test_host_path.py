@@ -330,3 +330,18 @@ def test_the_machines_system_path_hides_the_nodes_own_in_its_root(
     monkeypatch.setattr(node_paths, "_OF_NODE_SOFTWARE", (str(path),))
     monkeypatch.setattr(node_paths, "SYSTEM", (str(tmp_path),) if is_system else ())
     assert NodePaths(places).find(str(path)).node_path == ("" if is_hidden else str(path))
+
+
+@pytest.mark.parametrize("kind", ["hostPath", "local"])
+async def test_a_read_only_mount_of_the_node_stays_so_through_a_claim(
+    cluster: Cluster, places: Places, tmp_path: Path, kind: str
+) -> None:
+    (seed := tmp_path / "seed").mkdir(mode=0o700)
+    before = owned(seed)
+    services = replace(cluster.manager._services, host_mounts=host_mounts.parse("seed:/seed:ro", tmp_path))
+    manager = VolumeManager(places.root, services)
+    pod = with_group("web", claim(cluster, **{kind: {"path": "/seed"}}))
+    await manager.set_up(pod)
+    (mount,) = manager.mounts(pod, pod["spec"]["containers"][0], {})
+    assert mount.read_only
+    assert owned(seed) == before
