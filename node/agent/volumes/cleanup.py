@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import os
+import secrets
 import shutil
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from node.agent.errors import VolumeError
@@ -16,11 +18,49 @@ def remove(path: Path) -> None:
         if path.is_symlink() or path.is_file():
             path.unlink(missing_ok=True)
         elif path.exists():
-            shutil.rmtree(path, onerror=_make_writable)
+            _remove_tree(path)
     except FileNotFoundError:
         return
     except OSError as error:
         raise VolumeError(f"cannot remove {path}: {error.strerror}") from error
+
+
+def _remove_tree(path: Path) -> None:
+    try:
+        shutil.rmtree(path, onerror=_make_writable)
+    except RecursionError:  # The rmtree of older Pythons calls itself for each level.
+        _flatten(path)
+        shutil.rmtree(path, onerror=_make_writable)
+
+
+def _flatten(path: Path) -> None:
+    """Move every directory of a tree directly below its root."""
+    with _opened(str(path)) as root:
+        pending = _unlock_subdirectories(root)
+        while pending:
+            with _opened(pending.pop(), root) as parent:
+                for name in _unlock_subdirectories(parent):
+                    pending.append(secrets.token_hex(16))
+                    os.rename(name, pending[-1], src_dir_fd=parent, dst_dir_fd=root)
+
+
+def _unlock_subdirectories(parent: int) -> list[str]:
+    """Give the owner full access to the subdirectories of an open directory, and return their names."""
+    with os.scandir(parent) as entries:
+        names = [entry.name for entry in entries if entry.is_dir(follow_symlinks=False)]
+    for name in names:
+        if not os.access(name, os.R_OK | os.W_OK | os.X_OK, dir_fd=parent, effective_ids=True):
+            os.chmod(name, 0o700, dir_fd=parent)
+    return names
+
+
+@contextmanager
+def _opened(directory: str, parent: int | None = None) -> Iterator[int]:
+    descriptor = os.open(directory, os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=parent)
+    try:
+        yield descriptor
+    finally:
+        os.close(descriptor)
 
 
 def _make_writable(

@@ -81,3 +81,15 @@ def test_a_failure_that_no_permission_cures_is_named(tmp_path: Path, call: str) 
         pytest.raises(VolumeError, match="Too many open files"),
     ):
         remove(tmp_path)
+
+
+def test_a_tree_that_is_deeper_than_the_stack_is_removed(tmp_path: Path) -> None:
+    (kept := tmp_path / "outside/kept").mkdir(parents=True)
+    (deepest := tmp_path / "volume").mkdir()
+    for _ in range(1100):
+        (deepest := deepest / "d").mkdir()
+    (deepest / "link").symlink_to(kept.parent)
+    deepest.chmod(0)
+    remove_without_capabilities(tmp_path / "volume")
+    assert not (tmp_path / "volume").exists()
+    assert kept.is_dir()
