@@ -15,6 +15,7 @@ its own annotation until the volume is marked.
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Awaitable, Callable, Set
 from pathlib import Path
 
@@ -155,18 +156,28 @@ class LocalVolumes:
 
     async def look(self) -> None:
         """Delete the directories of volumes that must go, and publish which volumes the node holds."""
-        there, dropped = self._on_disk(), set()
+        there, dropped, failures = self._on_disk(), set(), []
         for name in sorted(there | _split_names(self._held() or "")):
             volume = await self._volume(name)
             if volume is None:
                 dropped.add(name)
             elif must_go(volume):
-                if name in there:
-                    await asyncio.to_thread(cleanup.remove, self._root / name)
-                dropped.add(name)
+                try:
+                    await self._remove_directory(name, volume)
+                    dropped.add(name)
+                except VolumeError as error:
+                    failures.append(error)
             elif not (name in there or _is_unmarked(volume)):
                 dropped.add(name)
         await self._publish_volume_names(dropped)
+        if failures:
+            raise failures[0]
+
+    async def _remove_directory(self, name: str, volume: Object) -> None:
+        """Remove a volume's directory, but not one that was retained from an earlier volume of the same name."""
+        directory = _directory_under(volume, self._root) or moved(volume, self._root)
+        if directory and directory.name == name and os.path.lexists(directory):
+            await asyncio.to_thread(cleanup.remove, directory)
 
     async def _publish_volume_names(self, dropped: Set[str], added: Set[str] = frozenset()) -> None:
         async with self._publishing:  # or an earlier list could replace a later one

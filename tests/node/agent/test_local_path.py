@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -12,7 +13,7 @@ from control_plane.client import gvr
 from control_plane.client.clock import SystemClock
 from control_plane.client.errors import ConnectionFailed
 from node.agent.errors import VolumeError
-from node.agent.volumes import local_path
+from node.agent.volumes import cleanup, local_path
 from node.agent.volumes.local_path import LocalVolumes
 from tests import builders
 from tests.node.agent import whole_agent
@@ -221,3 +222,28 @@ async def test_a_name_in_the_annotation_deletes_nothing_outside(tmp_path: Path) 
     node.held, node.volume = "../outside", volume(str(node.directory))
     await node.volumes.look()
     assert ((tmp_path / "outside").exists(), node.held) == (True, "")
+
+
+async def test_retained_data_outlives_another_volume_of_the_same_name(tmp_path: Path) -> None:
+    (retained := tmp_path / "v").mkdir()
+    read, report = AsyncMock(return_value=volume(str(tmp_path / "elsewhere/v"))), AsyncMock()
+    await LocalVolumes(tmp_path, read, lambda: "v", report, SystemClock()).look()
+    assert retained.is_dir()
+    report.assert_awaited_once_with("")
+
+
+async def test_a_directory_that_cannot_be_removed_holds_up_no_other(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def remove(path: Path) -> None:
+        if path.name == "a":
+            raise VolumeError("Operation not permitted")
+        path.rmdir()
+
+    monkeypatch.setattr(cleanup, "remove", remove)
+    for name in "ab":
+        (tmp_path / name).mkdir()
+    read, report = AsyncMock(side_effect=lambda name: volume(str(tmp_path / name))), AsyncMock()
+    with pytest.raises(VolumeError, match="not permitted"):
+        await LocalVolumes(tmp_path, read, lambda: "a,b", report, SystemClock()).look()
+    report.assert_awaited_once_with("a")
