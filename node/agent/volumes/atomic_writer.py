@@ -44,7 +44,11 @@ def replace(
     their directory before a reader can find them.
     """
     fresh = volume / f"..{time.strftime('%Y_%m_%d_%H_%M_%S', time.gmtime())}.{time.time_ns() % 10**9:09d}"
-    _write_payload(fresh, payload, group)
+    try:
+        _write_payload(fresh, payload, group)
+    except OSError:
+        shutil.rmtree(fresh, ignore_errors=True)
+        raise
     filled(fresh)
     new_link = volume / _NEW_DATA
     new_link.unlink(missing_ok=True)

@@ -27,6 +27,8 @@ from node.agent.volumes.registry import BY_DIRECTORY, PLUGINS
 from node.agent.volumes.usage import VolumeUsage
 from node.runtime.interface import Device, Mount
 
+_REFRESH_RETRY_S = 60.0
+
 log = logs.get("node.volumes")
 
 
@@ -36,6 +38,7 @@ class VolumeManager:
         self._services = services
         self._volumes: dict[str, dict[str, Volume]] = {}  # pod uid -> volume name
         self._locks: dict[str, asyncio.Lock] = {}
+        self._retry_at_s: dict[str, float] = {}  # by the UID of a pod whose last refresh failed
         self._usage = VolumeUsage(services)
 
     def pod_directory(self, pod_uid: str) -> Path:
@@ -60,10 +63,11 @@ class VolumeManager:
 
     async def refresh(self, pod: Object) -> None:
         """Rewrite the volumes whose content comes from the API, and add those that new ephemeral containers mount.
-        A failure is an event."""
+        A failure is an event, and makes the pod due again."""
         async with self._lock(uid(pod)):
             if (ready := self._volumes.get(uid(pod))) is None:
                 return
+            self._retry_at_s.pop(uid(pod), None)
             late = {
                 each["name"] for one in ephemeral_containers(pod) for each in one.get("volumeMounts") or []
             }
@@ -73,7 +77,11 @@ class VolumeManager:
                     try:
                         await self._provide(pod, volume, ready)
                     except VolumeError as error:
-                        self._services.warn(pod, "FailedMount", str(error))
+                        self._refresh_failed(pod, error)
+
+    def _refresh_failed(self, pod: Object, error: VolumeError) -> None:
+        self._retry_at_s[uid(pod)] = self._services.now_s() + _REFRESH_RETRY_S
+        self._services.warn(pod, "FailedMount", str(error))
 
     async def _provide(self, pod: Object, volume: Object, ready: dict[str, Volume]) -> None:
         """Set up a volume and put it among those that are `ready`. If its content cannot be renewed, it keeps the
@@ -84,13 +92,15 @@ class VolumeManager:
         except VolumeError as error:
             if known is None or not _is_renewed(known, volume):
                 raise
-            self._services.warn(pod, "FailedMount", str(error))
+            self._refresh_failed(pod, error)
             return
         _check_mode(pod, volume["name"], made)
         ready[volume["name"]] = made
 
     def renew_at_s(self, pod_uid: str) -> float | None:
         due = [each.renew_at_s for each in self._volumes.get(pod_uid, {}).values() if each.renew_at_s]
+        if pod_uid in self._retry_at_s:
+            due.append(self._retry_at_s[pod_uid])
         return min(due, default=None)
 
     def mounts(
@@ -145,6 +155,9 @@ class VolumeManager:
     async def tear_down(self, pod_uid: str) -> None:
         """Tear down all of the pod's volumes. Raises VolumeError if something cannot be removed yet."""
         async with self._lock(pod_uid):
+            # Forget the volumes first, so that no refresh sets them up again after a partial teardown.
+            self._volumes.pop(pod_uid, None)
+            self._retry_at_s.pop(pod_uid, None)
             base = self.pod_directory(pod_uid) / "volumes"
             places = self._services.places
             if places and base.parents[1].is_symlink():
@@ -154,15 +167,21 @@ class VolumeManager:
                 csi.remove_pod(places.pods / pod_uid)
             await self._tear_down_below(base)
             cleanup.remove(base)
-            self._volumes.pop(pod_uid, None)
 
     async def _tear_down_below(self, base: Path) -> None:
+        failures = []
         for plugin_directory in sorted(base.iterdir()) if base.is_dir() else []:
             plugin = BY_DIRECTORY.get(plugin_directory.name)
             for directory in sorted(plugin_directory.iterdir()):
-                if plugin is not None:
+                if plugin is None:
+                    continue
+                try:
                     with metrics.storage_operation("volume_unmount", plugin.directory):
                         await plugin.tear_down(directory, self._services)
+                except VolumeError as error:
+                    failures.append(error)
+        if failures:
+            raise failures[0]
 
     async def tear_down_orphans(self, known: Collection[str]) -> None:
         """Tear down the CSI volumes of pods that are not `known`, because they were deleted while the driver

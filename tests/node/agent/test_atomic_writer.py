@@ -64,3 +64,11 @@ def test_the_mount_points_of_other_volumes_stay(tmp_path: Path) -> None:
     (tmp_path / "mounted").touch()
     write(tmp_path, {"new": File(b"2")})
     assert sorted(each.name for each in tmp_path.glob("[a-z]*")) == ["mounted", "new"]
+
+
+def test_a_failed_write_leaves_no_files_behind(tmp_path: Path) -> None:
+    write(tmp_path, {"key": File(b"1")})
+    before = set(tmp_path.iterdir())
+    with pytest.raises(FileExistsError):
+        write(tmp_path, {"key": File(b"2"), "key/below": File(b"3")})
+    assert set(tmp_path.iterdir()) == before

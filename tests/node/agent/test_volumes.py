@@ -6,6 +6,7 @@ import os
 import stat
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -405,3 +406,24 @@ async def test_a_claim_that_cannot_be_fetched_is_a_failed_mount(
     monkeypatch.setattr(Cluster, "_claim", unreachable)
     with pytest.raises(VolumeError, match=r'MountVolume\.SetUp failed for volume "v" : .*connection reset'):
         await Cluster(tmp_path).mount({"persistentVolumeClaim": {"claimName": "data"}})
+
+
+async def test_a_failed_refresh_is_due_again_until_it_succeeds(cluster: Cluster) -> None:
+    source = {"configMap": {"name": "settings"}}
+    path = await cluster.mount(source)
+    cluster.objects["ConfigMap", "settings"] = {"data": {"a": "new"}}
+    with mock.patch.object(Path, "write_bytes", side_effect=OSError("No space left on device")):
+        await cluster.manager.refresh(pod_with(source))
+    assert cluster.manager.renew_at_s("uid-web") == 60
+    await cluster.manager.refresh(pod_with(source))
+    assert files(path) == {"a": "new"}
+    assert cluster.manager.renew_at_s("uid-web") is None
+
+
+async def test_a_volume_that_cannot_be_torn_down_holds_up_no_other(cluster: Cluster) -> None:
+    secret = await cluster.mount({"secret": {"secretName": "keys"}})
+    (data := secret.parents[1] / "kubernetes.io~csi/disk/mount/data").mkdir(parents=True)
+    with pytest.raises(VolumeError, match="cannot remove"):
+        await cluster.manager.tear_down("uid-web")
+    assert not secret.exists()
+    assert data.exists()
