@@ -44,6 +44,8 @@ class _Seen:
     identity: tuple[int, int]
     handler: Handler | None = None
     name: str = ""
+    is_in_use: bool = False  # Of a driver's sockets, its handler uses the one that registered last.
+    must_register: bool = True
     failures: int = 0
     retry_at_s: float = 0.0
 
@@ -66,10 +68,10 @@ class Watcher:
         for path in set(self._seen) - set(found):
             await self._deregister_if_last(self._seen.pop(path))
         for path, identity in found.items():
-            seen = self._seen.get(path)
-            if seen is None or seen.identity != identity:
-                seen = self._seen[path] = _Seen(identity)
-            if seen.handler is None and self._clock.monotonic() >= seen.retry_at_s:
+            seen = self._seen.setdefault(path, _Seen(identity))
+            if seen.identity != identity:
+                seen = self._seen[path] = _Seen(identity, seen.handler, seen.name, seen.is_in_use)
+            if seen.must_register and self._clock.monotonic() >= seen.retry_at_s:
                 await self._register(path, seen)
 
     async def _register(self, path: Path, seen: _Seen) -> None:
@@ -92,7 +94,7 @@ class Watcher:
             if problem:
                 self._schedule_retry(path, seen, problem)
         except CallFailed as error:
-            if seen.handler is None:
+            if seen.must_register:
                 self._schedule_retry(path, seen, str(error))
         finally:
             await connection.close()
@@ -108,20 +110,28 @@ class Watcher:
             await handler.register(name, str(info.get("endpoint") or path), versions)
         except (AgentError, StatusError, ClientError, OSError) as error:
             return f"plugin registration failed with err: {error}"
-        seen.handler, seen.name = handler, name
+        seen.handler, seen.name, seen.must_register = handler, name, False
+        for socket in self._of_same_driver(seen):
+            socket.is_in_use = socket is seen
         log.info("driver registered", type=kind, driver=name)
         return ""
 
     def _schedule_retry(self, path: Path, seen: _Seen, why: str) -> None:
-        delay_s = min(FIRST_RETRY_S * 2**seen.failures, MAX_RETRY_S)
+        delay_s = min(FIRST_RETRY_S * 2 ** min(seen.failures, 16), MAX_RETRY_S)
         seen.failures += 1
         seen.retry_at_s = self._clock.monotonic() + delay_s
         log.warning("driver not registered", socket=path.name, reason=why)
 
-    async def _deregister_if_last(self, seen: _Seen) -> None:
-        others = [
+    def _of_same_driver(self, seen: _Seen) -> list[_Seen]:
+        return [
             each for each in self._seen.values() if (each.handler, each.name) == (seen.handler, seen.name)
         ]
+
+    async def _deregister_if_last(self, seen: _Seen) -> None:
+        others = self._of_same_driver(seen)
+        if seen.is_in_use:
+            for other in others:
+                other.must_register = True
         if seen.handler is None or others:
             return
         try:

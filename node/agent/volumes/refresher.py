@@ -25,6 +25,7 @@ class Refresher:
         self._pods = pods
         self._clock = clock
         self._dirty: set[str] = set()
+        self._refreshing: set[str] = set()
         self._wake = asyncio.Event()
         self._renewed: set[str] = set()  # the pods whose credentials a fault renews
 
@@ -40,14 +41,15 @@ class Refresher:
     async def run(self) -> None:
         with faults.following(self._faults_changed):
             self._faults_changed()
-            await self._refresh_when_due()
+            async with asyncio.TaskGroup() as tasks:
+                await self._refresh_when_due(tasks)
 
     def _faults_changed(self) -> None:
         before, self._renewed = self._renewed, renewal.follow_faults()
         for each in before | self._renewed:
             self.mark(each)
 
-    async def _refresh_when_due(self) -> None:
+    async def _refresh_when_due(self, tasks: asyncio.TaskGroup) -> None:
         now_s = self._clock.wall()
         while True:
             with suppress(TimeoutError):
@@ -55,13 +57,24 @@ class Refresher:
                     await self._wake.wait()
                 await self._clock.sleep(SETTLE_S)
             self._wake.clear()
-            dirty, self._dirty = self._dirty, set()
+            dirty, self._dirty = self._dirty, self._dirty & self._refreshing
             before_s, now_s = now_s, self._clock.wall()
             is_set_back = now_s < before_s  # tokens are then not valid yet
             for pod in self._pods():
                 due_s = self._volumes.renew_at_s(uid(pod))
-                if uid(pod) in dirty or (due_s is not None and (now_s >= due_s or is_set_back)):
-                    await self._volumes.refresh(pod)
+                is_due = uid(pod) in dirty or (due_s is not None and (now_s >= due_s or is_set_back))
+                if is_due and uid(pod) not in self._refreshing:
+                    self._refreshing.add(uid(pod))
+                    tasks.create_task(self._refresh(pod))
+
+    async def _refresh(self, pod: Object) -> None:
+        """Refresh one pod. Each has its own task, because a storage driver may keep it waiting for minutes."""
+        try:
+            await self._volumes.refresh(pod)
+        finally:
+            self._refreshing.discard(uid(pod))
+            if uid(pod) in self._dirty:
+                self._wake.set()
 
 
 def _inputs(pod: Object) -> list[object]:

@@ -313,3 +313,58 @@ def test_starts_and_ends_are_counted_once(old: str, new: str, count: int) -> Non
         "kubelet_started_containers_total init_container": 1,
         "kubelet_terminated_containers_total init_container 0 Done": 1,
     }
+
+
+async def test_a_slow_refresh_delays_only_its_own_pod(clock: Any) -> None:
+    async def refresh(pod: dict[str, Any]) -> None:
+        started.append((pod["metadata"]["name"], int(clock.spent())))
+        await asyncio.sleep(120)
+
+    started, pods = [], [make_pod(name) for name in "ab"]
+    refresher = Refresher(SimpleNamespace(renew_at_s={}.get, refresh=refresh), lambda: pods, clock)
+    async with running(refresher.run()):
+        for name in "aba":
+            refresher.mark(f"uid-{name}")
+            await asyncio.sleep(1)
+        await asyncio.sleep(500)
+    assert started == [("a", 0), ("b", 1), ("a", 120)]
+
+
+class Registry:
+    """A plugin watcher whose sockets all belong to one driver."""
+
+    def __init__(self, clock: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.handler, self._sockets = AsyncMock(), {}
+        connection = AsyncMock(call=AsyncMock(return_value={"type": "DRA", "name": "gpu"}))
+        monkeypatch.setattr("control_plane.client.rpc.Connection", lambda *_: connection)
+        monkeypatch.setattr("node.agent.plugins.watcher._sockets", lambda _: self._sockets)
+        self._watcher = Watcher(Path(), {"DRA": self.handler}, clock)
+
+    async def show(self, **inodes: int) -> None:
+        self._sockets = {Path(name): (inode, 0) for name, inode in inodes.items()}
+        await self._watcher.look()
+
+
+async def test_a_driver_is_reached_at_its_remaining_socket(clock: Any, monkeypatch: Any) -> None:
+    registry = Registry(clock, monkeypatch)
+    await registry.show(first=1, second=2)
+    await registry.show(first=1)
+    registry.handler.register.assert_awaited_with("gpu", "first", [])
+
+
+async def test_a_driver_is_deregistered_after_a_failed_restart(clock: Any, monkeypatch: Any) -> None:
+    registry = Registry(clock, monkeypatch)
+    await registry.show(only=1)
+    registry.handler.register.side_effect = OSError
+    await registry.show(only=2)
+    await registry.show()
+    registry.handler.deregister.assert_awaited_once_with("gpu")
+
+
+async def test_a_registration_is_still_retried_after_a_day(clock: Any, monkeypatch: Any) -> None:
+    registry = Registry(clock, monkeypatch)
+    registry.handler.register.side_effect = OSError
+    for minute in range(24 * 60):
+        clock.monotonic = lambda now_s=minute * 60: now_s
+        await registry.show(only=1)
+    assert registry.handler.register.await_count == 24 * 60
