@@ -2,6 +2,7 @@
 take them back when no pod of this node uses the claim any more.
 
 What is prepared lies in `dra_manager_state`, as the driver answered: a restarted agent knows it, and whom to tell.
+It prepares a claim again before it starts a container with it, because a reboot may have reset the devices.
 """
 
 from __future__ import annotations
@@ -56,6 +57,7 @@ class Claims:
         self._came = came
         self._drivers: dict[str, tuple[Connection, str]] = {}  # each with the gRPC service that it offers
         self._prepared: dict[str, dict[str, Any]] = {}  # by the claim's uid
+        self._confirmed: set[tuple[str, str]] = set()  # (claim UID, driver) that this process has prepared
         self._lock = asyncio.Lock()
 
     def load(self) -> None:
@@ -152,15 +154,17 @@ class Claims:
             known["pods"].append(uid(pod))
         self._save()
         for driver in dict.fromkeys(each["driver"] for each in results):
-            if driver not in known["drivers"]:
-                if driver in self._drivers:
+            if (key, driver) not in self._confirmed:
+                if driver in self._drivers and driver not in known["drivers"]:
                     # A call that fails or times out may have prepared devices, so the driver must unprepare them.
                     known["unanswered"] = driver
                     self._save()
                 answer = await self._call_driver(driver, "NodePrepareResources", "PrepareResponse", key)
                 known["drivers"][driver] = answer.get("devices", [])
-                known.pop("unanswered", None)
+                if known.get("unanswered") == driver:
+                    del known["unanswered"]
                 self._save()
+                self._confirmed.add((key, driver))
 
     def _devices(self, use: Use, pod: Object) -> Iterable[tuple[str, Fields]]:
         """Yield the driver and the device for each prepared device of the ResourceClaim that `use` names. If `use`
@@ -184,6 +188,8 @@ class Claims:
         """Release the claims of an ended pod, and unprepare those that no other pod uses. Raises ClaimError if a
         driver does not take its devices back.
         """
+        if pod_uid not in self.pods():  # Such a pod must not wait for the drivers of other pods.
+            return
         async with self._lock:
             for key, known in list(self._prepared.items()):
                 if pod_uid not in known["pods"]:
@@ -193,6 +199,7 @@ class Claims:
                         await self._call_driver(driver, "NodeUnprepareResources", "UnprepareResponse", key)
                         del known["unanswered"]
                     for driver in list(known["drivers"]):
+                        self._confirmed.discard((key, driver))
                         await self._call_driver(driver, "NodeUnprepareResources", "UnprepareResponse", key)
                         del known["drivers"][driver]
                     del self._prepared[key]

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 
 import pytest
 
 from control_plane.api.meta import Object
 from control_plane.client import gvr
+from node.agent.plugins.claims import Claims
 from node.agent.plugins.places import Places
 from tests.node.agent.plugins.claim_driver import NAME, ClaimDriver
 from tests.node.agent.whole_agent import Node, wanted
@@ -133,3 +135,34 @@ async def test_a_pod_shows_the_health_that_the_driver_reports(node: Node, driver
     await eventually(lambda: shows(health="Unhealthy", message="too hot"))
     driver.reports.put_nowait({"health": 1, "health_check_timeout_seconds": 1})
     await eventually(lambda: shows(health="Unknown"))  # the report has expired
+
+
+async def test_a_claim_is_prepared_again_after_a_reboot(node: Node, driver: ClaimDriver) -> None:
+    await driver.registrar.statuses.get()
+    node.api.create(gvr.PODS, using_claim(node, "web"))
+    await eventually(lambda: node.phase("web") == "Running")
+    await node.stop()
+    node.runtime.sandboxes.clear()
+    node.runtime.containers.clear()
+    await node.start()
+    await eventually(lambda: node.runtime.running("main") and node.runtime.running("other"))
+    assert driver.calls == [("prepare", "mine"), ("prepare", "mine")]
+
+
+async def test_a_pod_without_claims_is_released_while_a_driver_hangs(
+    node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def hang(*_: object) -> None:
+        called.set()
+        await asyncio.Event().wait()
+
+    called = asyncio.Event()
+    monkeypatch.setattr(Claims, "_call_driver", hang)
+    plain = node.api.create(gvr.PODS, wanted("plain"))
+    await eventually(lambda: node.phase("plain") == "Running")
+    directory = node.root / "pods" / plain["metadata"]["uid"]
+    assert directory.exists()
+    node.api.create(gvr.PODS, using_claim(node, "web"))
+    await called.wait()
+    node.api.delete(gvr.PODS, "plain", "default")
+    await eventually(lambda: not directory.exists())
