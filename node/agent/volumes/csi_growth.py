@@ -97,7 +97,10 @@ class Growth:
     async def _patch_claim_capacity(self, claim: Object, size: str) -> None:
         status = claim["status"]
         left = [each for each in status.get("conditions") or () if each["type"] not in DONE_WITH]
-        patch = {"capacity": {**status["capacity"], "storage": size}, "conditions": left}
+        patch: Object = {"capacity": {**status["capacity"], "storage": size}, "conditions": left}
+        if states := status.get("allocatedResourceStatuses"):
+            # The driver's resizer starts no further expansion while this one shows as pending.
+            patch["allocatedResourceStatuses"] = {"storage": None} if states.keys() - {"storage"} else None
         meta = claim["metadata"]
         await self._client.patch(
             gvr.PERSISTENT_VOLUME_CLAIMS,

@@ -44,7 +44,7 @@ def using(**volume: Any) -> Object:
     return {"containers": containers, "volumes": [{"name": "data", **volume}]}
 
 
-def claimed(node: Node, **more: str) -> Object:
+def claimed(node: Node, **more: Any) -> Object:
     """A bound claim of the driver's volume `disk-1`, and what a pod says to use it. `more`: of the volume."""
     claim = {
         "metadata": {"name": "c1", "namespace": "default"},
@@ -291,3 +291,18 @@ async def test_tokens_go_where_the_driver_wants_them(
     await eventually(lambda: node.phase("web") == "Running")
     (published,) = driver.of("NodePublishVolume")
     assert [each for each in ("volume_context", "secrets") if "tokens" in published.get(each, {})] == [field]
+
+
+async def test_an_expansion_clears_the_claims_resize_status(node: Node, driver: StorageDriver) -> None:
+    def claim() -> Object:
+        return node.api.get(gvr.PERSISTENT_VOLUME_CLAIMS, "c1", "default")
+
+    node.api.create(gvr.CSI_DRIVERS, described())
+    await driver.registrar.statuses.get()
+    spec = claimed(node, capacity={"storage": "2Gi"})
+    pending = claim()
+    pending["status"]["allocatedResourceStatuses"] = {"storage": "NodeResizePending"}
+    node.api.update(gvr.PERSISTENT_VOLUME_CLAIMS, pending)
+    node.api.create(gvr.PODS, wanted("web", **spec))
+    await eventually(lambda: claim()["status"]["capacity"]["storage"] == "2Gi")
+    assert not claim()["status"].get("allocatedResourceStatuses")
