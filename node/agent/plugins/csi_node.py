@@ -7,7 +7,7 @@ import json
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from control_plane.api.errors import StatusError, is_already_exists, is_conflict
+from control_plane.api.errors import StatusError, is_already_exists, is_conflict, is_invalid
 from control_plane.api.meta import Object
 from control_plane.client import gvr
 from control_plane.client.client import Client
@@ -55,12 +55,22 @@ class CsiNode:
         entry: Object = {"name": driver, "nodeID": info.node_id, "topologyKeys": sorted(info.topology)}
         if info.max_volumes:
             entry["allocatable"] = {"count": info.max_volumes}
-        await self._update_drivers(lambda drivers: {**drivers, driver: entry})
+        try:
+            await self._update_drivers(lambda drivers: {**drivers, driver: entry})
+        except StatusError as error:
+            if not is_invalid(error):
+                raise
+            # An entry is immutable, so that of the driver's earlier version has to be removed first.
+            await self._remove_entry(driver)
+            await self._update_drivers(lambda drivers: {**drivers, driver: entry})
 
-    async def remove(self, driver: str) -> None:
+    async def _remove_entry(self, driver: str) -> None:
         await self._update_drivers(
             lambda drivers: {key: each for key, each in drivers.items() if key != driver}
         )
+
+    async def remove(self, driver: str) -> None:
+        await self._remove_entry(driver)
         ids = _node_ids(await self._client.get(gvr.NODES, self._name))
         ids.pop(driver, None)
         await self._patch_node({"annotations": {NODE_IDS: _compact_json(ids) if ids else None}})

@@ -14,6 +14,7 @@ import pytest
 
 from component_base.program import durability
 from control_plane.api.errors import StatusError
+from control_plane.api.validation.csi import csi_node_update
 from control_plane.client import gvr
 from node.agent.errors import AgentError, VolumeError
 from node.agent.plugins import device_plugin
@@ -368,3 +369,18 @@ async def test_devices_count_for_five_minutes_after_their_plugin_has_gone(
     devices.plugin.ended_at_s = 1000
     for virtual_time.now_s, expected in ((1299.5, (5, 4)), (1300, (0, 0)), (1301, (0, 0))):
         assert devices.counts() == {GPU: expected}
+
+
+async def test_a_driver_that_returns_with_another_topology_replaces_its_entry(monkeypatch: Any) -> None:
+    async def validated_update(kind: Any, csi_node: dict[str, Any]) -> None:
+        if list(csi_node_update(csi_node, api.get(kind, "n"))):
+            raise StatusError(422, "Invalid", "field is immutable")
+        api.update(kind, csi_node)
+
+    api = FakeApi()
+    api.create(gvr.NODES, {"metadata": {"name": "n"}})
+    monkeypatch.setattr(client := api.client(), "update", validated_update)
+    for topology in ({}, {"zone": "a"}):
+        await CsiNode(client, "n").add("d", NodeInfo("id", 0, topology))
+    (entry,) = api.get(gvr.CSI_NODES, "n")["spec"]["drivers"]
+    assert entry["topologyKeys"] == ["zone"]
