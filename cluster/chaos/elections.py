@@ -13,8 +13,8 @@ from pathlib import Path
 from cluster.home import Home
 
 _MAX_ELECTIONS = 2000
-_TEXT = re.compile(r"(\S+Z) INFO store\.raft leader term=(\d+) leader=(\S+)")
-_JSON = re.compile(r'\{"ts":"(\S+?Z)",.*"msg":"leader","term":(\d+),"leader":"(\S+?)"')
+_TEXT = re.compile(r"(\S+Z) INFO store\.raft leader term=(\d+) leader=(\S+)(?: cluster=(\w+))?")
+_JSON = re.compile(r'\{"ts":"(\S+?Z)",.*"msg":"leader","term":(\d+),"leader":"(\S+?)"(?:,"cluster":"(\w+)")?')
 _NOBODY = "none"  # as the leader, while an election goes on
 
 
@@ -43,17 +43,20 @@ def before(home: Home, began: float) -> Election | None:
 
 
 def _all(home: Home, began: float) -> list[Election]:
-    first: dict[int, Election] = {}
+    first: dict[tuple[str, int], Election] = {}  # Terms start again in a cluster that was reset or restored.
     found = (each for log in home.logs.glob("store-*.log*") for each in _of_log(log, began))
-    for each in sorted(found, key=lambda each: each.at_s):
-        first.setdefault(each.term, each)
+    for cluster, election in sorted(found, key=lambda pair: pair[1].at_s):
+        first.setdefault((cluster, election.term), election)
     return list(first.values())
 
 
-def _of_log(path: Path, began: float) -> Iterator[Election]:
-    """Yield the elections in a member's log. No verdict depends on them, so an unreadable log only gives fewer."""
+def _of_log(path: Path, began: float) -> Iterator[tuple[str, Election]]:
+    """Yield the elections in a member's log, each with its cluster's ID.
+
+    No verdict depends on them, so an unreadable log only gives fewer.
+    """
     with suppress(OSError, ValueError), path.open(errors="replace") as lines:
         for line in (each for each in lines if "leader" in each):
             if (found := _TEXT.match(line) or _JSON.match(line)) and found[3] != _NOBODY:
                 at_s = datetime.fromisoformat(found[1]).timestamp() - began
-                yield Election(round(at_s, 3), int(found[2]), found[3])
+                yield found[4] or "", Election(round(at_s, 3), int(found[2]), found[3])

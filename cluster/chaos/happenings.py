@@ -22,6 +22,7 @@ from cluster.wording import elapsed, join_with_and
 
 ENDED, STARTED, ELECTED, TOOK_OVER, LEASED = "ended", "started", "elected", "took over", "leased"
 CHANGED, EMPTIED, SERVED = "changed", "emptied", "served"  # the last is the end of an outage
+DOWN = "down"  # The whole cluster has stopped.
 _KINDS = {
     "the data of this member is gone; it comes back as a new one": EMPTIED,
     "process ended": ENDED,
@@ -187,6 +188,9 @@ class Narrator:
 
     def _describe(self, happening: Happening) -> str:
         process = happening.process
+        if happening.kind == DOWN:
+            self._leader, self._term = "", 0  # If the cluster is reset now, its terms start again.
+            return "the cluster is not running any more; `balsa up` starts it again"
         if happening.kind == ELECTED:
             if happening.term <= self._term:  # each member logs it
                 return ""

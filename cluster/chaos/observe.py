@@ -7,7 +7,7 @@ import math
 import signal
 import time
 from collections.abc import Callable
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
@@ -15,7 +15,7 @@ from pathlib import Path
 from cluster import health, outages
 from cluster.chaos import api_check, elections, happenings, services
 from cluster.chaos.consistency.kubernetes_rules import KubernetesRules
-from cluster.chaos.happenings import ENDED, SERVED, Happening, LogReader, Narrator
+from cluster.chaos.happenings import DOWN, ENDED, SERVED, Happening, LogReader, Narrator
 from cluster.chaos.outcome import Mark, Outcome
 from cluster.chaos.planned import Plan
 from cluster.chaos.store_check import StoreCheck
@@ -105,10 +105,17 @@ class Observation:
 
     async def _follow_processes(self, rows: list[health.Row]) -> None:
         """Poll the supervisor for what it does not log, and probe the services when something has changed."""
+        is_down = False
         while True:
             await asyncio.sleep(_POLL_S)
-            with suppress(ClusterError):
+            try:
                 before, rows = rows, await asyncio.to_thread(health.processes, self._cluster.home)
+            except ClusterError:
+                if not is_down and not self._cluster.home.is_running():
+                    is_down = True
+                    self._news.append(Happening(time.time(), DOWN, "cluster"))
+            else:
+                is_down = False
                 self._news += (news := list(happenings.changes(before, rows, time.time())))
                 for monitor in self._monitors if news else ():
                     monitor.hurry()
@@ -132,7 +139,12 @@ class Observation:
             if happening.kind != SERVED and len(self._outcome.marks) < _MAX_MARKS:
                 at_s = max(happening.at - self._outcome.began, 0.0)
                 self._outcome.marks.append(
-                    Mark(at_s, "processes", text, happening.kind != ENDED and happening.detail not in _AWAY)
+                    Mark(
+                        at_s,
+                        "processes",
+                        text,
+                        happening.kind not in (ENDED, DOWN) and happening.detail not in _AWAY,
+                    )
                 )
 
     def _tell_violations(self) -> None:

@@ -37,7 +37,8 @@ class Event:
 
 
 class Events:
-    def __init__(self, clock: Callable[[], float]) -> None:
+    def __init__(self, clock: Callable[[], float], cluster_id: int = 0) -> None:
+        self._cluster_id = cluster_id
         self.members: Mapping[int, Member] = {}
         self.recent: deque[Event] = deque(maxlen=MAX_EVENTS)
         self.clock = clock
@@ -51,7 +52,9 @@ class Events:
         """Add a Raft event to the list of recent ones, and log it."""
         now = self.clock()
         self.recent.append(Event(what, details, now, now, now))
-        _log.info(what, **details)
+        # Terms start again in a restored cluster, so an election is identified by its cluster and its term.
+        cluster = {"cluster": f"{self._cluster_id:x}"} if what == "leader" else {}
+        _log.info(what, **details, **cluster)
 
     def count(self, what: str, **details: Detail) -> None:
         """Record a Raft event that may repeat without end. A repeat only raises the count of the earlier event, and

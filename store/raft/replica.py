@@ -86,7 +86,7 @@ class Replica:
         self._wake = wake
         self._wake_for_reads = wake_for_reads or wake
         self._log = storage.log
-        self._events = Events(clock)
+        self._events = Events(clock, storage.cluster_id)
         self._log.on_truncate = self._events.overwritten
         self._inbox: deque[Input] = deque()
         self._connected: set[int] = set()

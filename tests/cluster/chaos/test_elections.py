@@ -20,3 +20,13 @@ def test_each_term_counts_when_its_leader_was_first_known(tmp_path):
     for name, text in LOGS.items():
         (home.logs / name).write_text(text)
     assert elections.during(home, 10, 10) == [Election(2.5, 2, "store-2")]
+
+
+def test_a_term_counts_again_in_a_cluster_that_was_reset(tmp_path):
+    (home := Home(tmp_path)).logs.mkdir()
+    (home.logs / "store-1.log").write_text(
+        "1970-01-01T00:00:01.000Z INFO store.raft leader term=1 leader=store-1 cluster=a\n"
+        "1970-01-01T00:00:02.000Z INFO store.raft leader term=2 leader=store-2 cluster=a\n"
+        "1970-01-01T00:00:03.000Z INFO store.raft leader term=1 leader=store-3 cluster=b\n"
+    )
+    assert elections.before(home, 10) == Election(-7, 1, "store-3")

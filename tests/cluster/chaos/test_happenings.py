@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from cluster.chaos.happenings import ELECTED, SERVED, Happening, LogReader, Narrator, changes
+from cluster.chaos.happenings import DOWN, ELECTED, SERVED, Happening, LogReader, Narrator, changes
 from cluster.home import Home
 
 NOON = datetime(2026, 1, 1, 12, tzinfo=UTC).timestamp()
@@ -110,4 +110,12 @@ def test_what_no_log_has_is_told(before, after, reported):
     news = list(changes(members(before), members(after), 0))
     assert [text for _, text in Narrator("store-2", 1).tell(news, 9)] == [
         f"store-1 was {each}" for each in reported
+    ]
+
+
+def test_the_end_of_the_cluster_is_reported_and_its_terms_may_start_again():
+    news = [Happening(1, DOWN, "cluster"), Happening(2, ELECTED, "store-1", term=1)]
+    assert [text for _, text in Narrator("store-2", 7).tell(news, 10)] == [
+        "the cluster is not running any more; `balsa up` starts it again",
+        "store-1 leads the store, in term 1",
     ]
