@@ -70,6 +70,8 @@ class Inject(TypedDict):
     """Begin a fault, which the supervisor holds as a lease; see cluster/faults/leases.py."""
 
     op: Literal["inject"]
+    is_graceful: NotRequired[bool]
+    may_extend: NotRequired[bool]
     fault: dict[str, Any]
     processes: list[str]
     for_s: float

@@ -13,14 +13,16 @@ from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field, replace
 
 from certs.errors import CertsError
+from certs.kubeconfig import KubeConfig
 from cluster import control, health, outages
-from cluster.chaos import elections
+from cluster.chaos import elections, work
 from cluster.chaos.happenings import ELECTED, LEASED, LogReader
 from cluster.client import ClusterClient
 from cluster.components import COMPONENTS, not_back
 from cluster.errors import ClusterError
 from cluster.health import absences, monitor
 from cluster.health.monitor import Monitor
+from control_plane.client.client import Client
 
 _POLL_S = 0.1
 _WARM_UP_S = 1.0  # at most, for the probes' connections
@@ -28,6 +30,8 @@ _NOTABLE_S = 0.05
 _ONSET_S = 0.3  # an outage that begins later than this after the signal has another cause
 _UNLOGGED_S = 1.0  # then the component is asked for its leader too, which may be on another machine
 _PROBES = {"store": monitor.store_probe, "apiserver": monitor.api_probe}
+_WORKERS = {"scheduler": outages.SCHEDULING, "controller-manager": outages.RECONCILING}
+_WORK_INTERVAL_S = 0.1
 
 
 @dataclass(slots=True)
@@ -64,6 +68,7 @@ class Aftermath:
         last = elections.before(cluster.home, time.time()) if "store" in self._struck else None
         self._term = last.term if last else 0
         self._began = self._signalled = math.inf
+        self._remarks: list[str] = []
 
     async def follow(self, strike: Callable[[], None], timeout_s: float) -> tuple[list[str], bool]:
         """Call `strike`, and wait for what follows. Return the lines that tell it, and whether all that was awaited
@@ -84,7 +89,9 @@ class Aftermath:
                     is_over = all(map(self._is_over, self._struck.values()))
             lines = ["; ".join(self._clauses(each)) for each in self._struck.values()]
         away = absences.find([row for row in self._rows if row["component"] in self._struck])
-        return list(filter(None, [*lines, self._trouble() or absences.describe(away)])), is_over
+        return list(
+            filter(None, [*lines, *self._remarks, self._trouble() or absences.describe(away)])
+        ), is_over
 
     async def _begin_probing(self, opened: AsyncExitStack) -> None:
         for each in self._struck.values():
@@ -92,7 +99,37 @@ class Aftermath:
                 probe = await opened.enter_async_context(_PROBES[each.component](self._cluster))
                 probe = replace(probe, interval_s=0.02, notable_s=_NOTABLE_S, unexplained_s=_NOTABLE_S)
                 each.monitor = await opened.enter_async_context(Monitor(probe, time.time))
+        await self._begin_giving_work(opened)
         await monitor.warm_up([each.monitor for each in self._struck.values() if each.monitor], _WARM_UP_S)
+
+    async def _begin_giving_work(self, opened: AsyncExitStack) -> None:
+        """Probe the scheduler or the controllers, since a successor holds the Lease before it does any work."""
+        deposed = [
+            struck for name, struck in self._struck.items() if name in _WORKERS and struck.has_lost_leader
+        ]
+        if not deposed or not self._can_remove_work():
+            return
+        client = await opened.enter_async_context(
+            Client(KubeConfig.load(self._cluster.home.admin), "balsa-probe")
+        )
+        given = await opened.enter_async_context(work.opened(client, self._remarks.append))
+        for struck in deposed:
+            request = given.schedule if struck.component == "scheduler" else given.reconcile
+            probe = work.probe(_WORKERS[struck.component], request, _WORK_INTERVAL_S)
+            probe = replace(probe, unexplained_s=probe.notable_s)
+            struck.monitor = await opened.enter_async_context(Monitor(probe, time.time))
+
+    def _can_remove_work(self) -> bool:
+        """Tell whether the API and a controller manager will be there to delete the namespace of the probes."""
+        managers = {
+            row["name"]
+            for row in self._rows
+            if row["component"] == "controller-manager" and not absences.absence(row)
+        }
+        if self._awaits_return:
+            return bool(managers)
+        spared = managers.difference(*(struck.pids for struck in self._struck.values()))
+        return bool(spared) and self._struck.keys().isdisjoint(_PROBES)
 
     # ---- evidence
 
@@ -121,6 +158,8 @@ class Aftermath:
                 self._term = max(self._term, event.term)
         self._look()
         for each in self._struck.values():
+            if self._is_kill and any(pid and self._pids.get(name) == pid for name, pid in each.pids.items()):
+                self._signalled = self._looked  # After SIGTERM, an outage may begin until the process ends.
             each.can_serve = self._awaits_return or self._can_serve(each.component)
             is_unlogged = (
                 each.has_lost_leader and not each.successor and time.time() > self._began + _UNLOGGED_S
@@ -160,7 +199,10 @@ class Aftermath:
     # ---- conclusions
 
     def _is_over(self, struck: _Struck) -> bool:
-        is_served = not struck.monitor or struck.monitor.served_s > self._signalled + _ONSET_S
+        watching = struck.monitor
+        is_served = (
+            not watching or bool(watching.seen.refusal) or watching.served_s > self._signalled + _ONSET_S
+        )
         is_led = not struck.has_lost_leader or struck.successor is not None
         return not struck.can_serve or (is_served and is_led and not self._awaited(struck))
 
@@ -170,7 +212,7 @@ class Aftermath:
             yield _takeover(*struck.successor, struck)
         elif struck.has_lost_leader:
             yield f"nobody has taken over {waited}" if struck.can_serve else "nobody can take over"
-        if struck.monitor and struck.can_serve:
+        if struck.monitor and struck.can_serve and (struck.component in _PROBES or struck.monitor.outages()):
             yield self._cost(struck.monitor)
         for name, after_s in sorted(struck.back_s.items()):
             what = (
@@ -182,7 +224,7 @@ class Aftermath:
     def _cost(self, watching: Monitor) -> str:
         seen, onset_s = watching.seen, self._signalled + _ONSET_S
         outage = outages.longest(watching.outages(), self._began, math.inf, begun_by_s=onset_s)
-        text = f"{seen.service} went on answering"
+        text = f"{seen.service} went on{'' if seen.service in _WORKERS.values() else ' answering'}"
         if outage.length_s >= _NOTABLE_S:
             text = outages.describe(seen.service, outage.length_s, has_ended=watching.served_s > onset_s)
         return (

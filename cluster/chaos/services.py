@@ -55,16 +55,7 @@ async def _open_probes(
         requests = {outages.SCHEDULING: given.schedule} if spec.count("schedulers") else {}
         interval_s = _RUN_INTERVAL_S if plan.rounds else _OBSERVED_INTERVAL_S
         probes += [
-            Probe(
-                service,
-                request,
-                interval_s,
-                slack_s=0.25,
-                notable_s=0.5,
-                unexplained_s=2.0,
-                timeout_s=30.0,
-                max_pending=3,
-            )
+            work.probe(service, request, interval_s)
             for service, request in {**requests, outages.RECONCILING: given.reconcile}.items()
         ]
     return probes

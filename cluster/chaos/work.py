@@ -7,12 +7,12 @@ resources and never start, so they pull no image. Each object is deleted as soon
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from http import HTTPStatus
 
 from cluster.chaos import owner
-from cluster.health.monitor import CannotProbe
+from cluster.health.monitor import CannotProbe, Probe
 from cluster.why import chaos_probes
 from control_plane.api import meta
 from control_plane.api.errors import StatusError
@@ -46,6 +46,20 @@ async def opened(client: Client, remark: Callable[[str], object]) -> AsyncIterat
         await informers.stop()
         if not await work.remove():
             remark(f"The namespace {work.namespace} could not be removed yet; the next run removes it.")
+
+
+def probe(service: str, request: Callable[[], Awaitable[object]], interval_s: float) -> Probe:
+    """Describe the probe of one of `Work`'s requests, which take much longer than a read."""
+    return Probe(
+        service,
+        request,
+        interval_s,
+        slack_s=0.25,
+        notable_s=0.5,
+        unexplained_s=2.0,
+        timeout_s=30.0,
+        max_pending=3,
+    )
 
 
 class Work:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import os
 import signal
 import sys
 from argparse import ArgumentParser, ArgumentTypeError, BooleanOptionalAction, Namespace
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import asdict
 
 from cluster import control, health, stop
@@ -13,14 +15,17 @@ from cluster.client import ClusterClient, other_servers
 from cluster.cluster_spec import ClusterSpec
 from cluster.commands import targets
 from cluster.commands.hints import as_typed
-from cluster.errors import NO_OWN_STORE, ClusterError
+from cluster.components import COMPONENTS
+from cluster.errors import NO_OWN_STORE, ClusterError, NoSuchProcess
 from cluster.faults.kinds import MAX_LEASE_S, Fault
 from cluster.faults.leases import end_timed_absence
+from cluster.health import absences, helper_processes
 from cluster.home import Home
 from cluster.state import spec_file
 from component_base.program.flags import parse_duration
 
-_FAULTS = {"SIGKILL": "kill", "SIGSTOP": "pause"}
+_FAULTS = {"SIGKILL": "kill", "SIGTERM": "kill", "SIGSTOP": "pause"}
+_DONE = {"SIGKILL": "killed", "SIGTERM": "terminated", "SIGSTOP": "paused", "SIGCONT": "resumed"}
 _WAIT_S = 30.0  # twice the time of a Lease
 
 
@@ -32,6 +37,13 @@ def arguments(parser: ArgumentParser) -> None:
         "`leader` alone is the store's",
     )
     parser.add_argument("--leader", action="store_true", help="only the leader of each component")
+    if parser.prog.endswith("kill"):
+        parser.add_argument(
+            "--signal",
+            type=lambda text: text.upper().removeprefix("SIG"),
+            choices=("KILL", "TERM"),
+            help="KILL imitates a crash, and TERM lets the process stop gracefully (default: KILL)",
+        )
     if not parser.prog.endswith("resume"):
         parser.add_argument(
             "--for",
@@ -54,31 +66,41 @@ def _duration_s(text: str) -> float:
     return seconds
 
 
-def _make_signal_command(signal_name: str, past: str) -> Callable[[Namespace], int]:
+def _make_signal_command(default_signal: str) -> Callable[[Namespace], int]:
     def run(args: Namespace) -> int:
+        signal_name = "SIGTERM" if getattr(args, "signal", None) == "TERM" else default_signal
+        is_kill = default_signal == "SIGKILL"
         client, for_s = ClusterClient(*spec_file.existing()), getattr(args, "for_s", None)
         wanted = [args.target] if isinstance(args.target, str) else list(args.target)
         with_supervisor = control.SUPERVISOR in wanted and not args.leader
         if with_supervisor and for_s:
             raise ClusterError("--for: the supervisor holds the faults of all others, and takes none itself")
+        if with_supervisor and signal_name == "SIGTERM":
+            raise ClusterError("SIGTERM to the supervisor stops the whole cluster; use `balsa down` for that")
         if with_supervisor and signal_name == "SIGCONT":  # a paused supervisor cannot answer
             stop.signal_supervisor(client.home, signal.SIGCONT)
-        others = [each for each in wanted if each != control.SUPERVISOR or args.leader]
+        helpers = {} if args.leader else _helpers(client.home, wanted, for_s)
+        others = [each for each in wanted if each not in (control.SUPERVISOR, *helpers) or args.leader]
         rows = {row["name"]: row for row in (health.processes(client.home) if others else ())}
         names = _names(client, list(rows.values()), others, signal_name, args.leader)
         if signal_name != "SIGCONT":
-            _check(rows, names, _FAULTS[signal_name] if for_s else "")
+            named = {client.spec.process_of(target) for target in others}
+            names = _reachable(rows, names, named, _FAULTS[signal_name] if for_s else "")
         names += [control.SUPERVISOR] if with_supervisor else []
 
         def strike() -> None:
             for name in names:
-                print(f"{past} {name}{_signal(client, name, rows.get(name), signal_name, for_s)}", flush=True)
+                print(_signal(client, name, rows.get(name), signal_name, for_s), flush=True)
+            for name, pid in helpers.items():
+                with suppress(ProcessLookupError):
+                    os.kill(pid, signal.Signals[signal_name])
+                print(f"{_DONE[signal_name]} {name}{_pid_suffix(pid)}", flush=True)
 
         wait = getattr(args, "wait", False)
         if wait and with_supervisor and signal_name == "SIGSTOP":
             raise ClusterError("--wait: a paused supervisor cannot tell what follows")
-        if wait or (wait is None and signal_name == "SIGKILL" and sys.stdout.isatty()):
-            return _strike_and_tell(client, names, strike, signal_name == "SIGKILL", for_s, bool(wait))
+        if wait or (wait is None and is_kill and sys.stdout.isatty()):
+            return _strike_and_tell(client, names, strike, is_kill, for_s, bool(wait))
         strike()
         return 0
 
@@ -88,13 +110,31 @@ def _make_signal_command(signal_name: str, past: str) -> Callable[[Namespace], i
 def _signal(
     client: ClusterClient, name: str, row: health.Row | None, signal_name: str, for_s: float | None
 ) -> str:
-    """Signal one process, and return what is printed after its name. Raises ClusterError."""
+    """Signal one process, and return the line that reports it. Raises ClusterError."""
+    done = f"{_DONE[signal_name]} {name}"
     if for_s:
-        _inject(client, name, _FAULTS[signal_name], for_s)
-        return f"{_pid_suffix(row['pid'] if row else 0)} for {for_s:g} s"
+        _inject(client, name, signal_name, for_s)
+        if row and not row["pid"]:
+            return f"{name} stays down for {for_s:g} s from now"
+        return f"{done}{_pid_suffix(row['pid'] if row else 0)} for {for_s:g} s"
     if signal_name == "SIGCONT" and row and row.get("faults") and end_timed_absence(client.home, name):
-        return _pid_suffix(row["pid"])
-    return _pid_suffix(_send(client, name, signal_name))
+        return done + _pid_suffix(row["pid"])
+    suffix = _pid_suffix(_send(client, name, signal_name))
+    if signal_name == "SIGCONT" and row and not absences.absence(row):
+        return f"{name}{suffix} is running already"
+    return done + suffix
+
+
+def _helpers(home: Home, wanted: Sequence[str], for_s: float | None) -> dict[str, int]:
+    """Return the PIDs of the helper processes among the targets. Raises ClusterError."""
+    names = [target for target in wanted if target in helper_processes.NAMES]
+    if names and for_s:
+        raise ClusterError(f"--for: {names[0]} cannot be held down or paused for a time")
+    pids = helper_processes.pids(home, control.call(home, {"op": "status"})) if names else {}
+    for name in names:
+        if name not in pids:
+            raise ClusterError(f"{name} is not running")
+    return {name: pids[name] for name in names}
 
 
 def _strike_and_tell(
@@ -132,11 +172,14 @@ def _names(
     component stands for its leader, or for its suspended processes if the signal is SIGCONT. Raises ClusterError.
     """
     home, spec, names = client.home, client.spec, list[str]()
+    components = {row["component"] for row in rows}
     for target in wanted:
         if spec.etcd_servers and target.startswith(("store", "etcd")):
             raise ClusterError(NO_OWN_STORE)
         if "/" in target and spec.role.is_server and not leader:
             names.append(target)
+        elif leader and target in COMPONENTS and target not in components and not spec.other_servers():
+            raise NoSuchProcess(f"this cluster has no {target}")
         elif leader and signal_name == "SIGCONT":
             names += targets.suspended(rows, target)
         else:
@@ -146,15 +189,27 @@ def _names(
     return list(dict.fromkeys(names))
 
 
-def _check(rows: Mapping[str, health.Row], names: Sequence[str], fault: str) -> None:
-    """Raise ClusterError if one of the named processes is not running or has this fault already, before any is
-    signalled.
+def _reachable(
+    rows: Mapping[str, health.Row], names: Sequence[str], named: Collection[str], fault: str
+) -> list[str]:
+    """Return the processes that can get the signal. A target such as `all` skips the others.
+
+    Raise ClusterError, before any process is signalled, if none can get it or one of `named` cannot.
     """
-    for row in (rows[name] for name in names if name in rows):
-        if not row["pid"]:
-            raise ClusterError(f"{row['name']} is not running ({row['state']})")
-        if fault in row.get("faults", ()):
-            raise ClusterError(f"{row['name']} is paused already; `balsa resume {row['name']}` ends that")
+    obstacles = {name: why for name in names if name in rows and (why := _obstacle(rows[name], fault))}
+    for name, why in obstacles.items():
+        if name in named or len(obstacles) == len(names):
+            raise ClusterError(why)
+    return [name for name in names if name not in obstacles]
+
+
+def _obstacle(row: health.Row, fault: str) -> str:
+    name, faults = row["name"], row.get("faults", ())
+    if fault == "kill" and fault in faults:
+        return ""  # A repeated `kill --for` sets a new end.
+    if not row["pid"]:
+        return f"{name} is not running ({absences.HELD_DOWN if 'kill' in faults else row['state']})"
+    return f"{name} is paused already; `balsa resume {name}` ends that" if fault in faults else ""
 
 
 def _send(client: ClusterClient, name: str, signal_name: str) -> int:
@@ -165,12 +220,13 @@ def _send(client: ClusterClient, name: str, signal_name: str) -> int:
     return pid
 
 
-def _inject(client: ClusterClient, name: str, kind: str, for_s: float) -> None:
-    """Have the supervisor inject a fault of this kind, such as a pause, into one process for `for_s` seconds.
+def _inject(client: ClusterClient, name: str, signal_name: str, for_s: float) -> None:
+    """Have the supervisor inject a kill or a pause into one process for `for_s` seconds.
     Each process gets its own fault, so that it can be ended for that one alone. Raises ClusterError."""
     machine, _, process = name.rpartition("/")
-    fault = asdict(Fault(kind))
+    fault = asdict(Fault(_FAULTS[signal_name]))
     request: control.Inject = {"op": "inject", "fault": fault, "processes": [process], "for_s": for_s}
+    request["is_graceful"], request["may_extend"] = signal_name == "SIGTERM", True
     other_servers.call(client, machine, request)
 
 
@@ -185,6 +241,6 @@ def _leader(home: Home, spec: ClusterSpec, component: str) -> dict[str, str]:
     return health.guarded(home, lambda: targets.leaders(home, spec, [component]), api=component != "store")
 
 
-kill = _make_signal_command("SIGKILL", "killed")
-pause = _make_signal_command("SIGSTOP", "paused")
-resume = _make_signal_command("SIGCONT", "resumed")
+kill = _make_signal_command("SIGKILL")
+pause = _make_signal_command("SIGSTOP")
+resume = _make_signal_command("SIGCONT")

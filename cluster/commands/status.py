@@ -18,12 +18,12 @@ from cluster.commands import targets
 from cluster.commands.hints import as_typed
 from cluster.components import COMPONENTS, ingress_controller
 from cluster.errors import REMOVED_SERVER, ClusterError, Unavailable
-from cluster.health import absences, machine_status, shortages, store_damage
+from cluster.health import absences, helper_processes, machine_status, shortages, store_damage
 from cluster.health.machine_status import Machine
 from cluster.home import Home
 from cluster.lifecycle import crash_loop, membership
 from cluster.role import Role
-from cluster.state import images, instances, spec_file, unfinished_restore
+from cluster.state import images, instances, intents, spec_file, unfinished_restore
 from cluster.supervisor import process_table
 from cluster.wording import mib
 from component_base.program import output
@@ -107,6 +107,8 @@ def run(args: Namespace) -> int:
         *_ingress(status, ClusterClient(home, spec), asks_api=not problem),
         "" if spec.is_store_only else images.situation(home),
         mixture,
+        intents.Resize.remark(home),
+        "; ".join(f"{name}: pid {pid}" for name, pid in helper_processes.pids(home, status).items()),
         # If there is a problem, these are printed after its message instead.
         *(() if problem else shortages.measure(home)),
     ]

@@ -25,7 +25,7 @@ from cluster.lifecycle import membership
 from cluster.log_view import attempts
 from cluster.past import history_text, source
 from cluster.past.source import Source
-from cluster.state import spec_file
+from cluster.state import intents, spec_file
 from cluster.why import (
     fetch,
     lookup,
@@ -72,7 +72,7 @@ def _answer(args: Namespace) -> int:
     if args.target and not name:
         raise target.UnknownTarget("name the object as KIND/NAME, such as deployment/web")
     if not args.target and spec_file.is_store_only(Home.find()):
-        return _print_cause(args, _explain_store(Home.find()), ())
+        return _print_cause(args, _with_resize(Home.find(), _explain_store(Home.find())), ())
     spec_file.require_api("`balsa why KIND/NAME`")
     state = source.find()
     namespace = args.namespace or source.default_namespace(state.home)
@@ -122,7 +122,13 @@ def _explain_whole_cluster(state: Source) -> tuple[Cause, World]:
         causes += [each for each in [_explain_store(state.home)] if not each.healthy]
     missing, remarks = _explain_processes(state.home, spec, whole, servers) if spec else ([], [])
     cause = namespaces.explain_all(fetch.by_namespace(whole), [*causes, *missing])
-    return replace(cause, facts=(*cause.facts, *remarks)), whole
+    cause = replace(cause, facts=(*cause.facts, *remarks))
+    return _with_resize(state.home, cause) if spec else cause, whole
+
+
+def _with_resize(home: Home, cause: Cause) -> Cause:
+    remark = intents.Resize.remark(home)
+    return replace(cause, facts=(*cause.facts, remark)) if remark else cause
 
 
 def _explain_processes(

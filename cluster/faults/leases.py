@@ -49,6 +49,8 @@ class Injection:
     processes: tuple[str, ...]
     for_s: float
     holder: int = 0
+    is_graceful: bool = False  # A kill uses SIGTERM.
+    may_extend: bool = False  # A kill that is in force gets a new end, instead of being refused.
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,6 +166,12 @@ class Leases:
             asked = replace(
                 asked, processes=tuple(name for name, each in self._children().items() if each.pid)
             )
+        if held := self._extendable(asked):
+            self._held[held.id] = replace(held, ends_at=time.monotonic() + asked.for_s)
+            for child in filter(None, map(self._children().get, held.processes)):
+                self._try_heal_process(child.process.name)
+                child.due = child.down_until
+            return held.id
         self._validate_request(asked)
         try:
             holder = linux.pidfd_open(asked.holder) if asked.holder else None
@@ -175,7 +183,7 @@ class Leases:
         try:
             for name in lease.processes:
                 self._apply(name)
-                self._pause_or_kill(name, lease.fault.kind)
+                self._pause_or_kill(name, lease.fault.kind, asked.is_graceful)
             if lease.fault.kind == POWER_LOSS:
                 self._await_power_loss(lease.processes)
             if KINDS[lease.fault.kind].of_link:
@@ -185,6 +193,15 @@ class Leases:
             self._end_lease(lease)
             raise ClusterError(f"cannot inject {lease.fault}: {error}") from error
         return lease.id
+
+    def _extendable(self, asked: Injection) -> Lease | None:
+        """Return the kill that a repeated `balsa kill --for` refers to. The fault of a chaos run has a holder."""
+        if not (asked.may_extend and asked.fault.kind == "kill" and 0 <= asked.for_s <= MAX_LEASE_S):
+            return None
+        for lease in self._held.values():
+            if (lease.fault, lease.processes, lease.holder) == (asked.fault, asked.processes, None):
+                return lease
+        return None
 
     def _validate_request(self, asked: Injection) -> None:
         kind = asked.fault.kind
@@ -227,14 +244,14 @@ class Leases:
         if fault != Fault("partition", peer=fault.peer) or len({name, fault.peer} & members) != 2:
             raise ClusterError("only a partition between two members of the store has a peer")
 
-    def _pause_or_kill(self, name: str, kind: str) -> None:
+    def _pause_or_kill(self, name: str, kind: str, is_graceful: bool) -> None:
         process = self._children()[name].process
         if _takes_requests(process) and KINDS[kind].component == MACHINE:
             return
         if KINDS[kind].pauses:
             self._signal(name, "SIGSTOP")
         elif KINDS[kind].kills and kind != POWER_LOSS:
-            self._signal(name, "SIGKILL")
+            self._signal(name, "SIGTERM" if is_graceful else "SIGKILL")
         if KINDS[kind].ends_pods and process.component == "node":
             end_pods(self._node_root_directory(process))
 

@@ -70,6 +70,19 @@ class Resize(_Intent):
     FILE = "unfinished-resize.json"
     stores: int
 
+    @classmethod
+    def remark(cls, home: Home) -> str:
+        """Return a line for `balsa status` and `balsa why` if the change has not finished, or else ""."""
+        try:
+            resize = cls.read(home)
+        except StateDamaged as error:
+            return str(error)
+        if resize is None:
+            return ""
+        return (
+            f"the change to --stores {resize.stores} has not finished; if it was interrupted, run `balsa up`"
+        )
+
 
 class Readdress(_Intent):
     FILE = "unfinished-readdress.json"

@@ -254,7 +254,7 @@ class RestartingSupervisor:
             child.state = State.PAUSED
         elif number is signal.SIGCONT:
             child.state = State.RUNNING
-        elif number is signal.SIGKILL:
+        elif number in (signal.SIGKILL, signal.SIGTERM):
             child.killed_pid = child.pid
         log.info("signalled", process=name, signal=text)
         return {"pid": child.pid}

@@ -10,6 +10,7 @@ import pytest
 from cluster import outages
 from cluster.chaos import aftermath
 from cluster.health.monitor import Probe
+from cluster.state import intents
 from control_plane.api import meta
 from tests.cluster.simulated.cluster import SMALL
 from tests.cluster.simulated.servers import gvr
@@ -53,7 +54,7 @@ def test_processes_components_and_leaders(sim):
         "controller-manager, scheduler, store\n"
         "exit 1\n"
         "$ kill controller-manager --leader\n"
-        "2> balsa: 'controller-manager' has no leader at the moment\n"
+        "2> balsa: this cluster has no controller-manager\n"
         "exit 1\n"
         "$ kill nobody\n"
         "2> balsa: there is no process 'nobody'; there are: apiserver-1, scheduler-1, scheduler-2, "
@@ -63,10 +64,10 @@ def test_processes_components_and_leaders(sim):
         "paused scheduler-1 (pid 5000005)\n"
         "paused scheduler-2 (pid 5000007)\n"
         "$ resume all\n"
-        "resumed store-1 (pid 5000001)\n"
-        "resumed store-2 (pid 5000002)\n"
-        "resumed store-3 (pid 5000003)\n"
-        "resumed apiserver-1 (pid 5000004)\n"
+        "store-1 (pid 5000001) is running already\n"
+        "store-2 (pid 5000002) is running already\n"
+        "store-3 (pid 5000003) is running already\n"
+        "apiserver-1 (pid 5000004) is running already\n"
         "resumed scheduler-1 (pid 5000005)\n"
         "resumed scheduler-2 (pid 5000007)\n"
         "$ pause supervisor\n"
@@ -259,3 +260,43 @@ def test_wait_tells_for_how_long_the_store_took_no_write(two_schedulers, monkeyp
     assert re.search(
         r"store-1 still leads; no write for 2.[01] s, and \d+ of \d+ probes failed; store-1 is back", output
     )
+
+
+def test_a_group_of_processes_is_killed_while_one_of_them_is_held_down(sim):
+    sim.session("up --store-only", "kill store-2 --for 1m")
+    sim.clock.sleep(1)
+    assert "store-2 is not running (held down)" in sim.balsa("kill store-2")
+    assert sim.balsa("kill all") == "killed store-1 (pid 5000001)\nkilled store-3 (pid 5000003)\n"
+
+
+def test_a_repeated_kill_sets_a_new_end(sim):
+    sim.session("up --store-only", "kill store-2 --for 10s")
+    sim.clock.sleep(5)
+    assert sim.balsa("kill store-2 --for 1m") == "store-2 stays down for 60 s from now\n"
+    sim.clock.sleep(55)
+    assert not sim.row("store-2")["pid"]
+    sim.clock.sleep(10)
+    assert sim.row("store-2")["pid"]
+
+
+@pytest.mark.parametrize("flags", ["", "--for 2s"])
+def test_a_process_can_be_stopped_gracefully(sim, flags):
+    sim.balsa("up --store-only")
+    assert sim.balsa(f"kill store-2 --signal TERM {flags}").startswith("terminated store-2 (pid 5000002)")
+    sim.clock.sleep(5)
+    assert sim.row("store-2")["last_exit"] == "exit 0"
+    assert sim.row("store-2")["pid"]
+
+
+def test_a_refused_signal_reaches_no_process(sim):
+    sim.balsa("up --store-only")
+    assert "`balsa down`" in sim.balsa("kill store-1 supervisor --signal TERM")
+    assert "dns-standby is not running" in sim.balsa("kill store-1 dns-standby")
+    assert sim.row("store-1")["pid"] == 5000001
+
+
+@pytest.mark.parametrize("command", ["status", "why"])
+def test_an_interrupted_resize_is_mentioned(sim, command):
+    sim.balsa("up --store-only")
+    intents.Resize(stores=5).write(sim.home)
+    assert "the change to --stores 5 has not finished" in sim.balsa(command)
