@@ -5,6 +5,7 @@ ClusterError               one line for the user, who can do something about it
 ├── NotRunning
 ├── Unavailable            it runs and cannot answer: no majority, no API server
 │   ├── ClocksDiffer       another machine's certificate is not valid at this one's time
+│   ├── ServiceMissing     its API answers, but a fault keeps another component away
 │   └── Waiting            it has started, and waits for other machines
 ├── WrongDirectory         it is used for something else, or cannot be used
 ├── StateDamaged           a file of the state directory cannot be used
@@ -51,6 +52,9 @@ class Unavailable(ClusterError): ...
 
 
 class ClocksDiffer(Unavailable): ...
+
+
+class ServiceMissing(Unavailable): ...
 
 
 class Waiting(Unavailable): ...

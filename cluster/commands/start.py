@@ -18,7 +18,7 @@ from cluster.client import ClusterClient
 from cluster.cluster_file.description import Description
 from cluster.cluster_spec import ClusterSpec
 from cluster.commands import preflight
-from cluster.errors import ClusterError
+from cluster.errors import ClusterError, ServiceMissing
 from cluster.home import Home
 from cluster.lifecycle import up
 from cluster.lifecycle.changes import ChangeRequest
@@ -184,7 +184,14 @@ def start(
     from cluster.commands import application
 
     application.check_ports(stored if was_running else None, up.specification(home, wish), progress)
-    up.up(home, wish, exec_=exec_, meanwhile=meanwhile, progress=progress)
+    missing = None
+    try:
+        up.up(home, wish, exec_=exec_, meanwhile=meanwhile, progress=progress)
+    except ServiceMissing as error:
+        if not was_running:
+            raise
+        # The objects can be applied, but they may never become ready without that service.
+        missing, wait_s = error, 0.0
     started()
     client = ClusterClient(home, spec_file.load(home) or up.specification(home, wish))
     if converges:
@@ -196,6 +203,8 @@ def start(
         )
     elif described.builds and was_running:
         _image_check(client, described, contents, progress).run([], is_settled=True)
+    if missing:
+        raise missing
     return application.urls(client, contents.objects)
 
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+import socket
 from contextlib import suppress
 
 from cluster import control
 from cluster.home import Home
-import socket
 from node import linux
 from node.network.holder import SOCKET_NAME
 

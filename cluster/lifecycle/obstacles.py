@@ -10,7 +10,7 @@ from contextlib import suppress
 
 from cluster import health
 from cluster.cluster_spec import ClusterSpec
-from cluster.errors import NotRunning, Unavailable
+from cluster.errors import NotRunning, ServiceMissing, Unavailable
 from cluster.health import absences
 from cluster.health.absences import Absence
 from cluster.home import Home
@@ -46,7 +46,9 @@ def check_services(home: Home, spec: ClusterSpec) -> None:
         rows = [row for row in rows if row["component"] == "node"]
     lasting = [each for each in absences.find(rows) if _lasts(each)]
     if missed := absences.unreplaced(rows, among=lasting):
-        raise Unavailable(health.diagnose(rows) or f"The cluster is not ready: {absences.describe(missed)}")
+        if problem := health.diagnose(rows):
+            raise Unavailable(problem)
+        raise ServiceMissing(f"The cluster is not ready: {absences.describe(missed)}")
 
 
 def warn(home: Home, progress: Progress) -> None:

@@ -300,3 +300,14 @@ def test_an_interrupted_resize_is_mentioned(sim, command):
     sim.balsa("up --store-only")
     intents.Resize(stores=5).write(sim.home)
     assert "the change to --stores 5 has not finished" in sim.balsa(command)
+
+
+def test_up_applies_the_manifests_before_it_reports_a_missing_service(sim):
+    sim.up(f"{SMALL} --nodes 0 --schedulers 1")
+    sim.balsa("pause scheduler")
+    (sim.directory / "a.yaml").write_text("{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}")
+    (sim.directory / "balsa.yaml").write_text("manifests: [a.yaml]")
+    output = sim.balsa("up -f balsa.yaml")
+    assert "The cluster is not ready" in output
+    assert output.endswith("exit 1\n")
+    assert sim.names("configmaps") == ["a"]
