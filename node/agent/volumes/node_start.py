@@ -33,7 +33,8 @@ def _boot(places: Places) -> None:
     if boot.current(root := places.root):
         return
     is_running = bool(leftovers.keepers(root) or node_client.init_pid(root / leftovers.BUILT_IN))
-    if not is_running:
+    # A node without a record comes from a saved cluster, or from a release that kept the files below /run.
+    if not is_running and path_record.exists(root):
         cleanup.remove(places.host / "run")
     boot.begin(root, is_running)
 

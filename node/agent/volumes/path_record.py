@@ -51,3 +51,7 @@ def add(node_root: Path, path: str, side: Side) -> None:
         if path not in record.paths:
             record.paths[path] = side
             write(node_root, record)
+
+
+def exists(node_root: Path) -> bool:
+    return (node_root / _FILE).exists()

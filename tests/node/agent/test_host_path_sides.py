@@ -308,3 +308,9 @@ def test_an_event_says_where_writes_stay_in_the_node(services, path, read_only, 
         {}, Mount("/v", str(found.path), read_only, found.of_node, node_path=found.node_path), services
     )
     assert [each.endswith(f"--mounts {path}:{path}") for each in messages] == ([True] if is_reported else [])
+
+
+def test_the_first_boot_keeps_what_a_saved_cluster_or_an_earlier_release_had_below_run(places):
+    (kept := places.host / "run/data").mkdir(parents=True)
+    node_start.prepare(places)
+    assert kept.exists()
