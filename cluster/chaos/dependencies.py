@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from cluster.chaos import aim
 from cluster.client import ClusterClient
-from control_plane.api import meta, selectors
+from control_plane.api import meta, selectors, stateful_pods
 from control_plane.client import gvr
 
 _HOST = re.compile(r"(?<![\w.-])(?P<host>[\w-][\w.-]*+)(?P<port>:\d)?")
@@ -31,13 +31,22 @@ def of(client: ClusterClient, workload: meta.Object, only_likely: bool = False) 
     others = [
         each
         for each in aim.listed(client, gvr.SERVICES, "")
-        if each["spec"].get("selector") and not aim.leads_to(each, workload)
+        if each["spec"].get("selector") and not _is_own(each, workload)
     ]
     return (
         named(_configuration_texts(client, template["spec"], namespace), others, namespace, only_likely)
         if others
         else []
     )
+
+
+def _is_own(service: meta.Object, workload: meta.Object) -> bool:
+    """Tell whether a Service selects all pods of the workload, or one pod of it if it is a StatefulSet."""
+    if workload.get("kind") == "StatefulSet" and stateful_pods.selected_pod(
+        service["spec"]["selector"], workload
+    ):
+        return meta.namespace_of(service) == meta.namespace_of(workload)
+    return aim.leads_to(service, workload)
 
 
 def pods_behind(client: ClusterClient, service: meta.Object) -> list[meta.Object]:

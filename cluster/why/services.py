@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 from difflib import SequenceMatcher
 
-from cluster.why import external_addresses, nodes, pods, service_hops, service_names
+from cluster.why import external_addresses, nodes, pods, service_hops, service_names, workloads
 from cluster.why.cause import Cause, grouped
 from cluster.why.world import World, container_ports, plural
-from control_plane.api import meta
+from control_plane.api import meta, stateful_pods
 from control_plane.api.meta import Object
 
 _MAX_SIMILAR = 3
@@ -55,7 +55,11 @@ def _explain_endpoints(world: World, service: Object, ready: int) -> Cause:
         return _explain_without_selector(about, ready)
     matching = world.selected("pods", {"matchLabels": selector})
     if not matching:
-        return _scaled_down(world, about, selector) or _explain_no_matching_pod(world, about, selector)
+        return (
+            _scaled_down(world, about, selector)
+            or _awaits_stateful_pod(world, about, selector)
+            or _explain_no_matching_pod(world, about, selector)
+        )
     if wrong := _wrong_port(service, matching):
         return Cause(
             about, "sends requests to a port that its pods do not have", wrong, do=("correct targetPort",)
@@ -106,6 +110,15 @@ def _scaled_down(world: World, about: str, selector: dict[str, str]) -> Cause | 
                 name = f"{resource[:-1]}/{meta.name_of(each)}"
                 step = f"kubectl -n {world.namespace} scale {name} --replicas=1"
                 return Cause(about, f"has no pods, because {name} has 0 replicas", do=(step,))
+    return None
+
+
+def _awaits_stateful_pod(world: World, about: str, selector: dict[str, str]) -> Cause | None:
+    """Explain a Service that selects one pod of a StatefulSet, which has not created that pod yet."""
+    for stateful_set in world.all("statefulsets") if world.knows("statefulsets") else ():
+        if name := stateful_pods.selected_pod(selector, stateful_set):
+            because = (workloads.explain(world, "statefulsets", stateful_set),)
+            return Cause(about, f"selects pod/{name}, which does not exist yet", because=because)
     return None
 
 

@@ -13,6 +13,6 @@ values             meta, field_order, copying, sharing, names, quantity, selecto
 rules of kinds     placement, pod_resources, pod_templates, profiles, quota/, flowcontrol, device_taints,
                    service_accounts, legacy_tokens, ingress_classes, ingress_status, load_balancers, kubelet_port,
                    machines, remote_nodes, lost_volumes, shared_volumes, coredns, skipped_time, fencing_token,
-                   namespace_precondition, pod_references
+                   namespace_precondition, stateful_pods, pod_references
 what Balsa acts on support/
 """

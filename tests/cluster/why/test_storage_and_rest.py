@@ -88,3 +88,10 @@ def test_notes_follow_the_steps() -> None:
     assert render.text(Cause("x", "fails", do=("wait",)), notes=["odd"]).endswith(
         "next:\n  wait\n\nnote: odd"
     )
+
+
+@pytest.mark.parametrize(("pod", "expected"), [("db-1", "does not exist yet"), ("db-2", "no pod has that")])
+def test_the_selector_is_not_blamed_for_a_pod_that_a_stateful_set_has_yet_to_create(pod, expected) -> None:
+    db = obj("db", spec={"replicas": 2, "template": {"metadata": {"labels": {"app": "db"}}}})
+    service = obj("one", spec={"selector": {"app": "db", "statefulset.kubernetes.io/pod-name": pod}})
+    assert expected in why("svc/one", services=[service], statefulsets=[db]).says
