@@ -31,7 +31,7 @@ from cluster.errors import ClusterError, Unavailable
 from cluster.faults.kinds import KINDS, MACHINE, OPTIONS
 from cluster.state import spec_file
 from component_base.encodings import yaml_text
-from component_base.program import output
+from component_base.program import input_files, output
 from control_plane.api import meta
 
 SEEDS = 1_000_000  # random seeds stay below this, so that they are short enough to type
@@ -203,7 +203,7 @@ def _run_plan(
 def _read_plan_settings(args: Namespace) -> Settings:
     try:
         settings = (
-            plans.settings_of(yaml_text.load_settings(Path(args.plan).read_bytes()))
+            plans.settings_of(yaml_text.load_settings(input_files.read(Path(args.plan))))
             if args.plan
             else Settings()
         )

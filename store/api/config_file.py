@@ -14,6 +14,7 @@ from typing import Any
 import yaml
 
 from component_base.encodings import yaml_text
+from component_base.program import input_files
 from store.api import flags
 
 _FLAG = "--config-file"
@@ -40,7 +41,7 @@ def expanded(argv: Sequence[str]) -> list[str]:
     parser = flags.parser()
     path = Path(parser.parse_known_args(argv)[0].config_file)
     try:
-        words, passed_over = _translated(yaml_text.load_settings(path.read_bytes()) or {})
+        words, passed_over = _translated(yaml_text.load_settings(input_files.read(path)) or {})
     except (OSError, yaml.YAMLError, ValueError) as error:
         parser.error(f"{path}: {' '.join(str(error).split())}")
     if others := sorted({word.partition("=")[0] for word in argv if word.startswith("-")} - {_FLAG}):

@@ -50,6 +50,12 @@ def main(argv: list[str]) -> int:
     args = _parser().parse_args(argv)
     try:
         args.command(args)
+    except http.client.IncompleteRead:
+        print(
+            "error: the member closed the connection before the snapshot was complete; try again",
+            file=sys.stderr,
+        )
+        return 1
     except (
         BadSnapshot,
         Damaged,

@@ -48,7 +48,7 @@ from cluster.home import Home
 from cluster.lifecycle.progress import Progress
 from cluster.report import files
 from cluster.state import spec_file
-from component_base.program import output
+from component_base.program import input_files, output
 from component_base.program.redaction import redacted
 
 WARM_UP_SHARE, MAX_WARM_UP_S = 0.2, 2.0
@@ -296,7 +296,7 @@ def _target(args: Namespace) -> Target:
 
 def _saved(name: str) -> Outcome:
     try:
-        return result.decode(Path(name).read_bytes(), name)
+        return result.decode(input_files.read(Path(name)), name)
     except OSError as error:
         raise BadUsage(f"{name} cannot be read: {error.strerror}") from error
 
