@@ -212,7 +212,7 @@ class Aftermath:
             yield _takeover(*struck.successor, struck)
         elif struck.has_lost_leader:
             yield f"nobody has taken over {waited}" if struck.can_serve else "nobody can take over"
-        if struck.monitor and struck.can_serve and (struck.component in _PROBES or struck.monitor.outages()):
+        if struck.monitor and struck.can_serve and struck.component in _PROBES:
             yield self._cost(struck.monitor)
         for name, after_s in sorted(struck.back_s.items()):
             what = (
@@ -220,11 +220,16 @@ class Aftermath:
             )
             yield f"{what} after {after_s:.1f} s{_role(name, struck)}"
         yield from (f"{name} is not back {waited}" for name in self._awaited(struck))
+        if struck.monitor and struck.can_serve and struck.component in _WORKERS:
+            refusal = struck.monitor.seen.refusal
+            yield f"its outage was not measured: {refusal}" if refusal else self._cost(struck.monitor)
 
     def _cost(self, watching: Monitor) -> str:
         seen, onset_s = watching.seen, self._signalled + _ONSET_S
         outage = outages.longest(watching.outages(), self._began, math.inf, begun_by_s=onset_s)
-        text = f"{seen.service} went on{'' if seen.service in _WORKERS.values() else ' answering'}"
+        text = f"{seen.service} went on answering"
+        if seen.service in _WORKERS.values():
+            text = f"{seen.service} paused for less than {work.NOTABLE_S:g} s"
         if outage.length_s >= _NOTABLE_S:
             text = outages.describe(seen.service, outage.length_s, has_ended=watching.served_s > onset_s)
         return (

@@ -23,6 +23,7 @@ from control_plane.client.errors import ClientError
 from control_plane.client.informer import InformerFactory
 
 PREFIX = chaos_probes.NAMESPACE_PREFIX
+NOTABLE_S = 0.5  # A shorter wait for an answer is latency, and no outage.
 _SERIAL = chaos_probes.LABEL  # the label that numbers the objects
 _NAME = "probe"  # of the service account; no ConfigMap, image or scheduler has it
 _FAILURES = (ClientError, StatusError, OSError)
@@ -55,7 +56,7 @@ def probe(service: str, request: Callable[[], Awaitable[object]], interval_s: fl
         request,
         interval_s,
         slack_s=0.25,
-        notable_s=0.5,
+        notable_s=NOTABLE_S,
         unexplained_s=2.0,
         timeout_s=30.0,
         max_pending=3,
