@@ -1,4 +1,4 @@
-"""The fields of an object that have no effect here. Pure.
+"""The fields of an object that have no effect here, or another effect than in Kubernetes. Pure.
 
 They are looked up in the tables of supported fields, since events expire after an hour. Only an event says that a
 node is rootless.
@@ -11,7 +11,7 @@ from dataclasses import replace
 
 from cluster.why.cause import Cause
 from cluster.why.world import World
-from control_plane.api import ingress_classes, meta
+from control_plane.api import differences, ingress_classes, meta
 from control_plane.api.meta import Object
 from control_plane.api.pod_templates import TEMPLATES
 from control_plane.api.support import networking, pods, storage, table
@@ -35,7 +35,11 @@ def noted(world: World, resource: str, obj: Object, cause: Cause) -> Cause:
 
 def _unsupported_field_facts(world: World, resource: str, obj: Object) -> Iterator[str]:
     yield from map(str, _unsupported_fields_of(world, resource, obj))
-    if resource == "pods":
+    if world.knows("events"):
+        yield from (event["message"] for event in world.events(obj, differences.REASON))
+    if resource == "services":
+        yield from differences.in_service(obj)
+    elif resource == "pods":
         yield from (each["message"] for each in world.events(obj, table.REASON))
     elif resource in _TEMPLATES:
         template = meta.nested(obj, *_TEMPLATES[resource], default={})

@@ -22,6 +22,11 @@ from control_plane.controllers.controller import Controller, named
 
 RETRY_S = 5.0
 GIVEN_ZONE = "balsa.dev/given-zone"  # the zone that the cloud has named last
+_BETA_LABELS = {
+    INSTANCE_TYPE: "beta.kubernetes.io/instance-type",
+    ZONE: "failure-domain.beta.kubernetes.io/zone",
+    REGION: "failure-domain.beta.kubernetes.io/region",
+}
 _RESERVED = re.compile(r"(^|\.)(kubernetes|k8s)\.io/")  # labels that a cloud does not invent
 
 
@@ -40,6 +45,7 @@ def initialized(node: Object, instance: Instance) -> Object:
     provided = {key: value for key, value in provided.items() if value}
     others = {key: value for key, value in instance.labels.items() if not _RESERVED.search(key)}
     labels = {**others, **before, **provided} if is_tainted(node) else {**others, **provided, **before}
+    labels |= {_BETA_LABELS[key]: labels[key] for key in provided}
     taints = [each for each in spec.get("taints") or () if each["key"] != UNINITIALIZED]
     wanted = {key: value for key, value in spec.items() if key != "taints"}
     wanted["providerID"] = spec.get("providerID") or instance.provider_id
@@ -61,6 +67,8 @@ def moved(node: Object, instance: Instance) -> Object:
     labels = dict(meta.labels(node))
     if labels.get(ZONE, given) == given:
         labels[ZONE] = instance.zone
+    if labels.get(_BETA_LABELS[ZONE]) == given:
+        labels[_BETA_LABELS[ZONE]] = instance.zone
     annotations = {**meta.annotations(node), GIVEN_ZONE: instance.zone}
     return {**node, "metadata": {**node["metadata"], "labels": labels, "annotations": annotations}}
 

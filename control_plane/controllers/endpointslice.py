@@ -124,7 +124,10 @@ def _plan_family(
         is_taken, _free_names(service, family, {meta.name_of(each) for each in slices})
     )
     for ports, chunk in new:
-        made = {"metadata": {"name": next(names)}, "addressType": family}
+        made = {
+            "metadata": {"name": next(names), "generateName": f"{meta.name_of(service)}-"},
+            "addressType": family,
+        }
         planned.create.append(_slice(service, ports, chunk, made))
 
 

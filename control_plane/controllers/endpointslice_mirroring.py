@@ -153,6 +153,7 @@ def _mirrored_slice(
     digest = template_hash({"uid": meta.uid_of(endpoints), **group}, 0)
     metadata: Object = {
         "name": f"{name}-{digest[:8]}",
+        "generateName": f"{name}-",
         "namespace": meta.namespace_of(endpoints),
         "labels": {**meta.labels(endpoints), SERVICE_LABEL: name, MANAGED_BY_LABEL: MANAGER},
         "ownerReferences": [

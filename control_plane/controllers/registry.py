@@ -127,6 +127,9 @@ def enabled(selection: str) -> list[type[Controller]]:
         raise ValueError(f"unknown controllers: {', '.join(unknown)}; known: {', '.join(sorted(own))}")
     for name in sorted(kubernetes_names.ABSENT.intersection(words)):
         _log.warning("this controller of Kubernetes does not run here", controller=name)
+    for position, word in enumerate(words):
+        if f"-{word}" in words[position:] and f"-{word}" not in words[:position]:
+            _log.warning("this controller is off; Kubernetes would follow its first mention", controller=word)
     added = set(own) if "*" in words else {ours.get(each) for each in words}
     removed = {ours.get(each[1:]) for each in words if each.startswith("-")}
     return [each for each in CONTROLLERS if each.name in added and each.name not in removed]

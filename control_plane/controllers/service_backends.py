@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from control_plane.api import meta, names, selectors
+from control_plane.api import differences, meta, names, selectors
 from control_plane.api.meta import Object
 from control_plane.controllers import pods
 
-NOT_READY_TOO = "service.alpha.kubernetes.io/tolerate-unready-endpoints"
+NOT_READY_TOO = differences.TOLERATE_UNREADY
 
 
 @dataclass(frozen=True, slots=True, order=True)

@@ -12,13 +12,13 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Mapping, Sequence
 
-from control_plane.api import meta, placement, skipped_time
+from control_plane.api import differences, meta, placement, skipped_time
 from control_plane.api.meta import Object
 from control_plane.api.placement import NO_EXECUTE
 from control_plane.client.gvr import NODES, PODS
 from control_plane.client.workers import RequeueAfter
 from control_plane.controllers import pods
-from control_plane.controllers.context import NORMAL, Context
+from control_plane.controllers.context import NORMAL, WARNING, Context
 from control_plane.controllers.controller import Controller, named
 from control_plane.controllers.eviction import evict
 from control_plane.controllers.node_lifecycle import NOT_READY, UNREACHABLE
@@ -145,6 +145,16 @@ class TaintEvictionController(Controller):
         moved = meta.nested(old, "spec", "nodeName") != meta.nested(new, "spec", "nodeName")
         if moved or meta.nested(old, "spec", "tolerations") != meta.nested(new, "spec", "tolerations"):
             self.enqueue(new)
+            if meta.key_of(new) in self._due:
+                self._warn_if_eviction_moves(old, new)
+
+    def _warn_if_eviction_moves(self, old: Object, new: Object) -> None:
+        if (node := self.nodes.get("", meta.nested(new, "spec", "nodeName", default=""))) is None:
+            return
+        now = self.context.now()
+        if self._wait_s(new, node, now) not in (None, self._wait_s(old, node, now)):
+            text = "Kubernetes would keep the time of this pod's eviction, although its tolerationSeconds changed"
+            self.record(new, WARNING, differences.REASON, text)
 
     def _node_changed(self, old: Object, new: Object) -> None:
         if standing(old) != standing(new):

@@ -7,10 +7,13 @@ import secrets
 from collections.abc import Awaitable, Callable
 from typing import Any
 
+from component_base.program import logs
 from store.api.errors import BadRequest, MemberChangeRefused, MemberNotFound, NotLeader, from_raft
 from store.api.messages import MembersResponse
 from store.raft.interface import Engine, Member, RaftError, Role
 from store.raft.membership import member_id
+
+_log = logs.get("store.cluster")
 
 
 class ClusterService:
@@ -28,6 +31,8 @@ class ClusterService:
         self._check_urls(peer_urls, but=0)
         member = Member(new_member_id(peer_urls), "", tuple(sorted(peer_urls)), (), is_learner)
         await _guard(self._engine.add_member(member))
+        if is_learner and sum(other.is_learner for other in self._engine.status().members) > 1:
+            _log.warning("a second learner was added; etcd refuses that unless --max-learners is raised")
         return MembersResponse(self._engine.status().members, member)
 
     async def promote(self, id: int) -> MembersResponse:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-from control_plane.api import errors, feature_gates, formats, names
+from control_plane.api import differences, errors, feature_gates, formats, names
 from control_plane.api.meta import Object
 from control_plane.api.pod_templates import TEMPLATES
 from control_plane.api.registry import Resource
@@ -114,6 +114,7 @@ def _service_warnings(obj: Object, _: Object | None) -> Iterator[str]:
     spec = obj.get("spec") or {}
     kind, external = spec.get("type"), spec.get("externalIPs")
     headless = kind == "ClusterIP" and spec.get("clusterIP") == "None"
+    yield from differences.in_service(obj)
     if _has_annotation(obj, _TOPOLOGY_HINTS):
         yield f"annotation {_TOPOLOGY_HINTS} is deprecated, please use service.kubernetes.io/topology-mode instead"
     if headless:

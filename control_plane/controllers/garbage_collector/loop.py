@@ -11,11 +11,12 @@ from collections.abc import Coroutine
 from contextlib import suppress
 from functools import partial
 from typing import ClassVar
+from urllib.parse import quote
 
 from component_base.program import logs
 from component_base.program.tasks import gather_all
 from component_base.program.ticks import until_tick
-from control_plane.api import meta
+from control_plane.api import differences, meta
 from control_plane.api.errors import StatusError, is_conflict, is_not_found
 from control_plane.api.meta import Object
 from control_plane.client.errors import ConnectionFailed
@@ -258,6 +259,7 @@ class GarbageCollector(Controller):
         for each in references:
             if await self._owner_state(each, identity.namespace, observed_at) is not OwnerState.ABSENT:
                 return False
+        await self._warn_of_unserved_owners(node)
         gvr, namespace = await self._resolve_resource(identity)
         log.info(
             "deleting", kind=identity.kind, name=f"{namespace}/{identity.name}".lstrip("/"), policy=policy
@@ -271,6 +273,23 @@ class GarbageCollector(Controller):
                 raise
             self._enqueue(self.graph.remove(identity.uid))
         return True
+
+    async def _warn_of_unserved_owners(self, node: Node) -> None:
+        """Warn before deleting an object that Kubernetes would keep, because it cannot look up an owner."""
+        identity = node.identity
+        for owner in node.owners:
+            version = owner["apiVersion"]
+            preferred = self._preferred.get((meta.group_version(version)[0], owner["kind"]))
+            if preferred is None or preferred.gvr.api_version == version:
+                continue
+            try:
+                await self.client.request("GET", f"/{'apis' if '/' in version else 'api'}/{quote(version)}")
+            except StatusError as error:
+                if is_not_found(error):
+                    metadata = {"name": identity.name, "namespace": identity.namespace, "uid": identity.uid}
+                    about = {"apiVersion": identity.api_version, "kind": identity.kind, "metadata": metadata}
+                    text = f"Kubernetes would keep this object, because its owner's version {version} is not served"
+                    self.record(about, WARNING, differences.REASON, text)
 
     async def _check_owned(self, node: Node) -> RequeueAfter:
         uid = node.identity.uid
@@ -307,6 +326,7 @@ class GarbageCollector(Controller):
             await self._set_owners(node.identity, obj, unblocked(references, verdict.unblock))
             self.queue.add(node.identity.uid)
         elif verdict.delete:
+            await self._warn_of_unserved_owners(node)
             log.info("deleting", kind=node.identity.kind, name=meta.key_of(obj), policy=verdict.delete)
             await self._delete(node.identity, obj, verdict.delete)
 

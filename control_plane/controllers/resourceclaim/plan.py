@@ -50,6 +50,7 @@ def claim_for(pod: Object, entry: Object, template: Object) -> Object:
         "kind": "ResourceClaim",
         "metadata": {
             "name": claim_name(pod, entry),
+            "generateName": claim_name(pod, entry)[:-SUFFIX],
             "namespace": meta.namespace_of(pod),
             "labels": dict(source.get("labels") or {}),
             "annotations": {**(source.get("annotations") or {}), ENTRY: entry["name"]},

@@ -7,7 +7,7 @@ the next reconcile continues after whichever write succeeded last.
 
 from __future__ import annotations
 
-from control_plane.api import meta
+from control_plane.api import differences, meta
 from control_plane.api.meta import Object
 from control_plane.client.gvr import (
     NODES,
@@ -24,6 +24,7 @@ from control_plane.controllers.volumes import claims, local_path
 from control_plane.controllers.volumes.volume_side import VolumeSide
 
 RESYNC_S = 15.0
+_BOUND_WITHOUT_UID = "Kubernetes would mark this claim as Lost, because the claimRef of its volume has no UID"
 BY_CLAIM = "claim"
 _RESERVED_FOR, _FREE_IN_CLASS, _WAITING = "reserved for", "free in class", "waiting in class"
 _NAMES_VOLUME = "names volume"
@@ -214,6 +215,8 @@ class PersistentVolumeBinder(Controller):
                 or reference.get("uid") == meta.uid_of(claim)
                 or claims.refers_to(volume, claim)
             ):
+                if reference is not None and not reference.get("uid"):
+                    self.record(claim, WARNING, differences.REASON, _BOUND_WITHOUT_UID)
                 await self._bind(volume, claim)
                 return
             why, text = (

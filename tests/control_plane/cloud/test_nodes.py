@@ -68,13 +68,23 @@ def node(labels: dict[str, str], *taints: dict[str, str], provider: str = "") ->
 
 MACHINE = Instance("balsa://n", "large", "a", "r", labels={"example.com/rack": "7", "x.kubernetes.io/y": "z"})
 TOLD = {INSTANCE_TYPE: "large", ZONE: "a", REGION: "r", "example.com/rack": "7"}
+BETA_ZONE = "failure-domain.beta.kubernetes.io/zone"
+TOLD |= {
+    "beta.kubernetes.io/instance-type": "large",
+    BETA_ZONE: "a",
+    "failure-domain.beta.kubernetes.io/region": "r",
+}
 
 
 @pytest.mark.parametrize(
     ("before", "labels"),
     [
         pytest.param(node({ZONE: "mine"}, TAINT), TOLD, id="with the taint, what the cloud says counts"),
-        pytest.param(node({ZONE: "mine"}), {**TOLD, ZONE: "mine"}, id="without, what it is labelled stays"),
+        pytest.param(
+            node({ZONE: "mine"}),
+            {**TOLD, ZONE: "mine", BETA_ZONE: "mine"},
+            id="without, what it is labelled stays",
+        ),
         pytest.param(
             node({INSTANCE_TYPE: "small"}), {INSTANCE_TYPE: "small"}, id="once told, a label can be removed"
         ),

@@ -123,7 +123,7 @@ async def test_a_bound_pod_chooses_the_node_of_a_claim_that_waits() -> None:
     ("name", "volumes", "expected", "text"),
     [
         ("v", [volume()], "Bound", ""),
-        ("v", [reserved("")], "Bound", ""),
+        ("v", [reserved("")], "Bound", "Kubernetes would mark this claim as Lost"),
         ("v", [reserved("x")], "Lost", "Two claims"),
         ("v", [], "Lost", "lost its PersistentVolume"),
         (None, [], "Lost", "lost reference"),

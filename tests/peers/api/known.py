@@ -26,7 +26,6 @@ OF_VERSION: dict[str, str] = {
     ),
 }
 ON_PURPOSE: dict[str, str] = {
-    r"\.(EndpointSlice|ResourceClaim)/.*generateName: \S+ ≠ absent$": "their names follow from their purpose",
     r"\.(get when changed|delete|release)\.metadata\.managedFields\[creator .*\] in order": (
         "the keys of fieldsV1 keep their order after an apply of the scale"
     ),
