@@ -76,7 +76,9 @@ def _with_leader_flag(words: list[str]) -> list[str]:
     if not any(is_leader):
         return words
     others = [pair for pair, is_it in zip(pairs, is_leader, strict=True) if not is_it]
-    has_target = any(not each.startswith("-") and last not in ("--name", "--for") for last, each in others)
+    has_target = any(
+        not each.startswith("-") and last not in ("--name", "--for", "--signal") for last, each in others
+    )
     return [*(each for _, each in others), *([] if has_target else ["store"]), "--leader"]
 
 

@@ -311,3 +311,8 @@ def test_up_applies_the_manifests_before_it_reports_a_missing_service(sim):
     assert "The cluster is not ready" in output
     assert output.endswith("exit 1\n")
     assert sim.names("configmaps") == ["a"]
+
+
+def test_the_name_of_a_signal_is_not_taken_for_a_target(sim):
+    sim.balsa("up --store-only")
+    assert sim.balsa("kill leader --signal TERM").startswith("terminated store-")
