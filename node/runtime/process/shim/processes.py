@@ -311,7 +311,7 @@ def descendants(root: int) -> list[int]:
     parents: dict[int, tuple[int, int]] = {}
     for name in os.listdir("/proc"):
         if name.isdigit() and len(parents) < MAX_WALK:
-            with contextlib.suppress(OSError), open(f"/proc/{name}/stat") as file:
+            with contextlib.suppress(OSError), open(f"/proc/{name}/stat", errors="replace") as file:
                 fields = file.read().rpartition(")")[2].split()
                 parents[int(name)] = (int(fields[1]), int(fields[3]))
     found = [pid for pid, (_, session) in parents.items() if session == root and pid != root]

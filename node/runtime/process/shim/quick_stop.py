@@ -70,7 +70,7 @@ def _signal_masks(pid: int) -> dict[str, int]:
     if _is_in_sigwait(pid):
         return unknown
     masks = dict(unknown)
-    with contextlib.suppress(OSError), open(f"/proc/{pid}/status") as file:
+    with contextlib.suppress(OSError), open(f"/proc/{pid}/status", errors="replace") as file:
         for line in file:
             name, _, value = line.partition(":")
             if name in masks:

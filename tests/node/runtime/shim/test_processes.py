@@ -8,6 +8,7 @@ import os
 import signal
 import socket
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -306,3 +307,19 @@ def test_only_a_signal_that_ends_other_processes_is_carried_out(
     with kernel:
         assert not quick_stop.signal_or_default(container, number)
     assert (kernel.killed, container.killed_for) == ([(100, sent)], killed_for)
+
+
+def test_a_name_that_is_not_utf8_hides_no_process(kernel: Kernel) -> None:
+    """The kernel cuts the name of a process at 15 bytes, even within a character."""
+    kernel.files.put({"/proc/700/stat": ""})
+    Path(kernel.files.real("/proc/700/stat")).write_bytes(b"700 (\xd0) S 100 1 1")
+    with kernel:
+        assert processes.descendants(100) == [700]
+
+
+def test_a_name_that_is_not_utf8_does_not_prevent_a_quick_stop(kernel: Kernel, make: Make) -> None:
+    container = make()
+    Path(kernel.files.real("/proc/100/status")).write_bytes(b"Name:\t\xd0\n" + masks().encode())
+    with kernel:
+        quick_stop.signal_or_default(container, signal.SIGTERM)
+    assert container.killed_for == signal.SIGTERM
