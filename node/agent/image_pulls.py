@@ -22,7 +22,6 @@ from node.agent.pod_spec import namespace, uid
 from node.agent.references import Ref
 from node.images import credentials
 from node.images.interface import PullRequest
-from node.images.reference import repository
 from node.runtime.interface import ImageError, ImageStatus, Runtime
 
 ALWAYS, NEVER = "Always", "Never"
@@ -125,9 +124,8 @@ async def _may_use(parts: Parts, pod: Object, found: ImageStatus) -> bool:
     """
     if not found.pulled_with:
         return True
-    name = repository(found.reference)
-    own = [each for document in await secrets(parts, pod) for each in credentials.lookup([document], name)]
-    return any(fingerprint in found.pulled_with for each in own for fingerprint in each.fingerprints)
+    own = credentials.fingerprints_in(await secrets(parts, pod))
+    return any(fingerprint in found.pulled_with for fingerprint in own)
 
 
 async def _image_status(runtime: Runtime, wanted: Wanted) -> ImageStatus | None:

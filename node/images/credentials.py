@@ -87,6 +87,13 @@ def lookup(documents: Iterable[Document], repository: str) -> list[Credentials]:
     return list(dict.fromkeys(each for _, each in found))
 
 
+def fingerprints_in(documents: Iterable[Document]) -> Iterator[str]:
+    """Yield the fingerprints of the documents' credentials for any host, since a mirror has its own."""
+    for document in documents:
+        for login in filter(None, map(_decode, _dict_at(document, "auths").values())):
+            yield from replace(login, source=str(document.get(_SOURCE, ""))).fingerprints
+
+
 def of_user(domain: str, helpers: bool, environment: Mapping[str, str] = os.environ) -> list[Document]:
     """Return the user's registry credential files, with the answers of credential helpers as documents of their
     own. With `helpers`, also ask the helper for all registries (`credsStore`), which may contact others.

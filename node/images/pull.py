@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import fcntl
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 
 from node.images import credentials as credentials_
 from node.images import engines, hosts, manifest
@@ -33,6 +33,7 @@ class _Logins:
 
     def __init__(self, secrets: Sequence[Document], asks_helpers: bool) -> None:
         self.secrets = secrets
+        self.shown_elsewhere: set[str] = set()  # fingerprints of the pod's credentials that other hosts got
         self._asks_helpers = asks_helpers
         self._of_user: dict[str, list[Document]] = {}
 
@@ -44,7 +45,10 @@ class _Logins:
         return credentials_.lookup([*self.secrets, *self._of_user[domain]], name)
 
     async def best(self, name: str) -> Credentials | None:
-        return next(iter(await self.matching(name)), None)
+        login = next(iter(await self.matching(name)), None)
+        if login is not None and login in credentials_.lookup(self.secrets, name):
+            self.shown_elsewhere.update(login.fingerprints)
+        return login
 
     def troubles(self, domain: str) -> list[str]:
         """Say which credential helpers of this registry could not be asked, and why."""
@@ -91,7 +95,10 @@ class Puller:
         failures = []
         for each in tries:
             registry = Registry(self._web, endpoints, each, reference, logins.best)
-            fingerprints = each.fingerprints if each is not None and each in of_pod else ("",)
+            # The set is filled during the pull, when a mirror or the target of a redirect asks for a login.
+            fingerprints = (
+                each.fingerprints if each is not None and each in of_pod else logins.shown_elsewhere
+            )
             try:
                 return await self._pull(registry, reference, tag, report, fingerprints)
             except PullFailed as error:
@@ -111,7 +118,7 @@ class Puller:
         raise Denied("; ".join([str(failures[0]), *remarks]))
 
     async def _pull(
-        self, registry: Registry, reference: str, tag: str, report: Report, fingerprints: Sequence[str]
+        self, registry: Registry, reference: str, tag: str, report: Report, fingerprints: Collection[str]
     ) -> UnpackedImage:
         digest = tag if "@" in reference else await self._resolve(registry, reference, tag)
         known = self._store.find(f"{repository(reference)}@{digest}")
@@ -123,7 +130,7 @@ class Puller:
                 image_id = await self._fetch(registry, digest, report)
             else:
                 image_id = known.id
-            for fingerprint in fingerprints if known is None or is_private else ():
+            for fingerprint in (fingerprints or ("",)) if known is None or is_private else ():
                 self._store.record_pull(image_id, reference, fingerprint)
             self._store.name(reference, image_id, digest)
         found = self._store.find(reference)

@@ -244,3 +244,14 @@ def test_a_non_root_image_needs_a_valid_uid(uid: int, is_valid: bool) -> None:
     pod = make_pod(securityContext={"runAsNonRoot": True})
     with nullcontext() if is_valid else pytest.raises(ConfigError, match=rf"invalid user id \({uid}\)"):
         assert run_as.user(pod, {"name": "main"}, ImageStatus("i", uid=uid)) is None
+
+
+async def test_a_secret_for_a_mirror_gives_access_to_what_it_has_pulled(world: World) -> None:
+    private = ImageStatus("r.example/app:1", pulled_with=Credentials("me", "right").fingerprints)
+    world.runtime.images["app"] = private
+    document = json.dumps({"mirror.example": {"username": "me", "password": "right"}}).encode()
+    secret = {"type": "kubernetes.io/dockercfg", "data": {".dockercfg": base64.b64encode(document).decode()}}
+    world.objects.objects["Secret", "default", "mine"] = secret
+    pod = make_pod(containers=[{"name": "main", "image": "app"}], imagePullSecrets=[{"name": "mine"}])
+    wanted = image_pulls.Wanted("app", "Never", False)
+    assert await image_pulls.ensure(world.parts, pod, pod["spec"]["containers"][0], wanted) == private

@@ -387,3 +387,15 @@ async def test_what_a_killed_pull_has_left_goes_with_the_next(store: Store) -> N
     begun.touch()
     await Puller(store, is_offline=True).close()
     assert left_over(store) == ["1"], "what was fetched is of use"
+
+
+async def test_a_secret_for_a_mirror_keeps_the_image_private(
+    registry: Registry, store: Store, puller: Puller, tmp_path: Path
+) -> None:
+    registry.password = "secret"
+    registry.push("web:1", Image([BASE]))
+    (folder := tmp_path / "home/.config/balsa/certs.d/r.test").mkdir(parents=True)
+    (folder / "hosts.toml").write_text(f'[host."http://{registry.host}"]')
+    document = {"auths": {registry.host: {"username": "me", "password": "secret"}}}
+    image = await puller.pull("r.test/web:1", [document])
+    assert store.pulled_with(image.id, "r.test/web:1") == Credentials("me", "secret").fingerprints
