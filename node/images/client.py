@@ -121,6 +121,7 @@ class _Worker:
         self._socket = ours
         self._waiting: dict[int, asyncio.Future[dict[str, Any]]] = {}
         self._count = 0
+        self._sending = asyncio.Lock()  # A large request takes several writes.
         self.has_ended = False
         self._listener = asyncio.create_task(self._read_answers())
 
@@ -130,7 +131,8 @@ class _Worker:
         number = self._count
         answer = self._waiting[number] = loop.create_future()
         try:
-            await loop.sock_sendall(self._socket, json.dumps({"n": number, **request}).encode() + b"\n")
+            async with self._sending:
+                await loop.sock_sendall(self._socket, json.dumps({"n": number, **request}).encode() + b"\n")
             return dict(await answer)
         except OSError:
             return ENDED

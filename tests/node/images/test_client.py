@@ -15,6 +15,7 @@ from node.images.errors import NotFound, PullFailed
 from node.images.store import Store
 from tests.node.images.build import Image, layer
 from tests.node.images.registry import Registry
+from tests.waiting import stretched
 
 pytestmark = pytest.mark.slow
 
@@ -75,3 +76,13 @@ async def test_one_that_was_killed_is_replaced(client: PullClient, registry: Reg
     registry.interceptor = interceptor
     await client.pull(name)
     assert store.find(name) is not None
+
+
+async def test_concurrent_pulls_with_large_secrets_all_finish(
+    client: PullClient, registry: Registry, store: Store
+) -> None:
+    names = [registry.push(f"a:{tag}", IMAGE) for tag in range(3)]
+    secrets = [{"auths": {"other.test": {"password": "x" * 500_000}}}]
+    async with asyncio.timeout(stretched(10)):
+        await asyncio.gather(*(client.pull(name, secrets) for name in names))
+    assert all(map(store.find, names))
