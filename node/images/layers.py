@@ -12,8 +12,10 @@ from __future__ import annotations
 import json
 import os
 import shutil
+import subprocess
 import time
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
@@ -113,15 +115,33 @@ class Layers:
         for each in self.directory.iterdir():
             if each.is_dir() and each.name not in kept:
                 freed += self.info(f"sha256:{each.name}").size_bytes
-                remove_tree(each)
+                # A layer that is only partly removed must not keep its name, or the next pull would use it.
+                remove_tree(_set_aside(each))
                 each.with_suffix(".json").unlink(missing_ok=True)
         return freed
+
+
+def _set_aside(layer: Path) -> Path:
+    """Give a layer a name that `tidy` removes, and return its path. A full disk may have no room for the name."""
+    try:
+        return layer.rename(layer.with_name(f".removed-{time.monotonic_ns()}"))
+    except OSError:
+        return layer
 
 
 def remove_tree(root: Path) -> None:
     """Remove a tree, first making its directories accessible: those of an image may be closed even to
     their owner.
     """
+    try:
+        _remove_recursively(root)
+    except RecursionError:  # Python cannot walk a tree that is about a thousand directories deep.
+        for command in (("chmod", "-R", "u+rwX"), ("rm", "-rf")):
+            with suppress(OSError):
+                subprocess.run([*command, "--", root], stderr=subprocess.DEVNULL, check=False)
+
+
+def _remove_recursively(root: Path) -> None:
     if not linux.is_capable(linux.CAP_DAC_OVERRIDE):
         for place, names, _ in os.walk(root):
             for each in (place, *(f"{place}/{name}" for name in names)):

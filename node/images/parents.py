@@ -36,9 +36,17 @@ def found_below(layers: Sequence[Path], implied: Sequence[Sequence[str]], index:
     for path in sorted(implied[index]):
         status = next(_states(layers[:index], implied, path), None)
         if status is not None and stat.S_ISDIR(status.st_mode):
-            mode = stat.S_IMODE(status.st_mode)
-            found.append(Directory(path, mode, status.st_uid, status.st_gid, status.st_mtime_ns))
-    return found if any(_is_special(each) for each in found) else []
+            found.append(_described(path, status))
+    if not any(_is_special(each) for each in found):
+        return []
+    # The extra layer also covers the parents of these directories, so it has to repeat their attributes.
+    above = {str(parent) for directory in found for parent in Path(directory.path).parents[:-1]}
+    explicit = (_described(path, (layers[index] / path).lstat()) for path in above - set(implied[index]))
+    return sorted([*found, *filter(_is_special, explicit)], key=lambda directory: directory.path)
+
+
+def _described(path: str, status: os.stat_result) -> Directory:
+    return Directory(path, stat.S_IMODE(status.st_mode), status.st_uid, status.st_gid, status.st_mtime_ns)
 
 
 def _states(layers: Sequence[Path], implied: Sequence[Sequence[str]], path: str) -> Iterator[os.stat_result]:

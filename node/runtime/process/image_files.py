@@ -46,7 +46,7 @@ def resolve(layers: Sequence[str], path: str) -> list[str] | None:
 def _find_in_layers(layers: Sequence[str], parts: Sequence[str]) -> Path | None:
     for layer in reversed(layers):
         here, is_opaque = Path(layer), False
-        for part in parts:
+        for depth, part in enumerate(parts, 1):
             is_opaque = is_opaque or _is_opaque(here)
             here /= part
             try:
@@ -55,6 +55,8 @@ def _find_in_layers(layers: Sequence[str], parts: Sequence[str]) -> Path | None:
                 break
             if stat.S_ISCHR(status.st_mode) and status.st_rdev == 0:  # deleted by this layer
                 return None
+            if depth < len(parts) and not stat.S_ISDIR(status.st_mode):
+                return None  # A file or link hides the directories of lower layers, and is not followed.
         else:
             return here
         if is_opaque:

@@ -13,6 +13,8 @@ import threading
 from collections.abc import Callable
 from pathlib import Path
 
+from node.images.layers import remove_tree
+
 
 class Trash:
     def __init__(self, directory: Path) -> None:
@@ -44,7 +46,10 @@ class Trash:
                     self._is_emptying = False
                     return
             for path in wanted:
-                shutil.rmtree(path, onerror=_make_accessible)
+                try:
+                    shutil.rmtree(path, onerror=_make_accessible)
+                except RecursionError:
+                    remove_tree(path)
             tried |= wanted
 
 

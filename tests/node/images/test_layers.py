@@ -2,6 +2,7 @@
 
 import fcntl
 import os
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -89,3 +90,32 @@ def test_layers_that_describe_their_directories_need_none_between_them(layers):
     for name in ("sha256:a", "sha256:b"):
         layers.keep(unpacked(layers, name, ""), name, Info())
     assert layers.arrange(["sha256:a", "sha256:b"]) == ["a", "b"]
+
+
+def test_a_layer_whose_removal_is_interrupted_does_not_count_as_whole(layers, monkeypatch):
+    def interrupted(root):
+        (root / "file").unlink()
+        raise InterruptedError
+
+    layers.keep(unpacked(layers, "sha256:a", "whole"), "sha256:a", Info())
+    monkeypatch.setattr("node.images.layers.remove_tree", interrupted)
+    with pytest.raises(InterruptedError):
+        layers.sweep([])
+    assert not layers.has("sha256:a")
+
+
+def test_a_very_deep_layer_is_tidied(layers):
+    place = layers.place_for("sha256:a")
+    subprocess.run(["mkdir", "-p", place / ("d/" * 1500)], check=True)
+    layers.tidy()
+    assert not place.exists()
+
+
+def test_repairing_a_directory_keeps_the_mode_of_its_parent(layers):
+    for diff_id, mode, implied in (("sha256:a", 0o700, []), ("sha256:b", 0o755, ["tmp/app"])):
+        place = layers.place_for(diff_id)
+        (place / "tmp/app").mkdir(mode, parents=True)
+        (place / "tmp").chmod(0o1777)
+        layers.keep(place, diff_id, Info(0, implied))
+    top = layers.directory / layers.arrange(["sha256:a", "sha256:b"])[-1]
+    assert (top / "tmp").stat().st_mode & 0o7777 == 0o1777

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
+import subprocess
 from pathlib import Path
 from unittest.mock import AsyncMock
 
@@ -13,6 +15,8 @@ from node.runtime.interface import NotRunning
 from node.runtime.process import exec_output, image_files
 from node.runtime.process.exec_output import ExecOutput
 from node.runtime.process.shim.logs import ROTATION_DELAY_S, LogFile
+from node.runtime.process.trash import Trash
+from tests.waiting import eventually
 
 MIB = 1024 * 1024
 
@@ -111,3 +115,22 @@ def test_paths_in_an_image(tmp_path: Path, path: str, expected: str | None) -> N
     (tmp_path / "upper/a/b/top").symlink_to("/a")
     found = image_files.resolve([str(tmp_path / "lower"), str(tmp_path / "upper")], path)
     assert found == (expected and expected.split("/"))
+
+
+def test_a_link_that_a_directory_has_replaced_is_not_followed(tmp_path: Path) -> None:
+    for directory in ("lower", "upper/etc", "outside"):
+        (tmp_path / directory).mkdir(parents=True)
+    (tmp_path / "outside/passwd").touch()
+    (tmp_path / "lower/etc").symlink_to(tmp_path / "outside")
+    assert image_files.find([str(tmp_path / "lower"), str(tmp_path / "upper")], "etc/passwd") is None
+
+
+@pytest.mark.integration
+async def test_a_very_deep_tree_of_a_container_is_deleted(tmp_path: Path) -> None:
+    await asyncio.to_thread(subprocess.run, ["mkdir", "-p", tmp_path / ("d/" * 1500)], check=True)
+    Trash(tmp_path / "trash").throw(tmp_path / "d")
+
+    async def is_empty() -> bool:
+        return not any((tmp_path / "trash").iterdir())
+
+    await eventually(is_empty)
