@@ -236,14 +236,27 @@ class Store:
         with self._alone() as is_alone:
             if not is_alone:
                 raise InUse("another image is being pulled or loaded; try again when that is done")
+            self._refuse_if_used(image_id)
+            # Nodes take no lock. A node records its use and then looks the image up, so either it misses the
+            # image or the second check sees its use.
+            document = self.document(image_id)
+            (self._images / f"{hex_of(image_id)}.json").unlink(missing_ok=True)
             try:
-                used = uses.in_use(self.root)
-            except OSError as error:
-                raise InUse(f"whether containers need it is not known: {error}") from error
-            if image_id in used:
-                raise InUse("containers still need it, or did half a minute ago")
+                self._refuse_if_used(image_id)
+            except InUse:
+                if document is not None:
+                    self._update(image_id, document)
+                raise
             self.remove(image_id)
             return self._collect_garbage()
+
+    def _refuse_if_used(self, image_id: str) -> None:
+        try:
+            used = uses.in_use(self.root)
+        except OSError as error:
+            raise InUse(f"whether containers need it is not known: {error}") from error
+        if image_id in used:
+            raise InUse("containers still need it, or did half a minute ago")
 
     def remove(self, image_id: str) -> None:
         """Remove an image with all of its names. `sweep` later removes the layers that no other image has."""

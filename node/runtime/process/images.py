@@ -104,6 +104,8 @@ class ImageStore:
         found = self.find(image)
         if found is not None and found.id and self._uses is not None:
             self._uses.add(found.id)
+            if self._store is not None and self._store.document(found.id) is None:
+                raise ImageError("ErrImagePull", f'image "{found.reference}" has just been removed')
         return found
 
     def present(self, image: str, has_command: bool) -> Image | None:
@@ -259,6 +261,8 @@ class ImageStore:
             return
         known = {each.name: each.id for each in self._store.names()}
         found = {known.get(each.image_ref, each.image_ref) for each in containers}
+        if any("@" in reference for reference in found):
+            return  # The name of a digest was removed, so it is not known which image its container has.
         if not any(mount.image for each in containers for mount in each.config.mounts):
             self._uses.replace(each for each in found if each.startswith("sha256:"))
 

@@ -101,6 +101,7 @@ class ProcessRuntime:
         )
         self._networks: dict[str, str] = {}  # the path of each live sandbox's own network namespace
         self._lingering: list[ExecOutput] = []
+        self._creating = 0  # the number of containers that are being created and have no record yet
         self._events = Events()
         self._sandboxes: dict[str, Sandbox] = {}
         self._containers: dict[str, Container] = {}
@@ -246,7 +247,8 @@ class ProcessRuntime:
         await self._tear_down_network(sandbox.record)
         if not sandbox.record.stopped:
             sandbox.record.stopped = True
-            self._records.save_sandbox(sandbox.record)
+            with contextlib.suppress(OSError):  # Removing a pod is how a full disk gets room again.
+                self._records.save_sandbox(sandbox.record)
 
     async def remove_pod_sandbox(self, sandbox_id: str) -> None:
         sandbox = self._sandboxes.get(sandbox_id)
@@ -271,6 +273,13 @@ class ProcessRuntime:
     # containers
 
     async def create_container(self, sandbox_id: str, config: ContainerConfig) -> str:
+        self._creating += 1
+        try:
+            return await self._create_container(sandbox_id, config)
+        finally:
+            self._creating -= 1
+
+    async def _create_container(self, sandbox_id: str, config: ContainerConfig) -> str:
         sandbox = self._require_sandbox(sandbox_id)
         if not sandbox.ready:
             raise CreateError(f"sandbox {sandbox_id} is not ready")
@@ -409,7 +418,8 @@ class ProcessRuntime:
         return (await self._images.pull(image, has_command, request)).reference
 
     async def list_images(self) -> list[HeldImage]:
-        self._images.keep_used([each.record for each in self._containers.values()])
+        if not self._creating:
+            self._images.keep_used([each.record for each in self._containers.values()])
         return await self._images.held()
 
     async def remove_image(self, image_id: str) -> int:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import signal
@@ -65,7 +66,8 @@ class Container:
             "exit_code": EXIT_UNKNOWN,
             "reason": REASON_UNKNOWN,
         }
-        write_record(str(self._directory / "status.json"), self._status, durable=True)
+        with contextlib.suppress(OSError):  # Without the record, the next agent comes to the same result.
+            write_record(str(self._directory / "status.json"), self._status, durable=True)
         self._notify_if_exited()
         return True
 

@@ -15,12 +15,16 @@ from node.images.concurrency import locked
 from node.images.errors import InUse
 from node.images.interface import PullMode, PullRequest
 from node.images.store import Store
-from node.runtime.interface import ImageError
-from node.runtime.process import decisions
+from node.runtime.interface import ContainerConfig, ImageError
+from node.runtime.process import decisions, volume_owners
 from node.runtime.process.images import ImageStore
+from node.runtime.process.records import ContainerRecord
+from node.runtime.process.runtime import ProcessRuntime
 from tests.node.images.build import Image, layer
 from tests.node.images.registry import Registry
 from tests.node.images.test_packed import load
+from tests.node.runtime.no_network import NoNetwork
+from tests.node.runtime.pods import Pods
 
 pytestmark = pytest.mark.integration
 
@@ -193,3 +197,55 @@ async def test_a_record_that_cannot_be_read_keeps_all_layers(
     with suppress(InUse):
         store.remove_unused(IMAGE.id)
     assert sorted(store.layers.directory.iterdir()) == layers
+
+
+async def test_a_used_image_stays_without_the_name_of_its_digest(
+    node: Node, registry: Registry, store: Store
+) -> None:
+    images, name = node(), registry.push("shop:1", IMAGE)
+    image = await images.pull(name, True)
+    config = ContainerConfig("main", 0, name, [], [], [], "main/0.log")
+    store.forget(image.digest)
+    images.keep_used([ContainerRecord("container", "sandbox", config, 0, image.digest)])
+    await images.remove(image.id)
+    assert store.is_whole(image.id)
+
+
+async def test_a_used_image_stays_if_its_use_begins_during_the_removal(
+    node: Node, registry: Registry, store: Store, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    images, name, in_use = node(), registry.push("shop:1", IMAGE), uses.in_use
+    await images.pull(name, True)
+    images.keep_used([])
+
+    def overtaken(root: Path) -> set[str]:
+        used = in_use(root)
+        images.volume(name)
+        return used
+
+    monkeypatch.setattr(uses, "in_use", overtaken)
+    await images.remove(IMAGE.id)
+    assert store.find(name) is not None
+
+
+async def test_a_used_image_stays_while_its_container_is_created(
+    node: Node, registry: Registry, store: Store, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    images, name = node(), registry.push("shop:1", IMAGE)
+    runtime = ProcessRuntime(tmp_path / "runtime", NoNetwork(), images=images)
+
+    async def collect(*_: object) -> None:
+        await runtime.list_images()
+        await runtime.remove_image(IMAGE.id)
+
+    monkeypatch.setattr(volume_owners, "follow", collect)
+    async with AsyncExitStack() as stack:
+        stack.push_async_callback(runtime.close)
+        await runtime.start()
+        if images.obstacle:
+            pytest.skip(images.obstacle)
+        await runtime.pull_image(name, True)
+        pods = Pods(runtime, tmp_path / "logs")
+        stack.push_async_callback(runtime.remove_pod_sandbox, sandbox := await pods.sandbox())
+        await pods.create(sandbox=sandbox, image=name)
+    assert store.is_whole(IMAGE.id)

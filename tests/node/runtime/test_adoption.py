@@ -102,3 +102,23 @@ async def test_a_pod_whose_shim_is_gone_is_not_ready(killed: dict[str, str], tmp
         assert await runtime.list_pod_sandboxes() == []
     finally:
         await runtime.close()
+
+
+@pytest.mark.integration
+async def test_a_pod_is_removed_from_a_full_disk(pods: Pods, tmp_path: Path) -> None:
+    sandbox = await pods.sandbox()
+    directory = tmp_path / "state/runtime/sandboxes" / sandbox
+    (directory / "sandbox.json.tmp").symlink_to("/dev/full")
+    await pods.runtime.remove_pod_sandbox(sandbox)
+    assert not directory.exists()
+
+
+@pytest.mark.integration
+async def test_a_lost_shim_ends_all_its_containers_on_a_full_disk(pods: Pods, tmp_path: Path) -> None:
+    sandbox = await pods.sandbox()
+    directory = tmp_path / "state/runtime/sandboxes" / sandbox
+    first, second = [await pods.start("exec sleep 60", sandbox) for _ in range(2)]
+    (directory / "containers" / first / "status.json.tmp").symlink_to("/dev/full")
+    os.kill(int(pods.runtime.sandbox_root(sandbox).parent.name), signal.SIGKILL)
+    await pods.ended(first)
+    assert (await pods.runtime.container_status(second)).state == ContainerState.EXITED

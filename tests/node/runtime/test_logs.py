@@ -61,3 +61,12 @@ def test_a_log_that_cannot_be_written_loses_lines_only(tmp_path: Path) -> None:
     log = LogFile(str(tmp_path / "file/0.log"))
     log.write("stdout", [("F", b"lost")], 1)
     log.close()
+
+
+def test_a_log_that_could_not_be_opened_is_opened_later(tmp_path: Path) -> None:
+    (path := tmp_path / "0.log").mkdir()
+    log = LogFile(str(path))
+    path.rmdir()
+    log.write("stdout", [("F", b"later")], 0)
+    log.close()
+    assert path.read_bytes() == record(0, "stdout", "F", b"later")

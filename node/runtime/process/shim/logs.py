@@ -79,12 +79,15 @@ class LogFile:
         self._full_since_ns: int | None = None
         self._fd = -1
         self._size = 0
+        self._has_failed_to_open = False
         self._open()
 
     def write(self, stream: str, lines: list[tuple[str, bytes]], now_ns: int) -> None:
         head = f"{timestamp(now_ns)} {stream} "
         heads = {"F": (head + "F ").encode(), "P": (head + "P ").encode()}
         data = b"".join(heads[tag] + text.replace(b"\n", b"\n" + heads[tag]) + b"\n" for tag, text in lines)
+        if self._has_failed_to_open:
+            self._open()
         if self._fd < 0 or not data:
             return
         with contextlib.suppress(OSError):
@@ -109,6 +112,7 @@ class LogFile:
             self._size = os.fstat(self._fd).st_size
         except OSError:
             self._fd = -1
+        self._has_failed_to_open = self._fd < 0
 
     def _rotate(self, now_ns: int) -> None:
         self.close()
