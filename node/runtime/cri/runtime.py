@@ -191,8 +191,13 @@ class CriRuntime:
             return
         if not config.host_network:
             await self._network.teardown_pod(sandbox_id)
-        if config.memory_volumes:
+        if config.memory_volumes and not self._has_successor(config):
             await surroundings.unmount_memory(self._endpoint, config.memory_volumes)
+
+    def _has_successor(self, config: SandboxConfig) -> bool:
+        """Return whether the pod has a newer sandbox, which has mounted its memory volumes at the same paths."""
+        sandboxes = self._records.sandboxes.values()
+        return any(other.uid == config.uid and other.attempt > config.attempt for other in sandboxes)
 
     async def remove_pod_sandbox(self, sandbox_id: str) -> None:
         await self.stop_pod_sandbox(sandbox_id)

@@ -8,6 +8,7 @@ import dataclasses
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -414,3 +415,17 @@ async def test_a_runtime_of_somebody_else_is_found_at_its_socket(node: Node) -> 
         ("/no/such", "No such file or directory"),
     ):
         assert why in await awaited(interface.RuntimeError_, choice.at(endpoint, node.root, node.network, []))
+
+
+async def test_an_old_sandbox_leaves_the_memory_volumes_of_its_successor(
+    node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    old = await node.pod(memory_volumes=[interface.MemoryVolume(str(node.root / "volume"), 4096)])
+    config = (await node.runtime.pod_sandbox_status(old)).config
+    await node.runtime.stop_pod_sandbox(old)
+    new = await node.runtime.run_pod_sandbox(dataclasses.replace(config, attempt=1))
+    monkeypatch.setattr(surroundings, "unmount_memory", unmount := AsyncMock())
+    await node.runtime.remove_pod_sandbox(old)
+    unmount.assert_not_called()
+    await node.runtime.stop_pod_sandbox(new)
+    unmount.assert_called_once()
