@@ -101,16 +101,21 @@ class Enforcer:
 
     async def _run(self) -> None:
         await self._feed.wait_synced()
+        has_failed = False
         while True:
+            # No event says that the network of a deleted pod is gone, so that is checked periodically too.
+            repeats = has_failed or self._problem or any(family.overrides_api for family in self.families)
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(RETRY_S if self._problem else None):
+                async with asyncio.timeout(RETRY_S if repeats else None):
                     await self._wake.wait()
             await asyncio.sleep(DELAY_S)
             self._wake.clear()
             async with paced():
                 try:
                     await self.sync()
+                    has_failed = False
                 except Exception:
+                    has_failed = True
                     log.exception("cannot enforce network policies")
 
     async def sync(self) -> None:
@@ -124,8 +129,12 @@ class Enforcer:
                 name: tuple(each.isolation(pod.ips) for each in self.families) for name, pod in local.items()
             }
             self._built = {name: sides for name, sides in self._built.items() if name in local}
-            if self._filters_led():
-                await self._filter_led([pod.ips for pod in local.values()])
+            try:
+                if self._filters_led():
+                    await self._filter_led([pod.ips for pod in local.values()])
+            except (FilterError, OSError):
+                await self._build(local, wanted)  # The pods' own filters still stop all direct traffic.
+                raise
             await self._build(local, wanted)
             await self._spare_newcomers([pod.ips for pod in local.values()])
         self._changed()

@@ -21,7 +21,7 @@ NODE_PORTS = (Ports("TCP", 30000, 32767), Ports("UDP", 30000, 32767))
 DNS_NAMESPACE, DNS_LABELS = "kube-system", {"k8s-app": "kube-dns"}
 DNS_PORTS = {("dns", "UDP"): 53, ("dns-tcp", "TCP"): 53}
 
-_STARTING, _NAME_SERVER = "starting", "name server"  # keys in the table, each with an address
+_LOCAL, _NAME_SERVER = "local", "name server"  # keys in the table, each with an address
 _NO_TABLE = Table((), (), {})
 
 
@@ -36,9 +36,10 @@ class Family:
     services: Network
     balancers: tuple[Network, ...] = ()
     table: Table = _NO_TABLE
-    _starting: dict[Address, Pod] = field(default_factory=dict)  # until the API knows their addresses
+    _local: dict[Address, Pod] = field(default_factory=dict)  # this node's pods, as they were last seen
     _servers: tuple[Pod, ...] = ()
     _asking: tuple[Network, ...] = ()  # addresses where the service proxy asks the table itself
+    _started: set[Address] = field(default_factory=set)  # where this agent knows the pod without the API
 
     def __post_init__(self) -> None:
         if self.table is _NO_TABLE:
@@ -54,6 +55,11 @@ class Family:
     def version(self) -> int:
         return self.nodes.version
 
+    @property
+    def overrides_api(self) -> bool:
+        """Return whether the table has a local pod at an address where the API has another pod, or none."""
+        return any((_LOCAL, address) in self.table.keys_at(address) for address in self._local)
+
     def own(self, addresses: Iterable[str]) -> Address | None:
         """Return the first of the addresses that belongs to this IP family, or None."""
         found = map(ip_address, addresses)
@@ -64,24 +70,41 @@ class Family:
         address = self.own(addresses)
         starting = Pod.of(pod, str(address), self.version) if address is not None else None
         if starting is not None:
-            self._starting[starting.address] = starting
+            self._local[starting.address] = starting
+            self._started.add(starting.address)
 
     def settle(self, local: Iterable[Iterable[str]], name_servers: Iterable[str]) -> None:
-        """Update the NetworkPolicy table with the pods that are starting on this node, and with stand-in pods for
+        """Update the NetworkPolicy table with the pods that have a network on this node, and with stand-in pods for
         its DNS. `local` has the addresses of each of its pods, and `name_servers` those at which it answers DNS
         itself.
         """
-        here = {self.own(each) for each in local}
-        for address in list(self._starting):
-            key = _STARTING, address
-            if address not in here or any(each != key for each in self.table.keys_at(address)):
-                del self._starting[address]
-            self.table.put_pod(key, self._starting.get(address))
+        here = set(filter(None, map(self.own, local)))
+        self._started &= here
+        for address in self._local.keys() - here:
+            del self._local[address]
+            self.table.put_pod((_LOCAL, address), None)
+        for address in here:
+            self._settle_local(address)
         previous, self._servers = self._servers, tuple(self._name_servers(name_servers))
         servers = {each.address: each for each in self._servers}
         for each in (*previous, *self._servers):
             self.table.put_pod((_NAME_SERVER, each.address), servers.get(each.address))
         self._asking = tuple(without(self.services, *(ip_network(each.address) for each in self._servers)))
+
+    def _settle_local(self, address: Address) -> None:
+        """Make the pod that really has a local address count in the table. The API may not know its address yet,
+        may still show a previous pod there, or may have lost the pod to a forced deletion.
+        """
+        key = _LOCAL, address
+        claims = [pod for other, pod in self.table.pods_at(address).items() if other != key]
+        for pod in claims:
+            known = self._local[address] if address in self._started else pod
+            if (pod.namespace, pod.name) == (known.namespace, known.name):
+                self._local[address] = pod
+        owner = self._local.get(address)
+        if key in self.table.keys_at(address)[:-1]:  # It is added again, because the last claim counts.
+            self.table.put_pod(key, None)
+        self.table.put_pod(key, None if claims[-1:] == [owner] else owner)
 
     def _name_servers(self, addresses: Iterable[str]) -> list[Pod]:
         """Return stand-in pods for this node's DNS, so that policies that select the usual DNS pods match it.

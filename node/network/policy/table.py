@@ -143,6 +143,10 @@ class Table:
     def keys_at(self, address: Address) -> Sequence[Hashable]:
         return self._keys.get(address, ())
 
+    def pods_at(self, address: Address) -> dict[Hashable, Pod]:
+        """Return, by key, all pods that claim an address. The last one counts."""
+        return {key: self._pods[key] for key in self.keys_at(address)}
+
     def selected(self, namespace: str, selector: LabelSelector) -> list[Pod]:
         return self._labelled_pods.matching(namespace, selector)
 

@@ -254,3 +254,37 @@ async def test_the_kernel_is_told_of_connections_before_the_first_rule_only(
     await node.isolate("ingress")
     await node.isolate("egress")
     assert [kind for kind, *_ in node.networks["pod/a/own"].other_messages] == [0x100]
+
+
+async def test_a_new_pod_is_not_taken_for_another_whose_status_still_has_its_address(node: Node) -> None:
+    node.api.create(gvr.PODS, pod("own2") | {"metadata": {"name": "previous", "namespace": "x"}})
+    await node.isolate("ingress", app="own2")
+    await node.network.setup_pod("own2")
+    await node.gate.pod_starts(pod("own2", has_addresses=False), "own2")
+    assert node.send("far", "own2:1", at="pod/a/own2") == "reset"
+    relabelled = pod("own2")
+    relabelled["metadata"]["labels"] = {}
+    node.api.create(gvr.PODS, relabelled)
+    await asyncio.sleep(0.1)
+    assert node.send("far", "own2:1", at="pod/a/own2") == "accept"
+
+
+async def test_a_pod_that_is_deleted_by_force_is_isolated_until_its_network_is_gone(node: Node) -> None:
+    await node.isolate("egress")
+    node.api.delete(gvr.PODS, "own", "x")
+    await asyncio.sleep(10)
+    assert node.send("own", "far:1") == "reset"
+    await node.network.teardown_pod("own")
+    await asyncio.sleep(10)
+    assert not node.marker.exists()
+
+
+async def test_a_failure_of_the_nodes_own_filter_spares_the_pods_and_is_retried(node: Node) -> None:
+    node.gate.filter_service_traffic()
+    node.networks.refuses = lambda _, body: errno.ENOMEM if "balsa-policy-led" in str(body) else 0
+    await node.isolate("egress")
+    assert node.send("own", "far:1", "forward", "node/a", wanted="service:1") == "accept"
+    assert node.send("own", "far:1") == "reset"
+    node.networks.refuses = lambda *_: 0
+    await asyncio.sleep(10)
+    assert node.send("own", "far:1", "forward", "node/a", wanted="service:1") == "reset"
