@@ -150,7 +150,7 @@ class Nftables:
             await self._run_in_node_namespace(partial(kernel.apply, change, sockets))
         except (FilterError, OSError) as error:
             log.error("cannot write the nftables rules of services", error=str(error))
-            return dict.fromkeys(kernel.table, str(error))
+            return dict.fromkeys((*kernel.table, *kernel.unfinished), str(error))
         return {}
 
     async def _run_in_node_namespace(self, work: Callable[[], T]) -> T:
@@ -164,6 +164,7 @@ class _Kernel:
     def __init__(self, place: Place) -> None:
         self.place = place
         self.table: dict[Listener, Rule] = {}  # the rules that are to be applied
+        self.unfinished: dict[Listener, Rule] = {}  # the listeners that changed since the last success
         self._sockets: set[Listener] = set()
         self._in_force: NftTable | None = None
 
@@ -181,6 +182,7 @@ class _Kernel:
         for listener in change.gone:
             self.table.pop(listener, None)
         self.table.update(change.come)
+        self.unfinished |= change.gone | change.come
         in_force, self._in_force = self._in_force, None  # unknown until all has succeeded
         if in_force is None or in_force.is_cluttered(len(self.table)):
             in_force = self._renew(sockets)
@@ -191,7 +193,9 @@ class _Kernel:
                 batch.commit()
         self._sockets = set(sockets)
         self._in_force = in_force
-        _forget_flows(change, self.place)
+        current = {listener: self.table[listener] for listener in self.unfinished if listener in self.table}
+        _forget_flows(Change(self.unfinished, current), self.place)
+        self.unfinished = {}
 
     def _renew(self, sockets: set[Listener]) -> NftTable:
         """Build a complete new nftables table for the service proxy, then switch to it from the previous ones

@@ -273,17 +273,20 @@ class ServiceProxy:
         await asyncio.gather(*(informer.wait_synced() for informer in informers))
         if self._policies is not None:
             await self._policies.wait_known()
+        has_failed = False
         while True:
             with contextlib.suppress(TimeoutError):
                 # This is not wait_for, which can lose a cancellation.
-                async with asyncio.timeout(RETRY_S if self._failed else None):
+                async with asyncio.timeout(RETRY_S if has_failed or self._failed else None):
                     await self._wake.wait()
             await asyncio.sleep(SYNC_DELAY_S)
             self._wake.clear()
             async with paced():
                 try:
                     await self.sync()
+                    has_failed = False
                 except Exception:
+                    has_failed = True
                     log.exception("sync failed")
 
     async def _run_urgent(self) -> None:
@@ -296,7 +299,10 @@ class ServiceProxy:
                 async with self._syncing:
                     if self._urgent:
                         await self._sync_services(self._urgent)
+                        if self._failed:
+                            self._wake.set()  # Only the main loop retries.
             except Exception:
+                self._wake.set()
                 log.exception("sync failed")
 
     async def sync(self) -> None:

@@ -166,3 +166,15 @@ async def test_rules_follow_the_nodes_zone_and_its_pods_host_ports(node: Node, n
     assert await led("172.30.0.11:2") == "dnat 10.244.1.2:1"
     node.api.update(gvr.PODS, pod | {"status": status | {"phase": "Succeeded"}})
     assert await led("172.30.0.11:2") == "accept"
+
+
+async def test_a_sync_that_fails_is_retried(node: Node, networks: Networks) -> None:
+    await node.start()
+    networks.refuses = lambda *_: errno.ENOMEM
+    node.api.create(gvr.SERVICES, service("web", "10.96.0.5", ports=[port(80)], externalIPs=["192.0.2.1"]))
+    node.api.create(gvr.ENDPOINT_SLICES, slice_of("web", [port(8080)], endpoint("10.244.2.1")))
+    await asyncio.sleep(1)
+    networks.refuses = lambda *_: 0
+    await asyncio.sleep(5)
+    outcome = networks["node/a"].nftables.run("prerouting", Packet("10.244.9.9:1", "10.96.0.5:80"))
+    assert outcome == "dnat 10.244.2.1:8080"

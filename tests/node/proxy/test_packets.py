@@ -290,3 +290,20 @@ async def test_in_userspace_mode_a_pod_is_refused_where_no_backend_admits_it(nod
     )
     await refusals.apply({})
     assert node.send("own", "service:81", "input") == "accept"
+
+
+@pytest.mark.parametrize("has_successor", [True, False])
+async def test_udp_flows_leave_their_backend_when_a_failed_change_is_retried(
+    node: Node, apply: Callable, networks: Networks, monkeypatch: pytest.MonkeyPatch, has_successor: bool
+) -> None:
+    listener = node.listener("service:53", "UDP")
+    await apply({listener: node.rule("far")})
+    flow = flows.Flow(17, (node.addresses["own"], 4000), listener[:2], (node.addresses["far"], 8080))
+    verdicts = []
+    monkeypatch.setattr(flows, "forget", lambda is_over, *_: verdicts.append(is_over(flow)))
+    table = {listener: node.rule("far2")} if has_successor else {}
+    networks.refuses = lambda kind, _: errno.ENOMEM if kind == 0xA0E else 0
+    assert listener in await apply(table)
+    networks.refuses = lambda *_: 0
+    await apply(table)
+    assert verdicts == [True]
