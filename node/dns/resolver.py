@@ -96,7 +96,8 @@ class Resolver:
             return self._resolve_and_reply(data[:2], query, route, limit)
         reply = wire.encode(query, route.for_client(known), limit)
         answer = self._count_and_serialize(data, reply)
-        if by_udp and len(data) <= MAX_QUESTION_BYTES and len(answer) <= MAX_ANSWER_BYTES:
+        may_be_node = len(route.name) == 1  # Nothing clears the cache when a node comes or goes.
+        if by_udp and not may_be_node and len(data) <= MAX_QUESTION_BYTES and len(answer) <= MAX_ANSWER_BYTES:
             if len(self._ready) >= MAX_READY:
                 self._ready.clear()
             self._ready[data[2:]] = reply

@@ -39,9 +39,10 @@ class Node:
             ("/netns",) if is_held else (),
         )
         self.warnings = []
+        self.nodes = {"node-2": "10.0.0.2"}
         options = DnsOptions(
             "10.96.0.0/16",
-            nodes=lambda: {"node-2": "10.0.0.2"},
+            nodes=lambda: dict(self.nodes),
             warn=lambda about, *more: self.warnings.append((about["metadata"]["name"], *more)),
         )
         self.dns = NodeDns(self.informers, self, client.clock, options, self if is_held else None)
@@ -209,3 +210,10 @@ async def test_connections_and_unread_answers_have_bounds(
     await asyncio.sleep(1)
     assert not (await connect())[0].at_eof(), "the second client was dropped"
     assert (await connect())[0].at_eof(), "the first one was not"
+
+
+async def test_a_new_node_resolves_although_its_name_was_asked_for_before(node: Node) -> None:
+    assert await node.ask("node-3", at=OF_HOST) == []
+    node.nodes["node-3"] = "10.0.0.3"
+    await asyncio.sleep(10)
+    assert await node.ask("node-3", at=OF_HOST) == ["10.0.0.3"]
