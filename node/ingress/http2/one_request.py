@@ -36,6 +36,9 @@ class OverHttp1:
         if exchange is not None:
             exchange.cancel()
 
+    def is_forbidden(self) -> bool:
+        return self._exchange is not None and self._exchange.is_forbidden()
+
     def check(self, now_s: float) -> None:
         """Answer 504 if the backend has been silent for too long."""
         exchange = self._exchange

@@ -130,6 +130,8 @@ class _Call:
                 self._expire(self._plan.timeout_s, ErrorCode.INTERNAL_ERROR)
 
     def is_forbidden(self) -> bool:
+        if self._over_http1 is not None:
+            return self._over_http1.is_forbidden()
         if self._plan is None or self._backend is None:
             return False
         return not self._plan.balancer.admits(self._client.address, self._backend)

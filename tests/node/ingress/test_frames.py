@@ -407,3 +407,13 @@ async def test_a_refused_upload_can_end_and_head_gets_no_body(wires: Wires, clie
     assert [(each[0], each[-1]) for each in await client.send(call(3, path, **{":method": "HEAD"}))] == [
         ("headers", "end")
     ]
+
+
+async def test_a_policy_ends_a_stream_to_a_server_of_http1(client: Peer, wires: Wires) -> None:
+    await client.send(call(flags=0))
+    wires.proxy.end_forbidden()
+    assert wires.servers[0].state == "open"
+    wires.is_allowed = False
+    wires.proxy.end_forbidden()
+    assert await client.send(b"") == [("reset", 1, 8)]
+    assert wires.servers[0].state == "aborted"
