@@ -83,9 +83,12 @@ class Backends:
 
 
 def port_of(service: Object, port: int | str) -> Object | None:
-    """Return the Service's port with this number or name, or None."""
+    """Return the Service's port with this number or name, or None. TCP goes before other protocols."""
     key = "port" if isinstance(port, int) else "name"
-    return next((each for each in service["spec"].get("ports") or () if each.get(key) == port), None)
+    matches: list[Object] = [
+        listed for listed in service["spec"].get("ports") or () if listed.get(key) == port
+    ]
+    return min(matches, key=lambda listed: listed.get("protocol", "TCP") != "TCP", default=None)
 
 
 def external_backend(service: Object, port: int | str) -> Backend | None:

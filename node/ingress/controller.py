@@ -27,7 +27,7 @@ from node.ingress.backends import Backends
 from node.ingress.certificates import Certificates, Termination, pair_of
 from node.ingress.from_ingress import Problem, Served
 from node.ingress.gateway import attach
-from node.ingress.gateway.controller import GatewayController
+from node.ingress.gateway.controller import REFUSALS, GatewayController
 from node.ingress.listeners import RETRY_S, Listeners
 from node.ingress.proxy.interface import ListenerKey
 from node.ingress.router import Router
@@ -153,10 +153,12 @@ class IngressController:
         await self._listeners.want(ports)
         await self._listen_apart(gateways.apart)
         if self.writes_status:
-            await self._write_statuses(ours, served)
+            refusal = await self._write_statuses(ours, served)
             places = {site: partial(_shown_places, each) for site, each in self._apart.items()}
             shared = partial(_shown_places, self._listeners)
             await self._gateways.tell(gateways, self._listeners.address, shared, places)
+            if refusal is not None:
+                raise refusal
 
     async def _listen_apart(self, wanted: Mapping[str, attach.Served]) -> None:
         for site in self._apart.keys() - wanted.keys():
@@ -215,7 +217,9 @@ class IngressController:
 
     # ---- statuses and events
 
-    async def _write_statuses(self, ours: Iterable[Object], served: Served) -> None:
+    async def _write_statuses(self, ours: Iterable[Object], served: Served) -> StatusError | None:
+        """Write the statuses and events of Ingresses. A refused status holds up no other, and is returned."""
+        refusal = None
         points = [
             Point(place.address, port, place.port)
             for port in (HTTP, HTTPS)
@@ -225,7 +229,14 @@ class IngressController:
         reported = {}
         for ingress in ours:
             if ((ingress.get("status") or {}).get("loadBalancer") or {}).get("ingress") != status:
-                await self._write_status(ingress, status)
+                try:
+                    await self._write_status(ingress, status)
+                except StatusError as error:
+                    if error.code not in REFUSALS:
+                        raise
+                    refusal = error
+                    reported[meta.uid_of(ingress)] = self._reported.get(meta.uid_of(ingress), [])
+                    continue
             urls = ingress_status.urls({**ingress, "status": {"loadBalancer": {"ingress": status}}})
             events = [("Serving", f"Serving {', '.join(urls)}")] if urls else []
             events += [(each.reason, each.text) for each in served.problems[meta.key_of(ingress)]]
@@ -235,6 +246,7 @@ class IngressController:
                     self._recorder.event(ingress, NORMAL if reason == "Serving" else WARNING, reason, text)
         await self._withdraw(self._reported.keys() - reported.keys())
         self._reported, self._status = reported, status
+        return refusal
 
     async def _withdraw(self, uids: Collection[str]) -> None:
         """Remove this controller's addresses from the status of these Ingresses, which now have another class."""

@@ -266,7 +266,7 @@ def _first(routes: list[Route], asked: Asked) -> Route | None:
 def _holds(route: Route, asked: Asked) -> bool:
     if route.method and route.method != asked.method:
         return False
-    if route.other_hosts and any(covers(each, asked.host) for each in route.other_hosts):
+    if route.other_hosts and any(covers(each, asked.host.removesuffix(".")) for each in route.other_hosts):
         return False
     for each in route.headers:
         value = asked.header(each.name)

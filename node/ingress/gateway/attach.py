@@ -26,7 +26,7 @@ _RefusedSets = Mapping[tuple[str, str], Condition]  # by namespace and name: wha
 @dataclass(frozen=True, slots=True)
 class World:
     """The objects and lookups from which attachments are computed. `routes` is keyed by kind, and `labels` returns
-    a namespace's labels.
+    a namespace's labels, or None if they are not known yet.
     """
 
     gateways: Sequence[Object]
@@ -34,7 +34,7 @@ class World:
     grants: Grants
     pair: FindPair
     service: FindService
-    labels: Callable[[str], Object]
+    labels: Callable[[str], Object | None]
     around: Surroundings = listeners.ALONE
     tls_policies: Sequence[Object] = ()
     listener_sets: Sequence[Object] = ()

@@ -29,6 +29,7 @@ from node.ingress.gateway.watching import GatewayApi
 NAME = "balsa"
 CONTROLLER = "balsa.dev/gateway-controller"
 NOTHING = Served([])
+REFUSALS = (400, 403, 422)  # the codes with which admission or validation refuses one object
 _LIST_TIMEOUT_S = 5.0  # after this time, a listener whose CAs are not known is not accepted
 
 FindPlaces = Callable[[int], Sequence[str]]  # returns where a port is served, for messages
@@ -54,6 +55,8 @@ class GatewayController:
         self._namespaces: Informer | None = None
         self._config_maps: Informer | None = None
         self._bundles: set[tuple[str, str]] = set()  # namespaces and names that Gateways refer to
+        self._served = NOTHING
+        self._refusal: StatusError | None = None
 
     async def close(self) -> None:
         await self._api.close()
@@ -73,10 +76,13 @@ class GatewayController:
         """Compute the listeners and routes that the Gateways serve now. `taken` has the ports of Ingresses, with
         their schemes. `addresses` is the range for Gateways that cannot use the shared address.
         """
-        if not self._api.is_known or self._api.gvr(watching.GATEWAYS) is None:
+        if self._api.gvr(watching.GATEWAYS) is None:
+            self._served = NOTHING
             return NOTHING
+        if not self._api.is_known:  # Installing another kind must not interrupt what is served.
+            return self._served
         self._bundles.clear()
-        return attach.read(
+        self._served = attach.read(
             World(
                 self._ours(),
                 {Kind(GROUP, kind): self._api.all(resource) for resource, kind in watching.ROUTES.items()},
@@ -90,6 +96,7 @@ class GatewayController:
                 addresses,
             )
         )
+        return self._served
 
     def _classes(self) -> dict[str, Object]:
         every = self._api.all(watching.CLASSES)
@@ -116,12 +123,12 @@ class GatewayController:
         if (meta.namespace_of(versions[0]), meta.name_of(versions[0])) in self._bundles:
             self._changed()
 
-    def _labels(self, namespace: str) -> Object:
+    def _labels(self, namespace: str) -> Object | None:
         if self._namespaces is None:  # started late, as few Gateways select by labels
             self._namespaces = self._informers.informer(NAMESPACES)
             self._namespaces.add_handler(self._changed, self._changed, self._changed)
         found = self._namespaces.get("", namespace)
-        return (found or {"metadata": {}})["metadata"].get("labels") or {}
+        return None if found is None else found["metadata"].get("labels") or {}
 
     # ---- statuses
 
@@ -133,6 +140,7 @@ class GatewayController:
         Gateway has for itself."""
         if not self._api.is_known:
             return
+        self._refusal = None
         await self._tell_classes()
         sites = {meta.uid_of(each.listeners[0].gateway): site for site, each in served.apart.items()}
         for uid, gateway in {meta.uid_of(each.gateway): each.gateway for each in served.listeners}.items():
@@ -152,6 +160,8 @@ class GatewayController:
             for parent in served.parents.get(meta.uid_of(obj), ()):
                 conditions = self._conditions(parent.conditions, obj, obj.get("status"))
                 await self._write(watching.LISTENER_SETS, obj, {"conditions": conditions})
+        if self._refusal is not None:
+            raise self._refusal
 
     async def _tell_classes(self) -> None:
         which, classes = self._api.gvr(watching.CLASSES), self._api.all(watching.CLASSES)
@@ -231,7 +241,7 @@ class GatewayController:
 
     async def _write(self, resource: str, about: Object, wanted: Object) -> None:
         """Patch an object's status if it differs. A conflict is ignored, because the other change triggers another
-        sync.
+        sync. A refusal is kept for `tell` to raise after the other objects.
         """
         status, which = about.get("status") or {}, self._api.gvr(resource)
         if which is None or all(status.get(key) == value for key, value in wanted.items()):
@@ -242,7 +252,9 @@ class GatewayController:
         try:
             await self._client.patch(which, name, patch, namespace, subresource="status")
         except StatusError as error:
-            if not (is_not_found(error) or is_conflict(error)):
+            if error.code in REFUSALS:
+                self._refusal = error
+            elif not (is_not_found(error) or is_conflict(error)):
                 raise
 
 

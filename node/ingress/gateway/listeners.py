@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from certs.ca import KeyPair
 from control_plane.api.meta import Object
-from control_plane.api.selectors import from_label_selector
+from control_plane.api.selectors import SelectorError, from_label_selector
 from control_plane.api.support import gateway as tables
 from control_plane.api.support import table
 from node.ingress.gateway import clients, unsupported
@@ -79,7 +79,7 @@ class Listener:
         why = next((each.message for each in self.problems.values()), "")
         return [*found, Condition("Programmed", "Invalid", ok=False, message=why)]
 
-    def allows(self, kind: Kind, namespace: str, labels: Callable[[str], Object]) -> bool:
+    def allows(self, kind: Kind, namespace: str, labels: Callable[[str], Object | None]) -> bool:
         """Return whether a route of this kind and namespace may attach to the listener."""
         if kind not in self.kinds:
             return False
@@ -89,7 +89,11 @@ class Listener:
             case "All":
                 return True
             case "Selector":
-                return from_label_selector(wanted.get("selector") or {}).matches(labels(namespace))
+                try:
+                    selector = from_label_selector(wanted.get("selector") or {})
+                except SelectorError:  # The CRD accepts any text as an operator.
+                    return False
+                return (known := labels(namespace)) is not None and selector.matches(known)
         return bool(namespace == self.gateway["metadata"]["namespace"])
 
 
@@ -208,7 +212,7 @@ def _find_conflicts(listeners: Sequence[Listener]) -> None:
             else:
                 continue
             both = each.gateway is other.gateway
-            if not both and other.problems:
+            if not both and not other.works:
                 continue
             each.is_displaced |= not both
             for one in (each, other) if both else (each,):

@@ -400,3 +400,60 @@ def test_which_certificate_a_name_gets(monkeypatch: pytest.MonkeyPatch) -> None:
     assert shown("a")[1] == 2 * half_life_s + 1
     known.use({"": "default"})
     assert shown("a.b") == "default"
+
+
+@pytest.mark.parametrize("operator", ["NotIn", "Misspelt"])
+async def test_a_selector_admits_no_route_if_it_is_invalid_or_the_namespace_is_unknown(
+    world: World, operator: str
+) -> None:
+    await world.install()
+    await world.create(gvr.NAMESPACES, {"metadata": {"name": "apps", "labels": {"trust": "none"}}})
+    world.api.fail_next(
+        lambda _, target: "/namespaces?" in target,
+        lambda: errors.StatusError(500, "InternalError", "no"),
+        100,
+    )
+    selector = {"matchExpressions": [{"key": "trust", "operator": operator, "values": ["none"]}]}
+    allowed = {"namespaces": {"from": "Selector", "selector": selector}}
+    await world.create(GATEWAYS, build.gateway(build.listener(port=7000, allowedRoutes=allowed)))
+    await world.create(HTTP_ROUTES, build.route())
+    [parent] = world.api.get(HTTP_ROUTES, "route", "apps")["status"]["parents"]
+    assert reasons(parent)["Accepted"] == ("False", "NotAllowedByListeners")
+
+
+async def test_gateways_are_served_while_a_newly_installed_kind_is_listed(world: World) -> None:
+    await world.install()
+    await world.create(GATEWAYS, build.gateway(build.listener(port=7000)))
+    world.api.fail_next(
+        lambda _, target: "/grpcroutes" in target, lambda: errors.StatusError(500, "InternalError", "no"), 8
+    )
+    definition = world.api.get(gvr.CUSTOM_RESOURCE_DEFINITIONS, "httproutes")
+    spec = definition["spec"] | {"names": {"plural": "grpcroutes"}}
+    await world.create(
+        gvr.CUSTOM_RESOURCE_DEFINITIONS, definition | {"metadata": {"name": "grpcroutes"}, "spec": spec}
+    )
+    assert world.ports() == [7000]
+    world.api.delete(GATEWAYS, "gateway", "apps")
+    await asyncio.sleep(300)
+    assert world.ports() == []
+
+
+async def test_a_status_that_is_refused_holds_up_no_other(world: World) -> None:
+    await world.install()
+    world.api.fail_next(
+        lambda _, target: "/a/status" in target, lambda: errors.StatusError(403, "Forbidden", "no"), 20
+    )
+    for name, number in (("a", 7000), ("b", 7001)):
+        await world.create(gvr.INGRESSES, ingress() | {"metadata": {"name": name, "namespace": "shop"}})
+        await world.create(GATEWAYS, build.gateway(build.listener(port=number), name=name))
+    await asyncio.sleep(2)
+    assert world.api.get(gvr.INGRESSES, "b", "shop").get("status")
+    assert world.api.get(GATEWAYS, "b", "apps").get("status")
+    await asyncio.sleep(30)
+    assert world.api.get(GATEWAYS, "a", "apps").get("status")
+
+
+def test_requests_go_to_the_tcp_port_where_udp_has_the_same_number() -> None:
+    web = service("web", "10.96.0.5", ports=[port(443, "quic", "UDP"), port(443, "https")])
+    endpoints = slice_of("web", [port(9443, "quic", "UDP"), port(8443, "https")], endpoint("10.0.0.1"))
+    assert backends.rule_of(web, [endpoints], 443).backends == (Backend("10.0.0.1", 8443),)

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from certs.ca import KeyPair
 from control_plane.api.meta import Object
 from node.ingress.certificates import Termination
 from tests.node.ingress.gateway.build import (
@@ -281,3 +282,19 @@ def test_a_listener_without_its_authorities_serves_nobody(frontend, own, is_serv
     assert sorted(port for port, routes in served.routes.items() if routes) == (
         [80, 443] if is_served else [80]
     )
+
+
+def test_a_final_dot_does_not_lead_a_host_to_a_less_specific_listener() -> None:
+    both = gateway(listener("any"), listener("shop", hostname="shop.example.com"))
+    served = serve([both], [route(parents=[{"name": "gateway", "sectionName": "any"}])])
+    assert leads_to(served, "shop.example.com./") == ""
+
+
+def test_a_working_listener_with_an_unresolved_reference_keeps_its_host() -> None:
+    def https(*secrets: str) -> Object:
+        return listener("https", 443, "HTTPS", tls={"certificateRefs": [{"name": name} for name in secrets]})
+
+    older = gateway(https("tls", "missing"))
+    younger = gateway(https("tls"), namespace="other", created="2025-01-01T00:00:00Z")
+    secrets = {("apps", "tls"): PAIR, ("other", "tls"): KeyPair(b"other cert", b"other key")}
+    assert serve([older, younger], secrets=secrets).pairs[443] == {"": Termination(PAIR)}
