@@ -70,6 +70,8 @@ class Record(msgspec.Struct):
         by name. The running ones are marked as outdated, and each gets its definition from `planned` when it
         is restarted."""
         by_name = {each.name: each for each in planned}
+        # Autoscaling begins again at its lower bound. The servers beyond it have no flags to restart with.
+        surplus = {child.name for child in self.children if child.component == "apiserver"} - by_name.keys()
         return {
             each.name: Child(
                 by_name.get(each.name) or Process(each.name, each.component, (), each.port),
@@ -80,8 +82,10 @@ class Record(msgspec.Struct):
                 last_exit=each.last_exit,
                 handles=Handles(*each.handles) if each.handles else None,
                 is_outdated=bool(each.pid),
+                is_draining=each.name in surplus,
             )
             for each in self.children
+            if each.pid or each.name not in surplus
         }
 
     def opened_sockets(self) -> dict[str, socket.socket]:

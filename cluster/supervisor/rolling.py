@@ -20,12 +20,14 @@ from cluster.errors import ClusterError, StartFailed
 from cluster.health import Row
 from cluster.home import Home
 from cluster.state import spec_file
+from cluster.supervisor import store_members
 from component_base.program.overload import Deadline
 from component_base.program.waiting import Polls
 
 POLL_INTERVAL_S = 0.05
 TIMEOUT_S = 60.0
 _REPLICATED = ("store", "apiserver")  # clients notice when too few of them run
+_SHOWN_BY_STATE = ("kill", "pause")  # A process that runs again is well, even if such a fault has time left.
 
 Waiting = Callable[[str], object]  # this is called repeatedly with what is being waited for
 
@@ -50,6 +52,7 @@ def replace_pending(client: ClusterClient, waiting: Waiting, only_outdated: bool
         for name in sorted(names, key=lambda name: name not in rows or not health.absence(rows[name])):
             with _cluster_wide_restart_lock(client, rows.get(name), waiting):
                 _await_replicas(client, name, waiting)
+                _require_data_on_disk(client, name, rows.values())
                 control.call(client.home, {"op": "change", "process": name})
                 outcome = wait(client, name, waiting)
             yield f"{name} {outcome}"
@@ -112,6 +115,15 @@ def wait(client: ClusterClient, name: str, waiting: Waiting) -> str:
     return "ended"
 
 
+def _require_data_on_disk(client: ClusterClient, name: str, rows: Iterable[Row]) -> None:
+    """Raise ClusterError if `name` is a store member that has lost its files, and no majority can restore them."""
+    running = [row["name"] for row in rows if row["component"] == "store" and row["pid"]]
+    if name not in running or store_members.has_data(client.home.stores / name):
+        return
+    if loss := store_members.loss(client.home, client.spec, running=running):
+        raise ClusterError(f"{name} is not restarted: {loss}")
+
+
 def _lasting_shortage(home: Home) -> str:
     """Return why the cluster cannot answer if a process keeps crashing for lack of a resource such as memory
     or disk, or else ""."""
@@ -171,6 +183,8 @@ def _describe_unready_processes(client: ClusterClient, rows: Sequence[Row]) -> I
     for row in rows:
         if state := health.absence(row) or (row["state"] if row["state"] == "stopping" else ""):
             yield f"{row['name']} is {state}"
+        elif faults := [fault for fault in row.get("faults", ()) if fault not in _SHOWN_BY_STATE]:
+            yield f"{row['name']} has the fault {faults[0]}; `balsa chaos heal` ends it"
         elif why := COMPONENTS[row["component"]].not_back(client, row["name"]):
             yield f"{row['name']} is not ready: {why}"
 

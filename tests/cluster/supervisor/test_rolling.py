@@ -86,3 +86,17 @@ def test_two_rollouts_take_turns(cluster):
 
     with rolling.turn(cluster.client.home, waiting), pytest.raises(TimeoutError, match="another restart"):
         next(rolling.replace_pending(cluster.client, waiting))
+
+
+@pytest.mark.parametrize("fault", ["partition from store-3", "full-disk"])
+def test_not_beside_a_replica_that_answers_despite_a_fault(cluster, monkeypatch, fault):
+    monkeypatch.setattr(rolling, "TIMEOUT_S", 0)
+    cluster.rows["store-2"] |= {"faults": [fault], "cut_off": False}
+    with pytest.raises(ClusterError, match=f"store-1 is not restarted while store-2 has the fault {fault}"):
+        cluster.roll()
+    assert cluster.changed == []
+
+
+def test_a_replica_that_was_held_down_is_no_obstacle_once_it_is_replaced(cluster):
+    cluster.rows["store-2"] |= {"state": "restarting", "pid": 0, "faults": ["kill"]}
+    assert sorted(cluster.roll()) == sorted(NAMES)

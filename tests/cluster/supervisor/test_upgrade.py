@@ -11,8 +11,10 @@ from cluster.components.child import Child, State
 from cluster.components.plan import Process
 from cluster.errors import ClusterError
 from cluster.home import Home
+from cluster.state import spec_file
 from cluster.supervisor import record
 from cluster.supervisor.loop import Supervisor
+from tests.cluster.simulated.cluster import SMALL
 
 FORMAT_1 = (Path(__file__).parent / "record-format-1.json").read_bytes()
 
@@ -78,3 +80,24 @@ def test_which_code_a_restarted_process_runs(
     monkeypatch.setattr(source, "is_same", lambda _: is_same)
     child = Child(Process("node-1", "node", (), 0), is_executed=was_executed, has_crashed=has_crashed)
     assert Supervisor(Home(tmp_path), {}, {}, {"code": {}})._needs_exec(child) is executes
+
+
+def test_a_draining_api_server_that_exits_after_an_upgrade_is_not_restarted(sim):
+    sim.up(f"{SMALL} --nodes 0 --apiservers 2")
+    spec_file.write(sim.home, sim.spec.with_counts({"apiservers": 1}))
+    sim.ask("use", component="apiserver")
+    assert sim.row("apiserver-2")["draining"]
+    sim.ask("upgrade", argv=["python"])
+    sim.processes.end(sim.processes["apiserver-2"], 0)
+    sim.clock.sleep(1)
+    assert "apiserver-2" not in sim.processes.names()
+
+
+def test_an_upgrade_does_not_stop_a_member_that_has_the_only_data_in_its_memory(sim):
+    sim.up(f"{SMALL} --nodes 0")
+    pid = sim.row("store-1")["pid"]
+    shutil.rmtree(sim.home.stores / "store-1")
+    sim.code = "2"
+    output = sim.balsa("up")
+    assert sim.row("store-1")["pid"] == pid
+    assert "--cluster-reset" in output
