@@ -50,3 +50,4 @@ class Child:
     shortage: Shortage | None = None  # the cause of its last exit, or why it could not be started
     is_added: bool = False  # autoscaling has started it
     is_draining: bool = False  # autoscaling no longer needs it, and it ends when its last client has left
+    terminated_pid: int = 0  # This PID got SIGTERM on request, so its exit causes no backoff.

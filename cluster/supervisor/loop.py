@@ -20,6 +20,7 @@ from itertools import groupby
 from cluster import control, source
 from cluster.components import COMPONENTS
 from cluster.components.child import Child, State
+from cluster.errors import ClusterError
 from cluster.supervisor import fork, log_rotation, reserves, watchdog
 from cluster.supervisor.handover import HandingOverSupervisor
 from cluster.supervisor.restarts import kill
@@ -127,7 +128,8 @@ class Supervisor(HandingOverSupervisor):
         for ended in [each for each in self._freezers if linux.has_ended(each)]:
             self._freezers.remove(ended)
             os.close(ended)
-        if self.repair_network():
+        self._has_new_network |= self.repair_network()
+        if self._has_new_network:
             self._restart_in_new_network()
         for child in self._watchdog.look(filter(self._should_respond, self.children.values())):
             log.warning("killing a process that hangs", process=child.process.name)
@@ -136,7 +138,12 @@ class Supervisor(HandingOverSupervisor):
 
     def _restart_in_new_network(self) -> None:
         log.warning("the holder of the network has ended; restarting pods, and the processes that reach them")
-        planned = {each.name: each for each in self.plan()}
+        try:
+            planned = {each.name: each for each in self.plan()}
+        except ClusterError as error:
+            log.error("cannot restart the processes yet", reason=error)
+            return
+        self._has_new_network = False
         for name, child in self.children.items():
             if name in planned and COMPONENTS[child.process.component].uses_network:
                 child.process, child.killed_pid = planned[name], child.pid

@@ -77,6 +77,7 @@ class RestartingSupervisor:
     _spare: reserves.SpareDescriptors = field(init=False, default_factory=reserves.SpareDescriptors)
     _oom_kills: reserves.OomKills = field(init=False, default_factory=reserves.OomKills)
     _wakeup_writer: int = field(init=False, default=-1)
+    _has_new_network: bool = field(init=False, default=False)  # The processes still use the lost one.
     _check_at: float = field(init=False, default=0.0)
     _tidy_at: float = field(init=False, default=0.0)
 
@@ -193,11 +194,14 @@ class RestartingSupervisor:
         it is known.
         """
         was_killed = 0 < child.killed_pid == child.pid
+        was_terminated = 0 < child.terminated_pid == child.pid
         status = signal.SIGKILL if was_killed and status is None else status
+        was_killed |= was_terminated
         child.shortage = None if was_killed else self._shortage_of(status)
         child.last_exit = "hung" if child.is_hung else _describe_wait_status(status)
         child.last_exit += f" ({child.shortage})" if child.shortage else ""
-        child.has_crashed, child.is_hung = _is_crash(status) or child.shortage is not None, False
+        is_crash = _is_crash(status) and not (was_terminated and status == 0)
+        child.has_crashed, child.is_hung = is_crash or child.shortage is not None, False
         self._release_child_handles(child)
         if self.stopping:
             child.state = State.STOPPED
@@ -254,8 +258,11 @@ class RestartingSupervisor:
             child.state = State.PAUSED
         elif number is signal.SIGCONT:
             child.state = State.RUNNING
-        elif number in (signal.SIGKILL, signal.SIGTERM):
+        elif number is signal.SIGKILL:
             child.killed_pid = child.pid
+        elif number is signal.SIGTERM:
+            kill(child, signal.SIGCONT)  # A paused process cannot handle SIGTERM.
+            child.state, child.terminated_pid = State.RUNNING, child.pid
         log.info("signalled", process=name, signal=text)
         return {"pid": child.pid}
 

@@ -106,10 +106,10 @@ class ReplaceableSupervisor(Supervisor):
                 (each.process, each.pid, each.state, each.kill_at, each.resume_at, each.is_outdated)
                 for each in (*self.children.values(), *self.helpers)
             ],
-            [name for name, each in self.children.items() if each.is_draining],
+            [(child.is_draining, child.terminated_pid) for child in self.children.values()],
             [*self.sockets.values(), *self._freezers],
             self.leases.ids() if self.leases is not None else [],
-            (self.stopping, self.owner),
+            (self.stopping, self.owner, self._has_new_network),
         )
 
     def _take_over(self) -> None:

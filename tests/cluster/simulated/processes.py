@@ -28,6 +28,7 @@ class Running:
     is_executed: bool
     is_ready: bool = False
     is_paused: bool = False
+    has_pending_sigterm: bool = False  # A paused process handles it only when it is resumed.
 
 
 class Processes:
@@ -84,7 +85,15 @@ class Processes:
             self.end(process, number)
         elif number in (signal.SIGSTOP, signal.SIGCONT):
             process.is_paused = number == signal.SIGSTOP
-        elif is_polite_end and not _is_among(process, self.stubborn):
+            if process.has_pending_sigterm and not process.is_paused:
+                self._stop_gracefully(process)
+        elif is_polite_end and process.is_paused:
+            process.has_pending_sigterm = True
+        elif is_polite_end:
+            self._stop_gracefully(process)
+
+    def _stop_gracefully(self, process: Running) -> None:
+        if not _is_among(process, self.stubborn):
             process.is_ready = False
             self._clock.after(STOP_S, lambda: self.end(process, 0))
 

@@ -487,3 +487,13 @@ def test_a_process_that_is_not_there_is_an_error_of_its_own_kind(sim):
     sim.up(SMALL)
     with pytest.raises(NoSuchProcess):
         control.call(sim.home, {"op": "signal", "process": "x", "signal": "SIGCONT", "for_s": 0.0})
+
+
+def test_processes_move_to_a_new_network_once_the_specification_can_be_read(cluster):
+    intact, repairs = cluster.home.spec.read_bytes(), iter([True])
+    cluster.home.spec.write_text("{")
+    cluster.supervisor.repair_network = lambda: next(repairs, False)
+    cluster.clock.sleep(3)
+    cluster.home.spec.write_bytes(intact)
+    cluster.clock.sleep(5)
+    assert cluster.row("node-1")["restarts"] == 1
