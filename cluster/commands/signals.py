@@ -9,6 +9,7 @@ from argparse import ArgumentParser, ArgumentTypeError, BooleanOptionalAction, N
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict
+from functools import partial
 
 from cluster import control, health, stop
 from cluster.client import ClusterClient, other_servers
@@ -86,6 +87,8 @@ def _make_signal_command(default_signal: str) -> Callable[[Namespace], int]:
         if signal_name != "SIGCONT":
             named = {client.spec.process_of(target) for target in others}
             names = _reachable(rows, names, named, _FAULTS[signal_name] if for_s else "")
+        else:  # The command fails at a process that it cannot start, so those come last.
+            names.sort(key=lambda name: name in rows and _stays_down(rows[name]))
         names += [control.SUPERVISOR] if with_supervisor else []
 
         def strike() -> None:
@@ -94,6 +97,8 @@ def _make_signal_command(default_signal: str) -> Callable[[Namespace], int]:
             for name, pid in helpers.items():
                 with suppress(ProcessLookupError):
                     os.kill(pid, signal.Signals[signal_name])
+                    if signal_name == "SIGTERM":  # A paused process cannot handle it.
+                        os.kill(pid, signal.SIGCONT)
                 print(f"{_DONE[signal_name]} {name}{_pid_suffix(pid)}", flush=True)
 
         wait = getattr(args, "wait", False)
@@ -117,10 +122,14 @@ def _signal(
         if row and not row["pid"]:
             return f"{name} stays down for {for_s:g} s from now"
         return f"{done}{_pid_suffix(row['pid'] if row else 0)} for {for_s:g} s"
-    if signal_name == "SIGCONT" and row and row.get("faults") and end_timed_absence(client.home, name):
-        return done + _pid_suffix(row["pid"])
+    machine, _, process = name.rpartition("/")
+    may_end_fault = signal_name == "SIGCONT" and (machine or (row and row.get("faults")))
+    if may_end_fault and end_timed_absence(
+        client.home, process, partial(other_servers.call, client, machine)
+    ):
+        return done + _pid_suffix(row["pid"] if row else 0)
     suffix = _pid_suffix(_send(client, name, signal_name))
-    if signal_name == "SIGCONT" and row and not absences.absence(row):
+    if signal_name == "SIGCONT" and row and row["state"] not in (absences.PAUSED, absences.STOPPED):
         return f"{name}{suffix} is running already"
     return done + suffix
 
@@ -203,13 +212,18 @@ def _reachable(
     return [name for name in names if name not in obstacles]
 
 
+def _stays_down(row: health.Row) -> bool:
+    return not row["pid"] and not absences.is_resumable(row)
+
+
 def _obstacle(row: health.Row, fault: str) -> str:
     name, faults = row["name"], row.get("faults", ())
     if fault == "kill" and fault in faults:
         return ""  # A repeated `kill --for` sets a new end.
     if not row["pid"]:
         return f"{name} is not running ({absences.HELD_DOWN if 'kill' in faults else row['state']})"
-    return f"{name} is paused already; `balsa resume {name}` ends that" if fault in faults else ""
+    is_paused = fault in faults and row["state"] == absences.PAUSED
+    return f"{name} is paused already; `balsa resume {name}` ends that" if is_paused else ""
 
 
 def _send(client: ClusterClient, name: str, signal_name: str) -> int:

@@ -50,7 +50,7 @@ class Injection:
     for_s: float
     holder: int = 0
     is_graceful: bool = False  # A kill uses SIGTERM.
-    may_extend: bool = False  # A kill that is in force gets a new end, instead of being refused.
+    may_extend: bool = False  # A kill or pause that is in force gets a new end, instead of being refused.
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,11 +167,7 @@ class Leases:
                 asked, processes=tuple(name for name, each in self._children().items() if each.pid)
             )
         if held := self._extendable(asked):
-            self._held[held.id] = replace(held, ends_at=time.monotonic() + asked.for_s)
-            for child in filter(None, map(self._children().get, held.processes)):
-                self._try_heal_process(child.process.name)
-                child.due = child.down_until
-            return held.id
+            return self._extend(held, asked)
         self._validate_request(asked)
         try:
             holder = linux.pidfd_open(asked.holder) if asked.holder else None
@@ -194,9 +190,20 @@ class Leases:
             raise ClusterError(f"cannot inject {lease.fault}: {error}") from error
         return lease.id
 
+    def _extend(self, held: Lease, asked: Injection) -> int:
+        """Replace a lease by one with a new end, and return its ID. The new ID renews the supervisor's standby."""
+        lease = replace(self._held.pop(held.id), id=next(self._ids), ends_at=time.monotonic() + asked.for_s)
+        self._held[lease.id] = lease
+        for child in filter(None, map(self._children().get, lease.processes)):
+            self._try_heal_process(child.process.name)
+            child.due = child.down_until
+            if child.pid:  # It has ignored SIGTERM, or has been replaced since the fault began.
+                self._pause_or_kill(child.process.name, lease.fault.kind, asked.is_graceful)
+        return lease.id
+
     def _extendable(self, asked: Injection) -> Lease | None:
-        """Return the kill that a repeated `balsa kill --for` refers to. The fault of a chaos run has a holder."""
-        if not (asked.may_extend and asked.fault.kind == "kill" and 0 <= asked.for_s <= MAX_LEASE_S):
+        """Return the kill or pause that a repeated `--for` refers to. The fault of a chaos run has a holder."""
+        if not (asked.may_extend and asked.fault.kind in _RESUMABLE and 0 <= asked.for_s <= MAX_LEASE_S):
             return None
         for lease in self._held.values():
             if (lease.fault, lease.processes, lease.holder) == (asked.fault, asked.processes, None):
@@ -331,12 +338,13 @@ class Leases:
         )
 
 
-def end_timed_absence(home: Home, process: str) -> bool:
+def end_timed_absence(home: Home, process: str, call: Callable[[control.Faults], Any] | None = None) -> bool:
     """Have the supervisor end a process's own timed kill or pause, and report whether it had one. Raises
-    ClusterError."""
-    held = control.call(home, {"op": "faults"})["faults"]
+    ClusterError. If `call` is given, it sends the requests, so they can go to another machine."""
+    ask = call or (lambda request: control.call(home, request))
+    held = ask({"op": "faults"})["faults"]
     ids = [each["id"] for each in held if each["fault"] in _RESUMABLE and each["processes"] == [process]]
-    return bool(ids and control.call(home, {"op": "heal", "ids": ids})["faults"])
+    return bool(ids and ask({"op": "heal", "ids": ids})["faults"])
 
 
 def _cuts_off(fault: Fault) -> bool:

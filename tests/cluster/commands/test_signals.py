@@ -9,6 +9,8 @@ import pytest
 
 from cluster import outages
 from cluster.chaos import aftermath
+from cluster.client import other_servers
+from cluster.commands import signals
 from cluster.health.monitor import Probe
 from cluster.state import intents
 from control_plane.api import meta
@@ -316,3 +318,64 @@ def test_up_applies_the_manifests_before_it_reports_a_missing_service(sim):
 def test_the_name_of_a_signal_is_not_taken_for_a_target(sim):
     sim.balsa("up --store-only")
     assert sim.balsa("kill leader --signal TERM").startswith("terminated store-")
+
+
+@pytest.mark.parametrize("flags", ["", "--for 2s"])
+def test_a_paused_process_can_be_terminated(sim, flags):
+    sim.session("up --store-only", "pause store-2", f"kill store-2 --signal TERM {flags}")
+    sim.clock.sleep(3)
+    assert sim.row("store-2")["last_exit"] == "exit 0"
+
+
+def test_a_graceful_stop_on_request_is_no_crash(sim):
+    sim.session("up --store-only", "kill store-2 --signal TERM")
+    sim.clock.sleep(1)
+    assert not sim.row("store-2")["crashed"]
+
+
+def test_a_terminated_process_of_an_earlier_supervisor_is_not_shown_as_killed(sim, monkeypatch):
+    monkeypatch.setattr(sim.processes, "reap", lambda: (0, 0))
+    sim.session("up --store-only", "kill store-2 --signal TERM")
+    sim.clock.sleep(1)
+    assert sim.row("store-2")["last_exit"] == "ended"
+
+
+def test_a_repeated_kill_ends_a_process_that_has_ignored_sigterm(sim):
+    sim.processes.stubborn.add("store-2")
+    sim.session("up --store-only", "kill store-2 --signal TERM --for 1m", "kill store-2 --for 1m")
+    sim.clock.sleep(1)
+    assert states(sim) == "running restarting running"
+
+
+def test_the_successor_of_a_paused_process_can_be_paused(sim):
+    sim.session("up --store-only", "pause store-2 --for 1h", "kill store-2")
+    sim.clock.sleep(1)
+    sim.balsa("pause store-2 --for 2s")
+    assert states(sim) == "running paused running"
+    sim.clock.sleep(3)
+    assert states(sim) == "running running running"
+
+
+def test_resume_reaches_the_processes_after_one_that_it_cannot_start(sim):
+    sim.session("up --store-only", "pause store-2")
+    sim.ask("inject", fault={"kind": "power-loss"}, processes=["store-1"], for_s=60)
+    assert "store-1 is not running" in sim.balsa("resume all")
+    assert states(sim) == "restarting running running"
+
+
+def test_resume_does_not_claim_to_end_a_partition(sim):
+    sim.balsa("up --store-only")
+    sim.ask("inject", fault={"kind": "partition"}, processes=["store-1"], for_s=60)
+    assert sim.balsa("resume store-1") == "store-1 (pid 5000001) is running already\n"
+
+
+@pytest.mark.parametrize("command", ["kill", "pause"])
+def test_resume_ends_a_timed_fault_on_another_machine(sim, monkeypatch, command):
+    sim.balsa("up --store-only")
+    machines = {"m2": sim}
+    monkeypatch.setattr(signals, "_names", lambda *_: ["m2/store-1"])
+    monkeypatch.setattr(other_servers, "call", lambda _, name, request: machines[name].ask(**request))
+    sim.balsa(f"{command} m2/store-1 --for 1h")
+    assert sim.row("store-1")["faults"] == [command]
+    sim.balsa("resume m2/store-1")
+    assert sim.row("store-1")["faults"] == []

@@ -45,6 +45,7 @@ STORIES = {
         {"op": "signal", "process": NODE, "signal": "SIGSTOP", "for_s": each} for each in (0, 2)
     ],
     "a kill": [{"op": "signal", "process": NODE, "signal": "SIGKILL"}],
+    "a kill that gets a new end": [inject("kill"), {**inject("kill"), "for_s": 60, "may_extend": True}],
     "a restart": [{"op": "restart", "process": "store-1"}],
     "a first use": [{"op": "use", "component": "ingress-controller"}],
     "a helper": [{"op": "start", "program": "past", "argv": []}],
