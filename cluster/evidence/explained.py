@@ -56,6 +56,7 @@ def _of_failing(witness: Witness, world: World, cause: Cause) -> Cause:
 
     def added(problem: Cause) -> Cause:
         pods = [each for each in _suspects(world, problem) if meta.uid_of(each) not in seen]
+        pods = [pod for pod in pods if not _is_on_lost_node(world, pod)]
         seen.update(map(meta.uid_of, pods))
         return replace(problem, evidence=tuple(witness.of_failure(pods, printed))) if pods else problem
 
@@ -64,6 +65,12 @@ def _of_failing(witness: Witness, world: World, cause: Cause) -> Cause:
     return replace(
         cause, because=(*map(added, cause.because[:_MAX_PROBLEMS]), *cause.because[_MAX_PROBLEMS:])
     )
+
+
+def _is_on_lost_node(world: World, pod: Object) -> bool:
+    """Tell whether the pod's node has stopped reporting. That is the whole cause, so logs would distract."""
+    node = world.get("nodes", pod["spec"].get("nodeName", "")) if world.knows("nodes") else None
+    return (meta.condition(node or {}, "Ready") or {}).get("status") == "Unknown"
 
 
 def _of_cluster(client: ClusterClient, world: World, cause: Cause, fails_on_logs: bool) -> Cause:
