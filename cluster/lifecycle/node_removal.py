@@ -137,11 +137,19 @@ def _delete_claim(client: ClusterClient, reference: Object, volume: str) -> None
 
 
 def _host_of_volume(volume: Object) -> str:
+    """Return the node that has a volume's data, or "" if the volume is not tied to a single node."""
     if first := shared_volumes.machine_of(volume):
         return first
     terms = volume["spec"].get("nodeAffinity", {}).get("required", {}).get("nodeSelectorTerms", [])
-    found = [each for term in terms for each in term.get("matchExpressions", []) if each["key"] == HOSTNAME]
-    return str(found[0]["values"][0]) if found else ""
+    hosts = set(map(_only_host, terms))
+    return hosts.pop() if len(hosts) == 1 else ""
+
+
+def _only_host(term: Object) -> str:
+    for rule in term.get("matchExpressions", []):
+        if rule["key"] == HOSTNAME and rule["operator"] == "In" and len(rule["values"]) == 1:
+            return str(rule["values"][0])
+    return ""
 
 
 def _forget(home: Home, client: ClusterClient, name: str, delete_volumes: bool, progress: Progress) -> None:

@@ -37,7 +37,7 @@ class Cluster:
     def volume(self, name: str, node: str | None, claim: str = "", **more: Any) -> None:
         rules = [
             {"key": "zone", "values": ["node-2"]},
-            *([{"key": node_removal.HOSTNAME, "values": [node]}] if node else []),
+            *([{"key": node_removal.HOSTNAME, "operator": "In", "values": [node]}] if node else []),
         ]
         spec = {
             "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": rules}]}},
@@ -202,3 +202,23 @@ def test_only_hollow_nodes_beyond_their_number_are_deleted(cluster):
         cluster.fake.create(NODES, builders.node(f"hollow-{number}", labels={"balsa.dev/hollow": "true"}))
     node_removal.remove_hollow(cluster.home, replace(cluster.spec, counts={"hollow_nodes": 1}))
     assert cluster.names(NODES) == ["hollow-1", "node-2"]
+
+
+@pytest.mark.parametrize(
+    "rules",
+    [
+        [{"operator": "NotIn", "values": ["node-2"]}],
+        [{"operator": "In", "values": ["node-2", "node-1"]}],
+        [{"operator": "In", "values": ["node-2"]}, {"operator": "In", "values": ["node-1"]}],
+        [{"operator": "Exists"}],
+    ],
+    ids=["all other nodes", "two nodes", "two terms", "any node"],
+)
+def test_a_volume_that_other_nodes_can_use_stays(cluster, rules):
+    terms = [{"matchExpressions": [{"key": node_removal.HOSTNAME, **rule}]} for rule in rules]
+    affinity = {"required": {"nodeSelectorTerms": terms}}
+    cluster.fake.create(
+        PERSISTENT_VOLUMES, builders.build("v1", "PersistentVolume", "data", nodeAffinity=affinity)
+    )
+    cluster.remove(delete_volumes=True)
+    assert cluster.names(PERSISTENT_VOLUMES) == ["data"]

@@ -185,7 +185,7 @@ def test_a_member_that_does_not_join_is_taken_out_again(sim):
 def local_volume(sim, name, node, **spec):
     expressions = [
         {"key": "zone", "values": ["a"]},
-        {"key": "kubernetes.io/hostname", "values": [node, "other"]},
+        {"key": "kubernetes.io/hostname", "operator": "In", "values": [node]},
         {"key": "arch", "values": ["b"]},
     ]
     affinity = {"required": {"nodeSelectorTerms": [{"matchExpressions": expressions}]}}
