@@ -48,12 +48,9 @@ def unread(described: Description) -> Iterator[Path]:
         yield from _walk_manifests(each)
     for directory in described.manifests:
         if directory.is_dir() and not manifests.is_kustomization(directory):
-            stems = set(map(_stem, manifests.files_of(directory)))
-            yield from (each for each in sorted(directory.glob("[!.#]*")) if _stem(each) not in stems)
-
-
-def _stem(path: Path) -> str:
-    return path.name.partition(".")[0]
+            stems = tuple(f"{file.stem}." for file in manifests.files_of(directory))
+            files = sorted(directory.glob("[!.#]*"))
+            yield from (file for file in files if not f"{file.name}.".startswith(stems))
 
 
 def _walk_manifests(directory: Path) -> list[Path]:

@@ -18,7 +18,7 @@ from cluster.client import ClusterClient
 from cluster.cluster_file.description import Description
 from cluster.cluster_spec import ClusterSpec
 from cluster.commands import preflight
-from cluster.errors import ClusterError, ServiceMissing
+from cluster.errors import ClusterError, ServiceMissing, StateDamaged, StateNewer
 from cluster.home import Home
 from cluster.lifecycle import up
 from cluster.lifecycle.changes import ChangeRequest
@@ -153,6 +153,7 @@ def start(
     times count from `began_s`. `build` takes the place of the file's builds, and returns the names of the images
     that it has replaced. Raises ClusterError."""
     contents = contents or Contents(described)
+    _refuse_half_saved(home, described, contents)
     progress, has_objects = (
         Progress(sys.stdout, time.monotonic() if began_s is None else began_s),
         bool(described.charts or described.manifests),
@@ -206,6 +207,16 @@ def start(
     if missing:
         raise missing
     return application.urls(client, contents.objects)
+
+
+def _refuse_half_saved(home: Home, described: Description, contents: Contents) -> None:
+    """Raise ClusterError for a half-saved file before the cluster's settings change."""
+    if _has_applied(home, described):
+        from cluster.application import doubts, inventory
+
+        with suppress(StateDamaged, StateNewer):  # The cluster can start, and `deploy` reports these.
+            known = inventory.Inventory(home, described.file)
+            doubts.find(known, described, contents.outlines, contents.manifests)
 
 
 def _image_check(

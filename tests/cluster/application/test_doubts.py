@@ -17,6 +17,7 @@ from cluster.commands import start
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import manifests, tools
+from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.objects import Key
 
 A, B = (f"apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: {each}\ndata:\n  key: value\n" for each in "ab")
@@ -136,6 +137,22 @@ def test_a_half_saved_file_is_refused_unless_it_was_applied_so_before(read):
 )
 def test_an_object_whose_file_has_strayed_stays(read, name, text, has_it):
     assert read({name: text}).about(KEY_B).startswith(f"{name} has it, and is not read") == has_it
+
+
+def test_a_file_without_its_suffix_is_no_backup_of_one_that_only_begins_alike(read):
+    found = read({"k8s/web.deployment.yaml": A, "k8s/web.settings": B})
+    assert found.about(KEY_B).startswith("k8s/web.settings has it")
+
+
+def test_a_half_saved_cluster_file_changes_no_setting(read, tmp_path, monkeypatch):
+    read({"balsa.yaml": "manifests: [k8s]\nnodes: 12\nstores: 3\n"})
+    read.known.save()
+    Path("balsa.yaml").write_text("manifests: [k8s]\nnodes: 1")
+    described = reader.read(Path("balsa.yaml"))
+    monkeypatch.setattr(start.preflight, "check", lambda *_: None)
+    monkeypatch.setattr(start.up, "up", lambda *_, **__: pytest.fail("the cluster was changed"))
+    with pytest.raises(ClusterError, match="looks half-saved"):
+        start.start(Home(tmp_path / "home"), ChangeRequest(described.chosen), described, exec_=False)
 
 
 def test_a_dry_run_knows_the_doubts(read, tmp_path):
