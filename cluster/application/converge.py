@@ -128,6 +128,9 @@ def _switch(
         except ClusterError:
             run.progress.warn(f"{key} still leads to the earlier pods")
             raise
+        if run.inventory.is_superseded:
+            run.progress.warn(f"{key} is not switched, because a later `balsa up` has taken over")
+            return
         for each in installed:
             if Key.of(each) == key and (live := run.objects.find(each)):
                 releases.reroute(run, helm.release_of(live), each)

@@ -95,6 +95,7 @@ class Inventory:
         self._runs += 1
         self._is_unlocked = False
         self.may_delete = file is not None
+        self.is_superseded = False  # This is set once another command has applied the file during a wait.
 
     def _load_own_entries(self) -> None:
         self._files = _read_inventory_file(self._home)
@@ -118,7 +119,8 @@ class Inventory:
         _acquire(self.lock, progress)
         self._load_own_entries()
         self._is_unlocked = False
-        self.may_delete &= self._runs == runs
+        self.is_superseded |= self._name != _NO_FILE and self._runs != runs
+        self.may_delete &= not self.is_superseded
 
     def put(self, obj: Object, uid: str, *, is_own: bool) -> None:
         """Record that an object was applied. One with an unchanged UID keeps its release."""

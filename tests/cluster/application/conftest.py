@@ -76,6 +76,7 @@ class Project:
                 lambda it: self.asked.append(it) or self.agrees,
                 self.doubts,
             )
+            self.run = run
             converge.converge(run, charts, plain, rebuilt, lambda _: None, self.works, self.wait)
         lines = out.getvalue().replace(f"chart {self.namespace}/", "chart ").splitlines()
         return [each.strip() for each in lines if not each.endswith(" applied")]

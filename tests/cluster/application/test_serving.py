@@ -158,3 +158,15 @@ def test_manifests_for_k3d_get_their_class_and_a_hint_for_traefik(project, monke
     monkeypatch.setattr(objects, "WAIT_S", 0)
     with pytest.raises(ClusterError, match="list Traefik's chart"):
         project.up(data, project.make("Middleware", "a", "traefik.io/v1alpha1"))
+
+
+def test_a_waiting_command_does_not_switch_a_service_after_another_has_undone_the_edit(project):
+    def undo_in_another_command(_):
+        with project.run.inventory.unlocked(project.run.progress):
+            project.up(workload(project), service(project))
+
+    project.up(workload(project), service(project))
+    serve(project)
+    project.wait = undo_in_another_command
+    project.up(relabelled(workload(project)), service(project, app="b"))
+    assert project.objects.find(service(project))["spec"]["selector"] == {"app": "a"}
