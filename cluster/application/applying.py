@@ -33,6 +33,15 @@ class Run:
     agrees: Callable[[str], bool]
     doubts: Doubts = field(default_factory=Doubts)
 
+    def may_lose(self, description: str, affected: Sequence[Object]) -> bool:
+        """Ask whether data of these objects may be deleted. The question names their namespaces, because an answer
+        is remembered by its question, and must not count for an object of the same name elsewhere."""
+        namespaces = sorted(set(map(meta.namespace_of, affected)) - {""})
+        if namespaces in ([], ["default"]):
+            return self.agrees(description)
+        noun = "namespace" if len(namespaces) == 1 else "namespaces"
+        return self.agrees(f"{description} in the {noun} {', '.join(namespaces)}")
+
 
 def apply(run: Run, manifests: Sequence[Manifest]) -> list[Object]:
     """Apply manifests in order, and return the resulting objects. Raises ClusterError for the first that fails."""
@@ -59,7 +68,9 @@ def _apply_and_record(run: Run, manifest: Manifest, live: Object | None, entry: 
         try:
             if live:
                 check_scaling(run, live, wanted, MANAGER)
-            made, is_new = run.objects.apply(losses.without_placeholders(live, wanted) if live else wanted)
+            # A value that still belongs to Helm may be generated, so a placeholder does not empty it either.
+            sent = losses.without_placeholders(live, wanted, [MANAGER]) if live else wanted
+            made, is_new = run.objects.apply(sent)
         except Refusal as error:
             if not (live and error.is_of_a_change):
                 raise
@@ -99,7 +110,7 @@ def check_scaling(run: Run, live: Object, wanted: Object, manager: str) -> None:
     if Key.of(live)[:2] != losses.STATEFUL_SET:
         return
     changed, _ = run.objects.apply(wanted, manager, dry_run=True)
-    if (lost := Losses(run.objects).of_scaling(live, changed)) and not run.agrees(losses.named(lost)):
+    if (lost := Losses(run.objects).of_scaling(live, changed)) and not run.may_lose(losses.named(lost), lost):
         raise ClusterError(f"scaling {Key.of(live)} down would delete {losses.named(lost)}; {TO_AGREE}")
 
 
@@ -119,7 +130,7 @@ def check_replacing(run: Run, live: Object, wanted: Object, why: str, *, is_own:
     is_generated = run.inventory.is_generated(live)
     along = (each for each in Losses(run.objects).of_deleting([live]) if each is not live)
     lost = losses.named([live] if is_generated else along) or _other_content(live, wanted)
-    if lost and not run.agrees(lost):
+    if lost and not run.may_lose(lost, [live]):
         raise ClusterError(f"{stays}, and replacing it would delete {lost}; {TO_AGREE}")
 
 

@@ -39,24 +39,41 @@ def values_of(obj: Object) -> dict[str, object]:
     return {name: value for each in fields if isinstance(each, dict) for name, value in each.items()}
 
 
-def keys_of_others(live: Object) -> set[str]:
-    """Return the keys of a Secret or a ConfigMap whose values a person or a controller has written."""
-    own, others = set[str](), set[str]()
+def _written_keys(
+    live: Object, own_managers: Sequence[str]
+) -> tuple[set[tuple[str, str]], set[tuple[str, str]]]:
+    """Return the field and key of each value that our own managers have written, and of those of others."""
+    own, others = set[tuple[str, str]](), set[tuple[str, str]]()
     for writer in live["metadata"].get("managedFields") or ():
-        for field in ("f:data", "f:binaryData"):
-            names = (each.removeprefix("f:") for each in meta.nested(writer, "fieldsV1", field, default=()))
-            (own if writer["manager"] in _OWN_MANAGERS else others).update(names)
-    return (others - own) & values_of(live).keys()
+        written = own if writer["manager"] in own_managers else others
+        for field in _VALUE_FIELDS:
+            names = meta.nested(writer, "fieldsV1", f"f:{field}", default=())
+            written.update((field, name.removeprefix("f:")) for name in names)
+    return own, others
 
 
-def without_placeholders(live: Object, wanted: Object) -> Object:
+def keys_of_others(live: Object, own_managers: Sequence[str] = _OWN_MANAGERS) -> set[str]:
+    """Return the keys of a Secret or a ConfigMap whose values a person or a controller has written."""
+    own, others = _written_keys(live, own_managers)
+    values = values_of(live)
+    # A server-side apply of `stringData` stays on record even after the value has been emptied through `data`.
+    return {name for field, name in others - own if field != "stringData" or values.get(name)} & values.keys()
+
+
+def without_placeholders(live: Object, wanted: Object, own_managers: Sequence[str] = _OWN_MANAGERS) -> Object:
     """Return a manifest without its empty values that somebody has filled in since, which applying would erase."""
-    filled = keys_of_others(live)
-    return wanted | {
+    filled = keys_of_others(live, own_managers)
+    kept = wanted | {
         field: {name: value for name, value in values.items() if value or name not in filled}
         for field in _VALUE_FIELDS
         if isinstance(values := wanted.get(field), dict)
     }
+    # A key that was filled in through `stringData` can still be ours in `data`. Leaving it out would remove it.
+    own, _ = _written_keys(live, own_managers)
+    for name in values_of(wanted).keys() - values_of(kept).keys():
+        if ("data", name) in own:
+            kept["data"] = (kept.get("data") or {}) | {name: values_of(live)[name]}
+    return kept
 
 
 def named(lost: Iterable[Object]) -> str:
@@ -111,11 +128,26 @@ class Losses:
 
     @cached_property
     def _list_storage(self) -> list[Object]:
-        return [
+        built_in = [
             each
             for (group, kind), resource in _RESOURCES.items()
             for each in self._objects.list(f"{group}/v1".lstrip("/"), kind, resource)
         ]
+        definitions = (obj for obj in built_in if Key.of(obj)[:2] == DEFINITION)
+        return built_in + [snapshot for definition in definitions for snapshot in self._snapshots(definition)]
+
+    def _snapshots(self, definition: Object) -> list[Object]:
+        """List the objects of a CustomResourceDefinition if they are snapshots of volumes."""
+        spec = definition["spec"]
+        if spec["group"] != _SNAPSHOTS or not meta.condition_is_true(definition, "Established"):
+            return []
+        served = [version["name"] for version in spec["versions"] if version.get("served")]
+        if not served:
+            return []
+        found = self._objects.list(
+            f"{_SNAPSHOTS}/{served[0]}", spec["names"]["kind"], spec["names"]["plural"]
+        )
+        return list(filter(holds_data, found))
 
     def _claims_with_ordinals(self, stateful_set: Object) -> Iterator[tuple[Object, int]]:
         key = Key.of(stateful_set)

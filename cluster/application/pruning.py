@@ -317,7 +317,7 @@ class _Pruner:
         remaining = (each for each in lost if losses.holds_data(each) or each not in replaced)
         if needed := next(filter(self._is_wanted, remaining), None):
             return f"{Key.of(needed)} is still in use"
-        if lost and not self._run.agrees(losses.named(lost)):
+        if lost and not self._run.may_lose(losses.named(lost), lost):
             return f"{losses.named(lost)} would be lost; {TO_AGREE}"
         return ""
 

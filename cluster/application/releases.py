@@ -69,7 +69,8 @@ def install(
             run.progress.done(f"{chart} unchanged")
             return _installed(run, name, last, preview)
     replaced = _prepare(run, chart, last, planned, make_room) if last else _prepare_first(run, chart, planned)
-    entry.underway, entry.generated = last.revision + 1 if last else 1, None
+    entry.underway = last.revision + 1 if last else 1
+    entry.generated = _possibly_generated(entry.generated if last else [], planned, preview)
     run.inventory.save()
     with run.progress.during(str(chart)):
         try:
@@ -86,16 +87,30 @@ def install(
     return _installed(run, name, made, preview)
 
 
+def _generated(release: Release, preview: list[Object]) -> list[str]:
+    """Name the objects of a release whose values differ between two renderings."""
+    again = {Key.of(obj): losses.values_of(obj) for obj in preview}
+    return [
+        str(Key.of(obj)) for obj in release.objects if losses.values_of(obj) != again.get(Key.of(obj), {})
+    ]
+
+
+def _possibly_generated(
+    earlier: list[str] | None, planned: Release, preview: list[Object] | None
+) -> list[str] | None:
+    """Name the objects that may have generated values if an upgrade stops halfway, or return None if that is not
+    known. Every Secret counts, since the plan may be no second rendering but the preview itself."""
+    if earlier is None or preview is None:
+        return None
+    secrets = (str(Key.of(obj)) for obj in planned.objects if obj["kind"] == "Secret")
+    return sorted({*earlier, *secrets, *_generated(planned, preview)})
+
+
 def _installed(run: Run, name: str, release: Release, preview: list[Object] | None) -> list[Object]:
     """Note which values a release has generated, give it back the objects that it had dropped and has again, and
-    return its objects. A value is generated if it differs between two renderings."""
+    return its objects."""
     if preview is not None:
-        again = {Key.of(each): losses.values_of(each) for each in preview}
-        run.inventory.releases[name].generated = [
-            str(Key.of(each))
-            for each in release.objects
-            if losses.values_of(each) != again.get(Key.of(each), {})
-        ]
+        run.inventory.releases[name].generated = _generated(release, preview)
     for each in release.objects:
         if (entry := run.inventory.objects.get(Key.of(each))) and entry.release == name:
             if live := run.objects.find(each):
@@ -112,6 +127,7 @@ def _hand_over(run: Run, name: str, live: Object, rendered: Object) -> None:
         with suppress(Refusal):  # an immutable field stays
             # Helm 3 owns only the fields that it has changed.
             run.objects.apply(helm.marked(losses.without_placeholders(live, rendered), name), _MANAGER)
+            applying.check_scaling(run, live, _identity(live), MANAGER)
             run.objects.apply(_identity(live))
 
 
@@ -200,7 +216,9 @@ def _restore(run: Run, name: str, release: Release) -> bool:
         try:
             if live:
                 applying.check_scaling(run, live, wanted, _MANAGER)
-            made, is_new = run.objects.apply(helm.marked(wanted, name), _MANAGER)
+            # With Helm's marks, an object that somebody has made again would be deleted with the release.
+            is_foreign = live is not None and not meta.is_deleting(live) and not helm.release_of(live)
+            made, is_new = run.objects.apply(wanted if is_foreign else helm.marked(wanted, name), _MANAGER)
         except Refusal:
             return False
         if is_new or _matches_manifest(made, wanted):  # or else the server only spells a value in another way
@@ -294,7 +312,7 @@ def _check_placeholders(run: Run, chart: Chart, planned: Sequence[Object]) -> No
     for wanted in filter(losses.values_of, planned):
         if (live := run.objects.find(wanted)) and losses.without_placeholders(live, wanted) != wanted:
             lost = f"what others have written into {Key.of(wanted)}"
-            if not run.agrees(lost):
+            if not run.may_lose(lost, [live]):
                 raise ClusterError(f"upgrading {chart} would empty {lost}; {TO_AGREE}")
 
 
@@ -302,7 +320,7 @@ def _check_hooks(run: Run, chart: Chart, hooks: Sequence[Object]) -> None:
     """Raise ClusterError if Helm would lose data by making its hooks again, and the user does not agree."""
     remade = (each for each in hooks if Key.of(each)[:2] != losses.DEFINITION)  # Helm deletes no definition
     doomed = list(filter(None, map(run.objects.find, remade)))
-    if (lost := Losses(run.objects).of_deleting(doomed)) and not run.agrees(losses.named(lost)):
+    if (lost := Losses(run.objects).of_deleting(doomed)) and not run.may_lose(losses.named(lost), lost):
         raise ClusterError(f"upgrading {chart} would delete {losses.named(lost)}; {TO_AGREE}")
 
 

@@ -143,6 +143,8 @@ def _references(user: Object) -> set[tuple[str, object]]:
             found |= _refs("Service", _backend_service_names(user["spec"]))
         case _:
             found = _references_of_pod({"metadata": user["metadata"], "spec": pod_spec(user)})
+            if user["kind"] == "StatefulSet":
+                found |= _refs("Service", [user["spec"].get("serviceName")])
     return found
 
 

@@ -91,7 +91,7 @@ class Objects:
         return self._retry_transient_refusals(obj, lambda: self._get_in_served_version(obj))
 
     def list(self, version: str, kind: str, resource: str, namespace: str = "") -> list[Object]:
-        """List the objects of a built-in kind in one namespace, or by default in all."""
+        """List the objects of a served kind in one namespace, or by default in all."""
         typed = {"apiVersion": version, "kind": kind}
         place = f"/namespaces/{quote(namespace, safe='')}" if namespace else ""
         path = f"{discovery.root(version)}{place}/{resource}"

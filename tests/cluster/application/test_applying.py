@@ -71,7 +71,7 @@ def test_claims_are_asked_about_only_if_some_would_go_and_go_with_a_yes(project)
     assert project.asked == []
     project.agrees = True
     project.up(moved := stateful_set(project, "whenScaled", replicas=2, ordinals={"start": 2}))
-    assert project.asked == ["persistentvolumeclaim/data-db-1"]
+    assert project.asked == [f"persistentvolumeclaim/data-db-1 in the namespace {project.namespace}"]
     assert project.objects.find(moved)["spec"]["ordinals"] == {"start": 2}
 
 

@@ -451,3 +451,19 @@ def test_only_one_command_applies_at_a_time(project, monkeypatch):
         fcntl.flock(lock, fcntl.LOCK_EX)
         with pytest.raises(ClusterError, match="another `balsa up`"):
             project.up()
+
+
+def test_the_owner_of_a_volume_snapshot_stays(project):
+    group = "snapshot.storage.k8s.io"
+    snapshots = definition(project)
+    snapshots["metadata"] = {
+        "name": f"volumesnapshots.{group}",
+        "annotations": {"api-approved.kubernetes.io": "unapproved, only for a test"},
+    }
+    snapshots["spec"] |= {"group": group, "names": {"kind": "VolumeSnapshot", "plural": "volumesnapshots"}}
+    project.by_hand(snapshots)
+    project.api.wait(1)
+    project.up(owner := settings(project))
+    metadata = owned_by(project.objects.find(owner))
+    project.by_hand(project.make("VolumeSnapshot", "nightly", f"{group}/v1", metadata=metadata))
+    assert "volumesnapshot/nightly would be lost" in project.up()[0]

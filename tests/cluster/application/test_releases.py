@@ -232,3 +232,24 @@ def test_a_new_release_asks_nothing_about_an_object_that_it_may_not_adopt(projec
     with pytest.raises(ClusterError, match="invalid ownership metadata"):
         project.up(project.chart(placeholder))
     assert project.asked == []
+
+
+def test_a_move_into_a_chart_without_replicas_deletes_no_claim_without_a_yes(project):
+    project.up(database := stateful_set(project, "whenScaled", replicas=2))
+    project.by_hand(claim(project, "data-db-1"))
+    chart = project.chart(stateful_set(project, "whenScaled"))
+    with pytest.raises(ClusterError, match="down would delete persistentvolumeclaim/data-db-1"):
+        project.up(chart)
+    assert project.objects.find(database)["spec"]["replicas"] == 2
+    project.agrees = True
+    project.up(chart)
+    assert project.objects.find(database)["spec"]["replicas"] == 1
+
+
+def test_an_object_that_somebody_has_made_again_does_not_go_with_an_unchanged_chart(project):
+    account = project.make("ServiceAccount", "a", automountServiceAccountToken=False)
+    project.up(chart := project.chart(account))
+    project.by_hand(account | {"automountServiceAccountToken": True})
+    project.up(chart)
+    project.up()
+    assert project.uid(account)

@@ -376,3 +376,45 @@ def test_a_stray_object_is_looked_for_as_its_manifest_names_it(project):
     project.up(project.make("ClusterRole", project.namespace, "rbac.authorization.k8s.io/v1"))
     project.doubts.about = lambda key: "it has strayed" if key.namespace == project.namespace else ""
     assert project.up()[0].endswith("it has strayed")
+
+
+@pytest.mark.parametrize("field", ["data", "stringData"])
+def test_a_placeholder_that_was_filled_through_string_data_is_neither_emptied_nor_deleted(project, field):
+    project.up(placeholder := project.make("Secret", "a", **{field: {"key": ""}}))
+    project.objects.apply(project.make("Secret", "a", stringData={"key": "1"}), "kubectl")
+    project.up(placeholder)
+    assert project.objects.find(placeholder)["data"] == {"key": "MQ=="}
+    assert LOST in project.up()[0]
+
+
+@pytest.mark.parametrize(("field", "doubt"), [("stringData", ""), ("data", "a key is given twice")])
+def test_a_placeholder_does_not_empty_the_password_of_a_removed_chart(project, field, doubt):
+    project.up(project.chart(password := project.make("Secret", "a", **{field: {"key": "RANDOM"}})))
+    generated = project.objects.find(password)["data"]
+    project.doubts = Doubts(doubt)
+    project.up(secret(project, ""))
+    assert project.objects.find(password)["data"] == generated
+
+
+def test_a_generated_config_map_is_still_protected_after_a_failed_upgrade(project):
+    project.up(project.chart(generated := settings(project, data={"id": "RANDOM"})))
+    project.helm.before_applying = fail
+    with pytest.raises(ClusterError, match="not ready"):
+        project.up(project.chart(generated, settings(project, "b")))
+    assert f"configmap/a {LOST}" in project.up()[0]
+
+
+def test_the_questions_about_claims_of_one_name_say_which_namespace_is_meant(project):
+    project.by_hand(project.make("Namespace", other := f"{project.namespace}-other"))
+    project.up(claim(project), claim(project) | {"metadata": {"name": "data", "namespace": other}})
+    project.up()
+    assert project.asked == [
+        f"persistentvolumeclaim/data in the namespace {other}",
+        f"persistentvolumeclaim/data in the namespace {project.namespace}",
+    ]
+
+
+def test_the_service_of_a_stateful_set_stays(project):
+    database = workload(project, "db", kind="StatefulSet", serviceName="peers")
+    project.up(database, project.make("Service", "peers", spec={"clusterIP": "None"}))
+    assert project.up(database) == [f"! service/peers {STAYS}statefulset/db needs it"]

@@ -18,7 +18,7 @@ DEFECTS = {
     "no damage": (routes.Routes, "damage", lambda *_: ""),
     "no orphans": (collisions, "can_run_twice", lambda _: False),
     "no doubts": (doubts, "find", lambda *_: doubts.Doubts()),
-    "no values of others": (losses, "keys_of_others", lambda _: set()),
+    "no values of others": (losses, "keys_of_others", lambda *_: set()),
     "no generated values": (
         losses.Losses,
         "_has_unique_values",
