@@ -82,13 +82,13 @@ def run_snapshot(args: Namespace) -> int:
     if args.listen:
         with_states(home, spec, _listen)
         return 0
-    if unfinished_restore.snapshot(home) == args.name:
+    if unfinished_restore.snapshot(home) in (args.name, f"{args.name}~"):
         raise ClusterError(f"this would replace the only whole copy: {unfinished_restore.warning(home)}")
     if mixture := unfinished_restore.warning(home):
         print(as_typed(f"warning: {mixture}"), file=sys.stderr)
     state = health.guarded(home, lambda: with_states(home, spec, States.take), api=False)
     path = home.snapshots / _validate_snapshot_name(args.name)
-    if replaces := path.exists() and unfinished_restore.snapshot(home) != f"{args.name}~":
+    if replaces := path.exists():
         write_atomic(path.with_name(f"{path.name}~"), path.read_bytes())
         durability.sync_directory(home.snapshots)  # or a power loss could keep only the second rename
     write_atomic(path, snapshot_file.encode(state))
@@ -124,7 +124,8 @@ def run_restore(args: Namespace) -> int:
     _check_addresses(state, spec, args.name)
     health.require(home)  # check only once, since a restore pauses the API servers itself
     # The state that an interrupted restore has left is a mixture, and the one before it is kept already.
-    keeps = args.name != _BEFORE and not unfinished_restore.warning(home)
+    # That does not hold for a test suite's restore, whose mark has no name.
+    keeps = args.name != _BEFORE and not unfinished_restore.snapshot(home)
 
     def keep(present: State) -> None:
         write_atomic(home.snapshots / _BEFORE, snapshot_file.encode(present))
@@ -181,8 +182,9 @@ async def _handle_request(states: States, known: dict[str, State], words: list[s
     match words:
         case ["snapshot", name]:
             latest = next(reversed(known.values()), None)
+            state = await states.take(latest)
             known.pop(name, None)
-            known[name] = await states.take(latest)
+            known[name] = state
             if len(known) > MAX_IN_MEMORY:
                 del known[next(iter(known))]
             return len(known[name].values)

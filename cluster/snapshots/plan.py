@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Set
 from dataclasses import dataclass, field
 
-from control_plane.api import lost_volumes
+from control_plane.api import lost_volumes, meta
 from control_plane.api.meta import Object
 from control_plane.apiserver.storage import codec
 
@@ -32,6 +32,10 @@ _OF_MACHINES = (
     b"rolebindings/kube-public/kubeadm:",
 )
 KEPT = tuple(ROOT + each for each in (*_OF_NODES, *_OF_MACHINES))
+# A VolumeAttachment records what a storage driver has done, which a write to the store does not undo. The
+# controllers attach and detach volumes for the restored pods.
+_ATTACHMENTS = ROOT + b"volumeattachments/"
+_VOLUMES = ROOT + b"persistentvolumes/"
 SYSTEM_ACCOUNTS = b"/registry/serviceaccounts/kube-system/"
 CONTROLLER_ROLES = b"/registry/clusterroles/system:controller:"
 MIRROR = "kubernetes.io/config.mirror"  # this marks a static pod, which only its node manages
@@ -65,7 +69,7 @@ def make(before: Values, present: Set[bytes], changed: Values, now: str) -> Plan
     """
     plan = Plan()
     for key in present - before.keys():
-        if not _is_of_controller(key, before):
+        if not (_is_of_controller(key, before) or _attaches_restored_volume(key, changed[key], before)):
             _plan_deletion(plan, key, changed[key], now)
     for key, value in before.items():
         if not _is_restored(key):
@@ -84,7 +88,7 @@ def leftovers(before: Values, present: Set[bytes], changed: Values, now: str) ->
     put back restored objects that were deleted. Other changes since the restore are kept.
     """
     plan = Plan()
-    values = [changed.get(key) or before[key] for key in present]
+    values = [changed[key] if key in changed else before[key] for key in present]
     for key in present - before.keys():
         owners = _stored_metadata(changed[key]).get("ownerReferences") or ()
         if owners and not any(_exists(owner["uid"], values) for owner in owners):
@@ -105,7 +109,15 @@ def _is_restored(key: bytes) -> bool:
     """Tell whether a restore writes this key. A snapshot's file may hold any key: one of an earlier release or, on
     a shared etcd, one of another program.
     """
-    return key.startswith(ROOT) and not is_kept(key)
+    return key.startswith(ROOT) and not is_kept(key) and not key.startswith(_ATTACHMENTS)
+
+
+def _attaches_restored_volume(key: bytes, value: bytes, before: Values) -> bool:
+    """Tell whether a stored object is the VolumeAttachment of a PersistentVolume that the snapshot has."""
+    if not key.startswith(_ATTACHMENTS):
+        return False
+    name = meta.nested(_decoded(value) or {}, "spec", "source", "persistentVolumeName", default="")
+    return _VOLUMES + name.encode() in before
 
 
 def _is_of_controller(key: bytes, before: Values) -> bool:

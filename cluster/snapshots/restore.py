@@ -73,7 +73,7 @@ class States:
         """
         present, changed, revision = await self._read_changes(former.revision if former else 0)
         known = former.values if former else {}
-        return State(revision, {key: changed.get(key) or known[key] for key in present})
+        return State(revision, {key: changed[key] if key in changed else known[key] for key in present})
 
     async def lasting(self) -> State:
         """Take a snapshot of all objects in the store, Nodes included, except those whose keys have an etcd lease.
@@ -89,12 +89,13 @@ class States:
         StoreError, OSError."""
         # A file may predate a move or a recovery of the store, so its revision does not tell what has changed.
         base = await self.take() if name else State(state.revision, {})
-        if keep is not None and planning.make(state.values, base.values.keys(), base.values, "").size:
-            keep(base)
         with _writers_suspended(self._home), _others_suspended(self._home):
             present, changed = await self._since(base)
             done = first = planning.make(state.values, present, changed, meta.now_rfc3339())
             if done.size:
+                if keep is not None:  # A copy from before the pause could lack the latest writes.
+                    latest = {**state.values, **changed}
+                    keep(State(base.revision, {key: latest[key] for key in present}))
                 unfinished_restore.mark(self._home, name)
             news = await self._write_plan(done)
         for _ in range(ROUNDS):
@@ -182,8 +183,8 @@ class States:
                 answer = await self._store.txn(success=batch)
                 self._notes.write(Note(answer.revision, int(time.time() * 1000), "balsa", "restore"))
                 for each in batch:
-                    node = planning.node_of(plan.mark.get(each.key) or getattr(each, "value", b""), each.key)
-                    news.add(each.key, node, answer.revision)
+                    value = each.value if isinstance(each, PutOp) else plan.mark.get(each.key, b"")
+                    news.add(each.key, planning.node_of(value, each.key), answer.revision)
         return news
 
 

@@ -5,10 +5,13 @@ import io
 import json
 import os
 import sys
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from cluster.commands import snapshot
 from cluster.snapshots.informers import Informers
+from cluster.snapshots.restore import State
 from cluster.state import unfinished_restore
 from component_base.program import durability
 from store.client.errors import StoreError
@@ -121,3 +124,27 @@ def test_listening(sim, store, monkeypatch):
         '{"error":"there is no snapshot \'1\'"}',
         '{"objects":0}',
     ]
+
+
+def test_a_restore_after_a_killed_test_suite_can_be_undone(sim, store):
+    sim.balsa("snapshot")
+    unfinished_restore.mark(sim.home, "")
+    store.put(config_map("b"))
+    sim.session("restore", "restore @before")
+    assert store.values() == config_map("a") | config_map("b")
+
+
+def test_a_mixture_does_not_replace_a_snapshot_that_cannot_be_kept(sim, store):
+    sim.session("snapshot", "snapshot")
+    whole = (sim.home.snapshots / "default").read_bytes()
+    unfinished_restore.mark(sim.home, "default~")
+    store.put(config_map("mixture"))
+    sim.balsa("snapshot")
+    assert (sim.home.snapshots / "default").read_bytes() == whole
+
+
+async def test_a_snapshot_that_fails_leaves_the_earlier_one_in_memory():
+    known, states = {"a": State(1, {})}, Mock(take=AsyncMock(side_effect=StoreError("no leader")))
+    with pytest.raises(StoreError):
+        await snapshot._handle_request(states, known, ["snapshot", "a"])
+    assert known == {"a": State(1, {})}

@@ -209,3 +209,26 @@ def test_only_a_pods_own_event_says_that_its_data_is_lost() -> None:
 
     events = [event("1", "pulled"), event("2", f"{GONE}: theirs"), event("1", f"no mount: {GONE}: own")]
     assert planning.lost_data(pod(), events) == f"{GONE}: own"
+
+
+VOLUME = {b"/registry/persistentvolumes/data": b"{}"}
+
+
+def attachment(node: str) -> dict[bytes, bytes]:
+    built = builders.build(
+        "storage.k8s.io/v1", "VolumeAttachment", node, nodeName=node, source={"persistentVolumeName": "data"}
+    )
+    return {
+        f"/registry/volumeattachments/{node}".encode(): codec.encode(built | {"status": {"attached": True}})
+    }
+
+
+def test_a_disk_that_has_moved_is_left_for_the_controllers_to_move_back() -> None:
+    before, now = VOLUME | attachment("node-1"), VOLUME | attachment("node-2")
+    assert plan(before, now) == planning.Plan()
+    assert planning.leftovers(before, now.keys(), now, NOW) == planning.Plan()
+
+
+def test_an_attachment_is_deleted_with_its_volume() -> None:
+    now = VOLUME | attachment("node-1")
+    assert plan({}, now).delete == now.keys()

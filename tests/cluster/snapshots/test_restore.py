@@ -301,3 +301,37 @@ async def test_a_state_has_the_revision_of_its_first_page(store, states, monkeyp
 
     monkeypatch.setattr(store, "_operate", beside_writes)
     assert (await states.take()).revision == revision
+
+
+@pytest.mark.parametrize("earlier", ["", "b"])
+async def test_a_write_just_before_the_pause_is_in_the_kept_state(store, states, monkeypatch, earlier):
+    def write_and_pause(home):
+        store.put(config_maps("c"))
+        return pause(home)
+
+    store.put(config_maps("a"))
+    state, kept, pause = await states.take(), [], restore._writers_suspended
+    store.put(config_maps(earlier))
+    with monkeypatch.context() as patch:
+        patch.setattr(restore, "_writers_suspended", write_and_pause)
+        await states.restore(state, "file", kept.append)
+    await states.restore(kept[-1], "@before")
+    assert store.values() == config_maps(f"a{earlier}c")
+
+
+async def test_a_key_with_an_empty_value_is_recorded_and_restored(store, states):
+    store.put({"/registry/empty": ""})
+    state = await states.take()
+    store.put({"/registry/empty": "filled"})
+    await states.restore(state)
+    assert store.values() == {"/registry/empty": ""}
+
+
+async def test_each_node_of_a_pod_that_moves_back_has_to_see_only_its_own_write(store, states):
+    store.put(pod("node-1", "Running"))
+    state = await states.take()
+    store.put(pod("node-2", "Running"))
+    await states.restore(state)
+    (news,) = states._informers.reach.await_args.args
+    assert news.revisions["pods", "spec.nodeName=node-2"] == store.store.revision - 1
+    assert news.revisions["pods", "spec.nodeName=node-1"] == store.store.revision
