@@ -21,7 +21,8 @@ from control_plane.api.support import storage
 from control_plane.apiserver.storage import codec
 
 LEFT_OUT = re.compile(
-    rb"/registry/(events/|masterleases/|leases/kube-(node-lease|system)/|configmaps/("
+    rb"/registry/(events/|masterleases/|ranges/service(ips|nodeports)$|"
+    rb"leases/kube-(node-lease|system)/|configmaps/("
     rb"[^/]+/kube-root-ca\.crt|kube-system/extension-apiserver-authentication"
     rb"|kube-public/(cluster-info|local-registry-hosting))$)"
 )
@@ -55,6 +56,8 @@ def loadable(values: Values) -> dict[bytes, bytes]:
     and values to put into a new cluster's store. Raises Unreadable."""
     found = {}
     for key, value in values.items():
+        if LEFT_OUT.match(key):
+            continue
         obj = decoded(key, value)
         try:
             stored = checks.checked(key, obj)

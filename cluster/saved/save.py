@@ -28,6 +28,8 @@ from cluster.saved.file import Image, ImageName, Index, Part
 from cluster.settings.kinds import Setting
 from cluster.snapshots.restore import State, States, with_states
 from cluster.state import pod_rights, relocation
+from cluster.wording import some
+from control_plane.apiserver.storage import keys
 from node.images import export, pack
 from node.images.errors import InvalidName
 from node.images.layers import EMPTY
@@ -42,6 +44,7 @@ RANGES = (
 )
 DIRECTORIES = ("nodes/node-*/local-volumes/*", "nodes/node-*/host", "cloud/disks/*/data", "images/*/rootfs")
 RECORDS = ("cloud/disks/*/disk.json", "images/*/config.json")
+_SYSTEM_NAMESPACE = b"/registry/namespaces/kube-system"
 _O_TMPFILE = 0o20000000 | os.O_DIRECTORY  # a Python that was built against an old glibc has no name for it
 
 
@@ -65,20 +68,9 @@ def save(home: Home, spec: ClusterSpec, path: Path, progress: Progress) -> Summa
     with _write_through_draft(path) as out:
         out.write(file.HEAD)
         out.flush()
-        with (
-            freeze.frozen(home)
-            if _glob_names(home, DIRECTORIES, file.DIRECTORY)
-            else contextlib.nullcontext()
-        ):
-            # This and all that follows runs in a child, since this process must keep one thread in order to
-            # fork.
-            state = pod_rights.call(
-                lambda: health.guarded(home, lambda: with_states(home, spec, States.lasting), api=False)
-            )
-            directories, records = pod_rights.call(
-                lambda: _add_volumes(home, out, _Meter(progress, "volumes"))
-            )
-        values = _portable_objects(state)
+        state, directories, records = _capture(home, spec, out, _Meter(progress, "volumes"))
+        portable = _portable_objects(state)
+        values = {key: value for key, value in portable.items() if keys.split(key)}
         wanted = objects.images(values)
         images = pod_rights.call(lambda: _add_images(home, wanted, out, _Meter(progress, "images")))
         ranges = {key: getattr(spec, key) for key in RANGES}
@@ -94,20 +86,57 @@ def save(home: Home, spec: ClusterSpec, path: Path, progress: Progress) -> Summa
                 *parts,
             ),
         )
-        previous = keep_as_previous(path) if _is_of_other_cluster(path, home, state.revision) else None
+        previous = keep_as_previous(path) if _is_of_other_cluster(path, home, state) else None
     volumes = sum(not each.startswith("images/") for each in directories)
     left_out = [*_omissions_on_other_machines(spec, state), *_describe_omissions(spec, wanted, images)]
+    if unknown := sorted(key.decode(errors="replace") for key in portable.keys() - values.keys()):
+        left_out.append(f"keys of kinds that Balsa does not serve: {some(unknown)}")
+    if links := sorted(
+        str(found) for each in DIRECTORIES for found in home.root.glob(each) if found.is_symlink()
+    ):
+        left_out.append(f"the data behind the symbolic links {', '.join(links)}")
     return Summary(len(values), objects.secrets(values), volumes, len(images), left_out, previous)
 
 
-def _is_of_other_cluster(path: Path, home: Home, revision: int) -> bool:
+def _capture(
+    home: Home, spec: ClusterSpec, out: BinaryIO, meter: _Meter
+) -> tuple[State, dict[str, Part], dict[str, bytes]]:
+    """Return the objects, the volumes' parts in `out` and the records, all as of one moment. Pods are frozen only
+    if there are volumes."""
+
+    def read_objects() -> State:
+        # This runs in a child, since this process must keep one thread in order to fork.
+        return pod_rights.call(
+            lambda: health.guarded(home, lambda: with_states(home, spec, States.lasting), api=False)
+        )
+
+    if not _glob_names(home, DIRECTORIES, file.DIRECTORY):
+        state, records = read_objects(), _read_records(home)
+        if not _glob_names(
+            home, DIRECTORIES, file.DIRECTORY
+        ):  # The first volume may have appeared meanwhile.
+            return state, {}, records
+    with freeze.frozen(home):
+        return read_objects(), *pod_rights.call(lambda: _add_volumes(home, out, meter))
+
+
+def _is_of_other_cluster(path: Path, home: Home, state: State) -> bool:
     """Tell whether the file that `balsa save` is about to overwrite may be something other than an earlier
     save of this cluster, and so should be kept."""
     try:
-        index = file.read(path).index
-    except file.BadFile:
+        saved = file.read(path)
+        if saved.index.home != str(home.root) or saved.index.revision > state.revision:
+            return True
+        return _cluster_uid(saved.objects()) != _cluster_uid(state.values)
+    except (file.BadFile, relocation.Unreadable):
         return path.exists()
-    return index.home != str(home.root) or index.revision > revision
+
+
+def _cluster_uid(values: objects.Values) -> str | None:
+    """Return the UID of kube-system, which distinguishes clusters that have used the same directory. Raises
+    Unreadable."""
+    value = values.get(_SYSTEM_NAMESPACE)
+    return relocation.decoded(_SYSTEM_NAMESPACE, value)["metadata"].get("uid") if value else None
 
 
 @contextlib.contextmanager
@@ -227,9 +256,11 @@ def _add_volumes(home: Home, out: BinaryIO, meter: _Meter) -> tuple[dict[str, Pa
         offset = file.end(out)
         pack.pack(home.root / name, out, is_layer=False, report=meter)
         directories[name] = file.since(offset, out)
-    return directories, {
-        name: (home.root / name).read_bytes() for name in _glob_names(home, RECORDS, file.RECORD)
-    }
+    return directories, _read_records(home)
+
+
+def _read_records(home: Home) -> dict[str, bytes]:
+    return {name: (home.root / name).read_bytes() for name in _glob_names(home, RECORDS, file.RECORD)}
 
 
 def _glob_names(home: Home, globs: Iterable[str], pattern: str) -> list[str]:

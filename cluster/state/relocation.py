@@ -13,7 +13,8 @@ from control_plane.apiserver.storage import codec, keys
 
 SERVICES, NODES = b"/registry/services/specs/", b"/registry/minions/"
 WITH_PATHS = (b"/registry/persistentvolumes/", b"/registry/volumeattachments/", NODES)
-OF_RANGES = (b"/registry/ipaddresses/", b"/registry/servicecidrs/kubernetes")
+_ADDRESSES, _DEFAULT_RANGE = b"/registry/ipaddresses/", b"/registry/servicecidrs/kubernetes"
+OF_RANGES = (_ADDRESSES, _DEFAULT_RANGE)
 MAX_OBJECT_BYTES = 4 << 20
 
 
@@ -45,7 +46,7 @@ def moved(values: Mapping[bytes, bytes], old: Place, new: Place) -> dict[bytes, 
     ranges. Raises Unreadable."""
     found = {}
     for key, value in values.items():
-        if old.service_cidr != new.service_cidr and key.startswith(OF_RANGES):
+        if old.service_cidr != new.service_cidr and (key.startswith(_ADDRESSES) or key == _DEFAULT_RANGE):
             continue  # the API server makes them again
         obj = decoded(key, value)
         try:

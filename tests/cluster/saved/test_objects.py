@@ -255,3 +255,14 @@ def test_paths_into_the_state_directory_move_with_it():
     key, paths = b"/registry/persistentvolumes/1", ["/a/data", "/a-2/data", 7]
     (moved,) = relocation.moved({key: stored(spec={"paths": paths})}, OLD, NEW).values()
     assert json.loads(moved)["spec"]["paths"] == ["/b/data", *paths[1:]]
+
+
+@pytest.mark.parametrize("step", [objects.portable, objects.loadable], ids=["save", "load an earlier file"])
+@pytest.mark.parametrize("name", [b"serviceips", b"servicenodeports"])
+def test_the_allocation_bitmaps_of_a_kube_apiserver_are_left_out(step, name):
+    assert step({b"/registry/ranges/" + name: stored(kind="RangeAllocation", metadata={})}) == {}
+
+
+def test_only_the_default_service_range_is_dropped_in_a_move():
+    own = {b"/registry/servicecidrs/kubernetes-extra": stored()}
+    assert relocation.moved(own | {b"/registry/servicecidrs/kubernetes": stored()}, OLD, NEW) == own

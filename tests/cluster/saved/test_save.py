@@ -18,7 +18,7 @@ from cluster.cluster_spec import Identity
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle.progress import Progress
-from cluster.saved import file, freeze, save
+from cluster.saved import file, freeze, objects, save
 from cluster.snapshots.restore import State
 from cluster.state import pod_rights, spec_file
 from control_plane.api import machines
@@ -210,3 +210,40 @@ def test_images_that_are_missing_or_not_whole_and_flags_are_named(running, tmp_p
 def test_a_named_draft_becomes_the_file(running, monkeypatch):
     monkeypatch.setattr(save, "_O_TMPFILE", os.O_DIRECTORY)
     assert running.save()[1].revision == running.revision
+
+
+@pytest.mark.parametrize(("uid", "is_kept"), [("first", False), ("second", True)])
+def test_the_file_of_a_deleted_cluster_in_the_same_directory_is_kept(running, uid, is_kept):
+    def system_namespace(uid: str) -> dict[bytes, bytes]:
+        value = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "kube-system", "uid": uid}}
+        return {b"/registry/namespaces/kube-system": json.dumps(value).encode()}
+
+    running.values = system_namespace("first")
+    running.save()
+    running.values, running.revision = system_namespace(uid), running.revision + 1
+    assert (running.save()[0].previous is not None) == is_kept
+
+
+def test_a_first_volume_that_appears_during_the_save_is_copied_while_pods_stand_still(running, monkeypatch):
+    def read_objects(*_, **__) -> State:
+        (running.home.nodes / "node-1/local-volumes/a").mkdir(parents=True, exist_ok=True)
+        return State(2 if running.freezes else 1, {})
+
+    monkeypatch.setattr(health, "guarded", read_objects)
+    summary, index = running.save()
+    assert summary.volumes == 1
+    assert index.revision == 2, "the objects were not read during the freeze"
+
+
+@pytest.mark.parametrize("name", ["nodes/node-1/local-volumes/a", "cloud/disks/a/data", "images/a/rootfs"])
+def test_a_directory_that_is_a_link_is_named_as_left_out(running, tmp_path, name):
+    (link := running.home.root / name).parent.mkdir(parents=True)
+    link.symlink_to(tmp_path)
+    assert running.save()[0].left_out == [f"the data behind the symbolic links {link}"]
+
+
+def test_a_key_that_no_copy_would_accept_is_left_out_and_named(running):
+    running.values = stored("podsecuritypolicy", "old")
+    summary, _ = running.save()
+    assert objects.loadable(file.read(running.path).objects()) == {}
+    assert summary.left_out == ["keys of kinds that Balsa does not serve: /registry/podsecuritypolicy/old"]
