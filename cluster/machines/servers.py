@@ -18,6 +18,7 @@ from functools import partial
 import msgspec
 
 from certs.errors import CertsError
+from certs.files import PUBLIC_MODE, write_atomic
 from certs.kubeconfig import KubeConfig
 from cluster import settings
 from cluster.client import ApiClient, ClusterClient, other_servers
@@ -54,15 +55,39 @@ def open_up(home: Home, spec: ClusterSpec, progress: Progress) -> ClusterSpec:
     """Prepare the machine that created the cluster so that other machines can join its control plane, and
     return its new specification. Raises ClusterError."""
     if spec.role is Role.STANDALONE:
-        name = socket.gethostname().lower().partition(".")[0] or "first"
-        spec = dataclasses.replace(spec, machine=Identity(name, 0, secrets.token_hex(8)))
-        shared.check_ports(spec)
-        record = Record.of(home, Roster(servers=(spec.own_server(),)), shared_settings.of(spec))
-        store_record.run(home, spec, lambda client: store_record.change(client, lambda _: record))
-        spec = _write_roster_and_spec(home, spec, record.roster)
+        with rolling.turn(home, progress.waiting):
+            spec = spec_file.load(home) or spec  # Another command may have opened the machine meanwhile.
+            if spec.role is Role.STANDALONE:
+                spec = _become_first_server(home, spec)
     if list(rolling.replace_pending(ClusterClient(home, spec), progress.waiting)):
         progress.done("open to other machines")
+    if len(spec.servers) == 1:
+        _record_own_settings(home, spec)
     return spec
+
+
+def _become_first_server(home: Home, spec: ClusterSpec) -> ClusterSpec:
+    name = socket.gethostname().lower().partition(".")[0] or "first"
+    spec = dataclasses.replace(spec, machine=Identity(name, 0, secrets.token_hex(8)))
+    shared.check_ports(spec)
+    record = Record.of(home, Roster(servers=(spec.own_server(),)), shared_settings.of(spec))
+    store_record.run(home, spec, lambda client: store_record.change(client, lambda _: record))
+    return _write_roster_and_spec(home, spec, record.roster)
+
+
+def _record_own_settings(home: Home, spec: ClusterSpec) -> None:
+    """Store the shared settings of the only control-plane machine, so that a joining machine gets the same.
+    They differ from the stored ones after an interrupted `balsa up`, which a single machine does not undo."""
+
+    def changed(record: Record | None) -> Record:
+        local = roster.load(home)
+        own = shared_settings.of(spec_file.load(home) or spec)
+        if record is None:
+            return Record.of(home, local, own)
+        is_only_source = record.roster == local and len(local.servers) == 1
+        return Record.of(home, local, own) if is_only_source and record.shared(home) != own else record
+
+    store_record.run(home, spec, lambda client: store_record.change(client, changed))
 
 
 def own_spec(home: Home) -> ClusterSpec | None:
@@ -320,7 +345,7 @@ def _give_up(home: Home, progress: Progress) -> None:
 
 def _delete_keys(home: Home) -> None:
     """Delete the cluster's keys and the administrator's kubeconfig from a worker that failed to join the
-    control plane. The node's own credentials stay."""
+    control plane. The node's own credentials stay, and it trusts the CA of its own cluster again."""
     files = joined.Files(home)
     for each in {home.kubeconfig, *home.pki.iterdir()} - {
         files.kubeconfig,
@@ -329,6 +354,8 @@ def _delete_keys(home: Home) -> None:
         files.key,
     }:
         each.unlink(missing_ok=True)
+    with suppress(CertsError):  # A node whose kubeconfig is damaged does not start anyway.
+        write_atomic(files.ca, KubeConfig.load(files.kubeconfig).ca_data, PUBLIC_MODE)
 
 
 # ---- leaving

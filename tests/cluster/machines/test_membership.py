@@ -10,16 +10,18 @@ from types import SimpleNamespace
 
 import pytest
 
+from certs.ca import CertificateAuthority
 from cluster import control, health, settings, stop
 from cluster.client import ClusterClient
 from cluster.errors import ClusterError
 from cluster.health import machine_status
 from cluster.lifecycle import shared, up
+from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
 from cluster.machines import member, plan, recovery, servers, voters
 from cluster.machines.plan import Act
 from cluster.role import Role
-from cluster.state import intents, layout, roster, spec_file, store_record
+from cluster.state import intents, joined, layout, roster, spec_file, store_record
 from cluster.state.roster import Roster
 from control_plane.api import machines, meta
 from control_plane.client.gvr import LEASES, NODES
@@ -216,6 +218,42 @@ def test_a_join_that_fails_leaves_no_keys(site, monkeypatch):
     assert third.files() == before
     third.join(second, "--rejoin")
     assert site.state() == WHOLE
+
+
+def test_a_worker_that_fails_to_join_another_cluster_still_trusts_its_own(site, monkeypatch):
+    [first], worker, other = site.grow(1), site.machines[1], site.machines[3]
+    worker.join_as_worker(first)
+    shutil.copytree(first.home.root, other.home.root)
+    CertificateAuthority.create("another").write(other.home.pki / "ca.crt", other.home.pki / "ca.key")
+    monkeypatch.setattr(settings, "conflict", lambda _: "the ranges overlap")
+    assert "the ranges overlap" in worker.join(other, "--rejoin")
+    assert joined.Files(worker.home).ca.read_bytes() == (first.home.pki / "ca.crt").read_bytes()
+
+
+def test_the_slower_of_two_first_token_commands_keeps_the_machines_identity(site):
+    [first] = site.grow(1)
+    own = first.spec.own_server()
+    read_before_opening = replace(first.spec, machine=None, servers=())
+    servers.open_up(first.home, read_before_opening, Progress(io.StringIO(), 0))
+    assert site.record.has(own)
+    assert first.spec.own_server() == own
+
+
+def test_a_second_machine_gets_the_settings_that_an_interrupted_change_left_on_the_first(site):
+    [first], second = site.grow(1), site.machines[1]
+    spec_file.write(first.home, first.spec.with_flags("apiserver", ["--anonymous-auth=false"]))
+    servers.open_up(first.home, first.spec, Progress(io.StringIO(), 0))
+    second.join(first)
+    assert "--anonymous-auth=false" in second.spec.flags["apiserver"]
+
+
+def test_a_token_command_keeps_stored_settings_that_the_machine_has_not_adopted_yet(site):
+    [first] = site.grow(1)
+    progress = Progress(io.StringIO(), 0)
+    shared.share(first.home, first.spec, ChangeRequest({"mtu": 1300}), progress)
+    stored = site.store.values()
+    servers.open_up(first.home, first.spec, progress)
+    assert site.store.values() == stored
 
 
 def test_a_join_names_what_is_in_its_way(site, monkeypatch):
