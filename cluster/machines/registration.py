@@ -12,7 +12,6 @@ import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
-from ipaddress import ip_network
 
 from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
@@ -29,6 +28,7 @@ from component_base.program.blocking import in_thread
 from control_plane.api import machines, meta
 from control_plane.api.meta import Object
 from node.machine import enrolment
+from node.machine.nodes import other_holder
 from store.client import KeyValue, StoreClient, StoreError
 
 INTERVAL_S = 5.0
@@ -145,22 +145,30 @@ def _register(client: ClusterClient) -> None:
 def _create_node(api: ApiClient, client: ClusterClient) -> Object:
     """Recreate this machine's Node. Raises ClusterError if its pod CIDR was given away while it had no Node."""
     own = joined.load(client.home)
-    for each in api.send("GET", _NODES)["items"]:
-        if (taken := each["spec"].get("podCIDR")) and ip_network(taken).overlaps(ip_network(own.pod_cidr)):
-            raise ClusterError(
-                f"this machine's Node was deleted, and {meta.name_of(each)} has its range of pods now; the line of "
-                "`balsa token --control-plane` with --rejoin gets another one"
-            )
+    if holder := other_holder(api.send("GET", _NODES)["items"], own.name, own.pod_cidr):
+        raise _range_taken(holder)
     annotations = {machines.ADDRESS: client.spec.outside()[0], machines.SETTINGS: own.settings.text()}
-    return api.send("POST", _NODES, enrolment.joined_node(own.name, own.pod_cidr, annotations))
+    node = api.send("POST", _NODES, enrolment.joined_node(own.name, own.pod_cidr, annotations))
+    # A joining machine may have been given the range between the check and the creation.
+    if holder := other_holder(api.send("GET", _NODES)["items"], own.name, own.pod_cidr):
+        api.send("DELETE", f"{_NODES}/{own.name}", {"preconditions": {"uid": meta.uid_of(node)}})
+        raise _range_taken(holder)
+    return node
 
 
-def _with_credential(api: ApiClient, client: ClusterClient, node: Object) -> Object:
+def _range_taken(holder: str) -> ClusterError:
+    return ClusterError(
+        f"this machine's Node was deleted, and {holder} has its range of pods now; the line of "
+        "`balsa token --control-plane` with --rejoin gets another one"
+    )
+
+
+def _with_credential(api: ApiClient, client: ClusterClient, node: Object) -> Object | None:
     """Recreate the Secret that ties this machine's token to its Node if it is missing or wrong, and then restart
-    the node's agent so that it registers. Return `node`.
+    the node's agent so that it registers. Return `node`, or None if it does not have this machine's address.
     """
     if meta.annotations(node).get(machines.ADDRESS) != client.spec.outside()[0]:
-        return node  # the machine has moved and its token is still valid, or a worker has taken the name
+        return None  # the machine has moved and its token is still valid, or a worker has taken the name
     token = KubeConfig.load(joined.Files(client.home).kubeconfig).token
     wanted = enrolment.credential(node, machines.hash_of(token))
     path = f"{_SECRETS}/{meta.name_of(wanted)}"

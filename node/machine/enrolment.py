@@ -99,6 +99,7 @@ class Enrolment:
         )
         try:
             node = node or await self.client.create(NODES, self._node(request, name, there))
+            await self._confirm_range(node)
             secret = credential(node, annotations.get(machines.TOKEN_HASH, ""))
             await self.client.patch(
                 SECRETS, meta.name_of(secret), secret, machines.NAMESPACE, "apply", force=True
@@ -109,6 +110,14 @@ class Enrolment:
             raise Denied(error.message) from error
         log.info("machine admitted", node=name, address=annotations[machines.ADDRESS])
         return node
+
+    async def _confirm_range(self, node: Object) -> None:
+        """Delete a new Node and raise Denied if another Node was created with its pod CIDR at the same time.
+        A control-plane machine that registers again makes the same check, so one of the two notices."""
+        name, there = meta.name_of(node), (await self.client.list(NODES)).items
+        if holder := nodes.other_holder(there, name, node["spec"]["podCIDR"]):
+            await self.client.delete(NODES, name, uid=meta.uid_of(node))
+            raise Denied(f"the node {holder} has taken the same range of pods just now; try again")
 
     def _node(self, request: Object, name: str, there: list[Object]) -> Object:
         """Build the Node for a new machine. Raises Denied, ValueError."""
@@ -142,7 +151,9 @@ class Enrolment:
     async def _remove(self, node: Object) -> None:
         """Delete a node and its pods without a grace period, because the machine has stopped them already."""
         name = meta.name_of(node)
-        await self.client.patch(NODES, name, {"spec": {"unschedulable": True}})
+        # `node` comes from a cache. With its UID, the patch fails if another machine has the name by now.
+        cordon = {"metadata": {"uid": meta.uid_of(node)}, "spec": {"unschedulable": True}}
+        await self.client.patch(NODES, name, cordon)
         for pod in (await self.client.list(PODS, field_selector=f"spec.nodeName={name}")).items:
             with missing_is_fine():
                 await self.client.delete(

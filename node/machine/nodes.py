@@ -47,6 +47,15 @@ def free_range(nodes: Iterable[Object], cluster_cidr: str, local_nodes: int) -> 
     return next((str(each) for each in reversed(ranges) if not any(map(each.overlaps, taken))), "")
 
 
+def other_holder(nodes: Iterable[Object], name: str, pod_cidr: str) -> str:
+    """Return the name of a node other than `name` whose pod CIDR overlaps `pod_cidr`, or "" if there is none."""
+    for node in nodes:
+        taken = node["spec"].get("podCIDR")
+        if taken and meta.name_of(node) != name and ip_network(taken).overlaps(ip_network(pod_cidr)):
+            return meta.name_of(node)
+    return ""
+
+
 def usable_address(text: str) -> str:
     """Parse an IPv4 address. Raises ValueError if other machines could not reach a machine there."""
     address = IPv4Address(text)

@@ -176,3 +176,22 @@ async def test_who_makes_no_node(agent, who):
         agent.record = agent.record.without(OWN)
     await agent.look()
     assert agent.api.list(NODES) == []
+
+
+async def test_a_worker_that_has_taken_the_name_does_not_get_the_role(agent):
+    agent.api.create(NODES, node(OWN.name, annotations={machines.ADDRESS: "192.0.2.77"}))
+    await agent.look()
+    assert ROLE not in meta.labels(agent.api.get(NODES, OWN.name))
+
+
+async def test_a_node_is_deleted_again_if_its_range_was_given_away_at_the_same_time(agent, monkeypatch):
+    def admit_another_first(method, path, *rest):
+        if (method, path) == ("POST", "/api/v1/nodes"):
+            agent.api.create(NODES, node("other", podCIDR=MEMBERSHIP.pod_cidr))
+        return handle(method, path, *rest)
+
+    handle = agent.api.handle
+    monkeypatch.setattr(agent.api, "handle", admit_another_first)
+    with pytest.raises(ClusterError, match="other has its range of pods"):
+        await agent.look()
+    assert agent.api.get(NODES, OWN.name) is None

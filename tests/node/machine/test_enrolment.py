@@ -230,3 +230,30 @@ async def test_a_machine_that_leaves_takes_only_its_own_pods_along() -> None:
     assert [meta.name_of(each) for each in (*api.list(NODES), *api.list(PODS))] == ["stays", "stays"]
     assert Settings.of(api.get(NODES, "stays")) == enrolment.settings
     assert len(api.requests("PATCH", "stays")) == 1
+
+
+async def test_a_repeated_removal_spares_a_new_machine_of_the_same_name() -> None:
+    api, leaving = FakeApi(), node("worker", "10.244.100.0/24", "192.0.2.11")
+    leaving["metadata"]["annotations"][machines.LEAVING] = "true"
+    enrolment, cached = enrolment_of(api), api.create(NODES, leaving)
+    await enrolment.reconcile(cached)
+    successor = api.create(NODES, node("worker", "10.244.100.0/24", "192.0.2.11"))
+    pod = api.create(PODS, builders.pod("web", namespace="default", nodeName="worker"))
+    with pytest.raises(errors.StatusError):
+        await enrolment.reconcile(cached)
+    assert api.list(PODS) == [pod]
+    assert api.list(NODES) == [successor]
+
+
+async def test_no_machine_is_admitted_with_a_range_that_was_taken_at_the_same_time(monkeypatch) -> None:
+    def register_another_first(method, *rest):
+        if method == "POST":
+            api.create(NODES, node("server", "10.244.100.0/24", "192.0.2.11"))
+        return handle(method, *rest)
+
+    api = FakeApi()
+    handle = api.handle
+    monkeypatch.setattr(api, "handle", register_another_first)
+    await enrolment_of(api).answer(joining(api))
+    assert api.get(NODES, "new") is None
+    assert "try again" in meta.condition(api.get(CERTIFICATE_SIGNING_REQUESTS, "r"), "Denied")["message"]
