@@ -300,7 +300,10 @@ def _start(
             shared_settings.remove_unused_copies(home, stored)
             if stored.listen and stored.outside()[1] == wanted.outside()[1]:
                 ports.await_vxlan_port(*wanted.outside())
-        spec = wanted if stored is None else reconfigure.grown(stored, wanted)
+        spec = grown = wanted if stored is None else reconfigure.grown(stored, wanted)
+        if stored is not None and stored.listen:
+            # New nodes start later, since only the API knows whether joined machines have their addresses.
+            spec = grown.with_counts({"nodes": stored.counts["nodes"]})
         if request.fill is not None:
             intents.Fill(source=request.source).write(home)
         with _kept_unless_started(home, stored, spec):
@@ -317,14 +320,19 @@ def _start(
         signal.pthread_sigmask(signal.SIG_UNBLOCK, launch.ENDINGS)
         meanwhile()
         _require_majority(home, spec, supervisor.is_alive, progress)
-        with _kept_unless_started(home, stored, spec):
+        with _kept_unless_started(home, stored, grown):
             reached = _wait_for_stages(home, spec, supervisor.is_alive, began, progress)
+            if grown != spec:
+                spec = spec_file.load(home) or spec  # The agent may have adopted shared settings by now.
+                grown = spec.with_counts({"nodes": grown.counts["nodes"]})
+                reconfigure.change_running(home, spec, grown, began, progress)
+                reached = _wait_for_stages(home, grown, supervisor.is_alive, began, progress)
     except Waiting:
         raise
     except BaseException:
         supervisor.stop()
         raise
-    return stored, spec, reached
+    return stored, grown, reached
 
 
 def _require_majority(

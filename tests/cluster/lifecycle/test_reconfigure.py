@@ -458,3 +458,15 @@ def test_a_cluster_of_a_release_that_cannot_be_upgraded_is_restarted(sim):
         "the cluster runs an earlier release of Balsa; restarting it, and its pods, with this one",
         "starting the cluster in HOME",
     ]
+
+
+def test_a_stopped_cluster_grows_only_into_addresses_that_no_joined_machine_has(sim):
+    sim.up(f"{SMALL} --nodes 1 --listen 192.0.2.1:7443")
+    before = sim.spec
+    sim.put("nodes", "far", metadata=JOINED, spec={"podCIDR": "10.244.3.0/24"})
+    sim.balsa("down")
+    assert "so many nodes need the addresses of far" in sim.balsa("up --nodes 3")
+    assert sim.spec == before
+    sim.up("--nodes 2")
+    assert sim.spec.counts["nodes"] == 2
+    assert sim.row("node-2")["state"] == "running"
