@@ -144,17 +144,28 @@ class BlockingStore:
     def __init__(self, store: Store, loop: _Loop) -> None:
         self._store, self._loop = store, loop
 
-    def get(self, key: str, *, revision: int = 0) -> Entry | None:
-        return self._loop.run(self._store.get(key, revision=revision))
+    def get(self, key: str, *, revision: int = 0, serializable: bool = False) -> Entry | None:
+        return self._loop.run(self._store.get(key, revision=revision, serializable=serializable))
 
-    def list(self, prefix: str = "", *, revision: int = 0, limit: int = 0) -> builtins.list[Entry]:
-        return self._loop.run(self._store.list(prefix, revision=revision, limit=limit))
+    def list(
+        self, prefix: str = "", *, revision: int = 0, limit: int = 0, serializable: bool = False
+    ) -> builtins.list[Entry]:
+        return self._loop.run(
+            self._store.list(prefix, revision=revision, limit=limit, serializable=serializable)
+        )
 
-    def put(self, key: str, value: str | bytes, *, lease: Lease | None = None) -> int:
+    def range(
+        self, start: str, end: str, *, revision: int = 0, limit: int = 0, serializable: bool = False
+    ) -> builtins.list[Entry]:
+        return self._loop.run(
+            self._store.range(start, end, revision=revision, limit=limit, serializable=serializable)
+        )
+
+    def put(self, key: str, value: str | bytes, *, lease: Lease | int | None = None) -> int:
         return self._loop.run(self._store.put(key, value, lease=lease))
 
-    def delete(self, key: str, *, prefix: bool = False) -> int:
-        return self._loop.run(self._store.delete(key, prefix=prefix))
+    def delete(self, key: str, *, prefix: bool = False, end: str | None = None) -> int:
+        return self._loop.run(self._store.delete(key, prefix=prefix, end=end))
 
     def txn(
         self,
@@ -166,9 +177,9 @@ class BlockingStore:
 
     @contextmanager
     def watch(
-        self, key: str, *, prefix: bool = False, after: int | None = None
+        self, key: str, *, prefix: bool = False, after: int | None = None, end: str | None = None
     ) -> Iterator[Iterator[Change]]:
-        with self._loop.within(self._store.watch(key, prefix=prefix, after=after)) as changes:
+        with self._loop.within(self._store.watch(key, prefix=prefix, after=after, end=end)) as changes:
             yield _BlockingChanges(cast(_Changes, changes), self._loop)
 
     def lease(self, ttl_s: int = TTL_S) -> AbstractContextManager[Lease]:

@@ -28,7 +28,7 @@ class _Changes(AsyncIterator[Change]):
         self._receiving: asyncio.Task[library.WatchResponse | None] | None = None
         self._is_closed = False
         self._is_from_now = after is None
-        self._seen = max(_int64(after or 0), 0)  # no change up to this revision is due
+        self._seen = max(_int64(after or 0, "after"), 0)  # no change up to this revision is due
         self._watch = self._open_watch(0 if after is None else _int64(self._seen + 1))
 
     async def open(self) -> None:

@@ -21,6 +21,8 @@ from balsa_cluster.store.messages import (
     _encoded,
     _entry,
     _int64,
+    _lease_id,
+    _listed,
     _span,
     _to_store_compare,
     _to_store_operation,
@@ -31,40 +33,70 @@ _LIST_ATTEMPTS = 3  # of a list in pages, which a compaction may interrupt
 
 
 class Store:
-    """A connection to a store, from `async with connect()`. Reads are linearizable. Methods raise StoreError."""
+    """A connection to a store, from `async with connect()`. Methods raise StoreError.
+
+    Reads are linearizable. With `serializable=True`, one member answers without a quorum, possibly with old data.
+    """
 
     def __init__(
         self, client: library.StoreClient, reopen: Callable[[], library.StoreClient] | None = None
     ) -> None:
         self._link = _Link(client, reopen)
 
-    async def get(self, key: str, *, revision: int = 0) -> Entry | None:
+    async def get(self, key: str, *, revision: int = 0, serializable: bool = False) -> Entry | None:
         """Return the key's entry, now or at an earlier revision, or None if it has none."""
         with self._link.call() as client:
-            found = await client.range(_encoded(key), revision=_int64(revision))
+            found = await client.range(
+                _encoded(key), revision=_int64(revision, "revision"), serializable=bool(serializable)
+            )
         return next(map(_entry, found.kvs), None)
 
-    async def list(self, prefix: str = "", *, revision: int = 0, limit: int = 0) -> builtins.list[Entry]:
+    async def list(
+        self, prefix: str = "", *, revision: int = 0, limit: int = 0, serializable: bool = False
+    ) -> builtins.list[Entry]:
         """Return the entries whose keys begin with the prefix, in the order of their keys."""
-        span, revision, limit = _span(prefix, True), _int64(revision), _int64(limit)
+        return await self._read(_span(prefix, True), revision, limit, bool(serializable))
+
+    async def range(
+        self, start: str, end: str, *, revision: int = 0, limit: int = 0, serializable: bool = False
+    ) -> builtins.list[Entry]:
+        """Return the entries from the key `start` to before `end`, in order. `end=""` sets no bound."""
+        return await self._read(
+            _span(start, False, "" if end is None else end), revision, limit, bool(serializable)
+        )
+
+    async def _read(
+        self, span: tuple[bytes, bytes], revision: int, limit: int, serializable: bool
+    ) -> builtins.list[Entry]:
+        revision, limit = _int64(revision, "revision"), _int64(limit, "limit")
         with self._link.call() as client:
             with suppress(errors.Unanswered):
-                return [*map(_entry, (await client.range(*span, revision=revision, limit=limit)).kvs)]
-            await client.range(span[0], count_only=True)  # this raises if the list's size was not the cause
+                return [
+                    *map(
+                        _entry,
+                        (
+                            await client.range(
+                                *span, revision=revision, limit=limit, serializable=serializable
+                            )
+                        ).kvs,
+                    )
+                ]
+            # This raises if the list's size was not the cause.
+            await client.range(span[0], count_only=True, serializable=serializable)
             for _ in range(_LIST_ATTEMPTS - 1):
                 with suppress(library.Compacted):
-                    return await _list_in_pages(client, span, revision, limit)
-            return await _list_in_pages(client, span, revision, limit)
+                    return await _list_in_pages(client, span, revision, limit, serializable)
+            return await _list_in_pages(client, span, revision, limit, serializable)
 
-    async def put(self, key: str, value: str | bytes, *, lease: Lease | None = None) -> int:
+    async def put(self, key: str, value: str | bytes, *, lease: Lease | int | None = None) -> int:
         """Write a key, and return the revision of that write."""
         with self._link.call() as client:
-            return (await client.put(_encoded(key), _encoded(value), lease.id if lease else 0)).revision
+            return (await client.put(_encoded(key), _encoded(value), _lease_id(lease))).revision
 
-    async def delete(self, key: str, *, prefix: bool = False) -> int:
-        """Delete a key, or all keys that begin with it, and return how many there were."""
+    async def delete(self, key: str, *, prefix: bool = False, end: str | None = None) -> int:
+        """Delete a key, a prefix or the keys from `key` to before `end`, and return how many there were."""
         with self._link.call() as client:
-            return (await client.delete_range(*_span(key, prefix))).deleted
+            return (await client.delete_range(*_span(key, prefix, end))).deleted
 
     async def txn(
         self,
@@ -76,9 +108,9 @@ class Store:
         one revision.
         """
         request = (
-            [*map(_to_store_compare, when)],
-            [*map(_to_store_operation, then)],
-            [*map(_to_store_operation, otherwise)],
+            [*map(_to_store_compare, _listed(when, "when"))],
+            [*map(_to_store_operation, _listed(then, "then"))],
+            [*map(_to_store_operation, _listed(otherwise, "otherwise"))],
         )
         with self._link.call() as client:
             answer = await client.txn(*request)
@@ -86,12 +118,12 @@ class Store:
 
     @asynccontextmanager
     async def watch(
-        self, key: str, *, prefix: bool = False, after: int | None = None
+        self, key: str, *, prefix: bool = False, after: int | None = None, end: str | None = None
     ) -> AsyncIterator[AsyncIterator[Change]]:
         """Yield an iterator of every change of a key or prefix after a revision, or else from now on. It
         misses and repeats nothing when members fail, and raises Compacted if the store no longer has a change
         that is due."""
-        async with aclosing(_Changes(self._link, *_span(key, prefix), after)) as changes:
+        async with aclosing(_Changes(self._link, *_span(key, prefix, end), after)) as changes:
             await changes.open()
             yield changes
 
@@ -119,10 +151,10 @@ class Store:
 
 
 async def _list_in_pages(
-    client: library.StoreClient, span: tuple[bytes, bytes], revision: int, limit: int
+    client: library.StoreClient, span: tuple[bytes, bytes], revision: int, limit: int, serializable: bool
 ) -> list[Entry]:
     found: list[Entry] = []
-    async for page in pages.read(client, *span, revision):
+    async for page in pages.read(client, *span, revision, serializable=serializable):
         found += map(_entry, page.kvs)
         if 0 < limit <= len(found):
             return found[:limit]

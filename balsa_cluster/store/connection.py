@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, SupportsFloat, TypeVar
 
 from balsa_cluster.balsa import COMMAND, TIMEOUT_S
 from balsa_cluster.store._library import client as library
@@ -43,6 +43,8 @@ def connect(
     etcdctl's flags, so `user` is "NAME:PASSWORD". Without `endpoints`, etcdctl's variables are read, or else
     the store is that of the cluster which `balsa status` shows. A request fails when no member has answered
     it within `timeout_s`."""
+    if not isinstance(timeout_s, SupportsFloat):
+        raise TypeError(f"timeout_s must be a number of seconds, not {type(timeout_s).__name__}")
     urls = endpoints if endpoints is None or isinstance(endpoints, str) else ",".join(endpoints)
     given = {"ENDPOINTS": urls, "CACERT": cacert, "CERT": cert, "KEY": key, "USER": user}
     return Connection({name: os.fspath(each) for name, each in given.items() if each is not None}, timeout_s)

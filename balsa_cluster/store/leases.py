@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeVar
+from typing import SupportsFloat, TypeVar
 
 from balsa_cluster.store._library import client as library
 from balsa_cluster.store._library import keeping, lock_queue, types
@@ -79,6 +79,8 @@ async def _hold_lease(link: _Link, ttl_s: int) -> AsyncIterator[Lease]:
 async def _hold_lock(
     link: _Link, name: str, value: str | bytes, ttl_s: int, timeout_s: float | None
 ) -> AsyncIterator[Lock]:
+    if not isinstance(timeout_s, SupportsFloat | None):
+        raise TypeError(f"timeout_s must be a number of seconds, not {type(timeout_s).__name__}")
     deadline = asyncio.get_running_loop().time() + (math.inf if timeout_s is None else timeout_s)
     async with _kept(link, ttl_s) as lease:
         key = f"{name}/{lease.id:x}"
@@ -97,7 +99,7 @@ async def _hold_lock(
 async def _kept(link: _Link, ttl_s: int) -> AsyncIterator[_KeptLease]:
     """Renew a new lease while the block runs, and revoke it then. A forked child leaves it to its parent."""
     with link.call() as client:
-        lease = await _grant_kept_lease(client, _int64(ttl_s))
+        lease = await _grant_kept_lease(client, _int64(ttl_s, "ttl_s"))
         link.keepers.add(lease.keeper)
     try:
         yield lease

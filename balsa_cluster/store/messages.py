@@ -6,12 +6,14 @@ import asyncio
 import math
 import operator
 import time
+from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Literal
+from typing import Literal, SupportsIndex, TypeVar
 
 from balsa_cluster.store._library import types
 from balsa_cluster.store.errors import StoreError
 
+_T = TypeVar("_T")
 Relation = Literal["=", "!=", "<", ">"]
 _POLL_S = 0.05  # between two looks at a lease from outside the event loop that renews it
 
@@ -82,19 +84,21 @@ class TxnResult:
 class Put:
     key: str
     value: str | bytes
-    lease: Lease | None = None
+    lease: Lease | int | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Get:
     key: str
     prefix: bool = False
+    end: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Delete:
     key: str
     prefix: bool = False
+    end: str | None = None
 
 
 Operation = Put | Get | Delete
@@ -147,32 +151,58 @@ def _encoded(text: str | bytes) -> bytes:
     return text
 
 
-def _int64(number: int) -> int:
+def _int64(number: int, name: str = "a number") -> int:
     """Return a number that etcd's API can carry. Raises StoreError, and TypeError if it is no integer."""
+    if not isinstance(number, SupportsIndex):
+        raise TypeError(f"{name} must be an int, not {type(number).__name__}")
     if not -(2**63) <= (whole := operator.index(number)) < 2**63:
         raise StoreError(f"{number} is out of range: the store's numbers have 64 bits")
     return whole
 
 
-def _span(key: str, prefix: bool) -> tuple[bytes, bytes]:
-    """Return etcd's `key` and `range_end` for one key or for a prefix. The empty prefix stands for all keys."""
+def _lease_id(lease: Lease | int | None) -> int:
+    lease_id = getattr(lease, "id", lease or 0)
+    if type(lease_id) is not int:
+        raise TypeError(f"lease must be a Lease or its ID as an int, not {type(lease).__name__}")
+    return _int64(lease_id)
+
+
+def _listed(items: Iterable[_T], name: str) -> Iterable[_T]:
+    if not isinstance(items, Iterable):
+        raise TypeError(f"{name} must be a list, not {type(items).__name__}")
+    return items
+
+
+def _span(key: str, prefix: bool, end: str | None = None) -> tuple[bytes, bytes]:
+    """Return etcd's `key` and `range_end` for one key, a prefix, or the keys from `key` to before `end`.
+
+    The empty prefix stands for all keys, and the empty `end` for the end of all keys.
+    """
     first = _encoded(key)
+    if end is not None:
+        if prefix:
+            raise ValueError("prefix and end exclude each other")
+        return first or b"\0", _encoded(end) or b"\0"
     return (first or b"\0", types.prefix_end(first)) if prefix else (first, b"")
 
 
 def _to_store_operation(operation: Operation) -> types.Operation:
     match operation:
         case Put(key, value, lease):
-            return types.PutOp(_encoded(key), _encoded(value), lease.id if lease else 0)
-        case Get(key, prefix):
-            return types.RangeOp(*_span(key, prefix))
-        case Delete(key, prefix):
-            return types.DeleteOp(*_span(key, prefix))
+            return types.PutOp(_encoded(key), _encoded(value), _lease_id(lease))
+        case Get(key, prefix, end):
+            return types.RangeOp(*_span(key, prefix, end))
+        case Delete(key, prefix, end):
+            return types.DeleteOp(*_span(key, prefix, end))
     raise TypeError(f"{operation!r} is no Put, Get or Delete")
 
 
 def _to_store_compare(compare: Compare) -> types.Compare:
-    operand = compare.operand if isinstance(compare.operand, bytes) else _int64(compare.operand)
+    if not isinstance(compare, Compare):
+        raise TypeError(f"{compare!r} is no Compare")
+    operand = (
+        compare.operand if isinstance(compare.operand, bytes) else _int64(compare.operand, "the operand")
+    )
     return types.Compare(_encoded(compare.key), compare.target, compare.relation, operand)
 
 

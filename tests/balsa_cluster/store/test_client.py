@@ -171,3 +171,36 @@ async def test_the_variables_of_etcdctl_name_the_store(cluster, tls, monkeypatch
         monkeypatch.setenv(f"ETCDCTL_{name.upper()}", str(path))
     async with connect() as store:
         assert await store.put("a", "1") == 2
+
+
+async def test_a_range_of_keys_is_read_watched_and_deleted(store):
+    await store.txn(then=[Put(key, "") for key in "abcd"])
+    assert [entry.key for entry in await store.range("b", "d")] == ["b", "c"]
+    assert [entry.key for entry in (await store.txn(then=[Get("c", end="")])).entries] == ["c", "d"]
+    async with store.watch("b", end="d") as changes:
+        assert await store.delete("a", end="c") == 2
+        assert (await anext(changes)).key == "b"
+
+
+async def test_a_serializable_read_needs_no_quorum(cluster, store):
+    await store.put("a", "1")
+    for follower in await cluster.followers():
+        await follower.kill()
+    with pytest.raises(Unavailable):
+        await store.get("a")
+    assert (await store.get("a", serializable=True)).text == "1"
+    assert len(await store.list(serializable=True)) == 1
+
+
+async def test_a_lease_may_be_given_by_its_id_and_a_wrong_type_is_named(store):
+    async with store.lease() as lease:
+        await store.put("a", "", lease=lease.id)
+        assert (await store.get("a")).lease == lease.id
+    for call, complaint in [
+        (lambda: store.put("a", "", lease="5"), "lease must be"),
+        (lambda: store.get("a", revision="5"), "revision must be"),
+        (lambda: store.txn(then=Put("a", "")), "then must be a list"),
+        (lambda: store.txn([Put("a", "")]), "is no Compare"),
+    ]:
+        with pytest.raises(TypeError, match=complaint):
+            await call()
