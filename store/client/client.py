@@ -215,14 +215,15 @@ class StoreClient:
 
     # -- cluster and maintenance --
 
-    async def members(self, endpoint: str = "") -> list[t.MemberInfo]:
+    async def members(self, endpoint: str = "", *, linearizable: bool = False) -> list[t.MemberInfo]:
         """List the cluster's members.
         If `endpoint` is given, that member answers from its own knowledge, even without a leader."""
         path = "/v3/cluster/member/list"
         named = [each for each in self._transport.endpoints.all if each.url == endpoint]
         if endpoint and not named:
             raise ValueError(f"{endpoint} is no endpoint of this client")
-        answer = await (self._ask(named[0], path, {}) if named else self._read(path, {}))
+        request = {"linearizable": True} if linearizable else {}
+        answer = await (self._ask(named[0], path, request) if named else self._read(path, request))
         return [member.public() for member in codec.decode(codec.MembersBody, answer).members]
 
     async def member_add(self, peer_urls: Sequence[str], is_learner: bool = False) -> t.MemberInfo:
@@ -252,6 +253,14 @@ class StoreClient:
                 return
         assert failure is not None
         raise failure
+
+    async def alarms(self) -> list[t.Alarm]:
+        return codec.decode(codec.AlarmsBody, await self._read("/v3/maintenance/alarm", {})).alarms
+
+    async def disarm(self, alarm: t.Alarm) -> list[t.Alarm]:
+        """Clear an alarm, and return it if it was still raised."""
+        request = {"action": "DEACTIVATE", "memberID": str(alarm.member_id), "alarm": alarm.kind}
+        return codec.decode(codec.AlarmsBody, await self._write("/v3/maintenance/alarm", request)).alarms
 
     @property
     def endpoints(self) -> list[str]:
@@ -382,4 +391,7 @@ def _status(url: str, body: codec.StatusBody) -> t.StatusResponse:
         raft_term=body.raftTerm,
         is_learner=body.isLearner,
         errors=body.errors,
+        storage_version=body.storageVersion,
+        quota_bytes=body.dbSizeQuota,
+        downgrade_target=body.downgradeInfo.targetVersion,
     )

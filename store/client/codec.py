@@ -235,6 +235,14 @@ class LeasesBody(msgspec.Struct):
     leases: list[LeaseIdBody] = msgspec.field(default_factory=list)
 
 
+class AlarmsBody(msgspec.Struct):
+    alarms: list[t.Alarm] = msgspec.field(default_factory=list)
+
+
+class _DowngradeInfo(msgspec.Struct):
+    targetVersion: str = ""
+
+
 class StatusBody(msgspec.Struct):
     header: Header = msgspec.field(default_factory=Header)
     version: str = ""
@@ -246,6 +254,9 @@ class StatusBody(msgspec.Struct):
     raftTerm: int = 0
     isLearner: bool = False
     errors: list[str] = msgspec.field(default_factory=list)
+    storageVersion: str = ""
+    dbSizeQuota: int = 0
+    downgradeInfo: _DowngradeInfo = msgspec.field(default_factory=_DowngradeInfo)
 
 
 class MemberBody(msgspec.Struct):

@@ -141,6 +141,8 @@ _REASON = re.compile(r"rpc error: code = (\w+) desc = (.*)", re.DOTALL)
 
 def from_reason(reason: str) -> StoreError:
     """Turn a watch's cancel reason into an error. A gRPC status in it is decoded; any other text is Unavailable."""
+    if "watcher range is empty" in reason:
+        return InvalidArgument(reason)
     found = _REASON.fullmatch(reason)
     if found is None:
         return Unavailable(reason or "the store cancelled the watch")

@@ -6,26 +6,15 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-import msgspec
-
 from store.client import codec
 from store.client import types as t
 
 _ANOTHER_MEMBER = -1  # in place of the leader's ID, which the metrics do not have
 
 
-class _Alarm(msgspec.Struct):
-    memberID: int = 0
-    alarm: str = ""
-
-
-class _Alarms(msgspec.Struct):
-    alarms: list[_Alarm] = msgspec.field(default_factory=list)
-
-
 def alarms(body: bytes) -> list[str]:
     """Convert the body of etcd's Alarm response to strings like those in the `errors` of its Status response."""
-    return [f"memberID:{each.memberID} alarm:{each.alarm}" for each in codec.decode(_Alarms, body).alarms]
+    return list(map(str, codec.decode(codec.AlarmsBody, body).alarms))
 
 
 def status(url: str, header: codec.Header, metrics: str, errors: Sequence[str]) -> t.StatusResponse | None:

@@ -101,6 +101,17 @@ class StatusResponse(msgspec.Struct, frozen=True):
     raft_term: int
     is_learner: bool
     errors: list[str]
+    storage_version: str = ""
+    quota_bytes: int = 0
+    downgrade_target: str = ""
+
+
+class Alarm(msgspec.Struct, frozen=True, rename={"member_id": "memberID", "kind": "alarm"}):
+    member_id: int = 0
+    kind: str = ""
+
+    def __str__(self) -> str:
+        return f"memberID:{self.member_id} alarm:{self.kind}"
 
 
 class MemberInfo(msgspec.Struct, frozen=True):
