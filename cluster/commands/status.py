@@ -18,7 +18,7 @@ from cluster.commands import targets
 from cluster.commands.hints import as_typed
 from cluster.components import COMPONENTS, ingress_controller
 from cluster.errors import REMOVED_SERVER, ClusterError, Unavailable
-from cluster.health import absences, helper_processes, machine_status, shortages, store_damage
+from cluster.health import absences, helper_processes, machine_status, shortages, store_damage, store_quota
 from cluster.health.machine_status import Machine
 from cluster.home import Home
 from cluster.lifecycle import crash_loop, membership
@@ -65,6 +65,7 @@ def run(args: Namespace) -> int:
     taken = host_ports.taken(home.nodes / host_ports.LOCK)
     absent, mixture = instances.remarks(home), unfinished_restore.warning(home)
     members, of_etcd = _etcd(home, spec)
+    nearly_full = store_quota.warning(statuses.values())
     recovery = _store_recovery(home, store)
     problem = problem or machine_status.second_cluster(servers)
     problem = store_damage.alarm_in(statuses) or problem
@@ -84,6 +85,7 @@ def run(args: Namespace) -> int:
             "trouble": problem,
             "shortages": shortages.measure(home),
             "etcd": members,
+            **({"store_quota": nearly_full} if nearly_full else {}),
             **({"store_recovery": recovery} if recovery else {}),
             **(
                 {
@@ -107,6 +109,7 @@ def run(args: Namespace) -> int:
         *_ingress(status, ClusterClient(home, spec), asks_api=not problem),
         "" if spec.is_store_only else images.situation(home),
         mixture,
+        nearly_full,
         intents.Resize.remark(home),
         "; ".join(f"{name}: pid {pid}" for name, pid in helper_processes.pids(home, status).items()),
         # If there is a problem, these are printed after its message instead.

@@ -15,7 +15,7 @@ from cluster.role import Role
 from cluster.settings.kinds import ON, Setting
 
 _OF_FIRST_MACHINE = ("nodes", "hollow_nodes", "cloud_controller_managers", "zones", "ip_family")
-_OF_THE_STORE = ("store_only", "stores", "store", "flags")
+_OF_THE_STORE = ("store_only", "stores", "store", "flags", "auto_compaction_retention")
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,7 +12,9 @@ A setting's class says where the value is kept:
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from argparse import ArgumentTypeError
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from ipaddress import IPv4Address, IPv4Network
@@ -22,6 +24,7 @@ from typing import Any
 from cluster.cluster_spec import Bounds, ClusterSpec
 from cluster.components import machine_agent, registry
 from cluster.components.component import Count
+from component_base.program.flags import parse_duration
 from control_plane.api import feature_gates, releases
 from node.agent import node_size
 from node.agent.volumes import host_mounts
@@ -118,6 +121,16 @@ class ComponentFlag(Setting):
 
     def _flag_name(self) -> str:
         return self.flag or f"--{self.name}"
+
+
+@dataclass(frozen=True, kw_only=True)
+class Retention(ComponentFlag):
+    def parse(self, text: str) -> str:
+        """Accept a duration, or a number of hours as etcd does."""
+        with suppress(ArgumentTypeError):
+            if (text.isascii() and text.isdigit()) or parse_duration(text) >= 0:
+                return text
+        raise ValueError(f"{text!r} is not a duration such as 10m")
 
 
 @dataclass(frozen=True, kw_only=True)

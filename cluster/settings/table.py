@@ -29,6 +29,7 @@ from cluster.settings.kinds import (
     Ports,
     Processes,
     RegistryPort,
+    Retention,
     Setting,
     parse_number,
     reaches_out,
@@ -363,6 +364,17 @@ SETTINGS: list[Setting] = [
         default="quick",
         help="when a standby follows a dead scheduler or controller manager: at once (quick), or when its Lease "
         "expires, as in Kubernetes (expiry)",
+    ),
+    Retention(
+        name="auto-compaction-retention",
+        is_saved=True,
+        is_shared=True,
+        reach=stays_inside,
+        components=("store",),
+        default="0",
+        metavar="DURATION",
+        help="let the store discard history that is older than this, such as 10m; 0 keeps all history, unless an "
+        "API server compacts it",
     ),
     KUBERNETES_VERSION,
     FeatureGates(

@@ -1,0 +1,24 @@
+"""Warns before the store reaches its quota, after which it refuses writes. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+_WARNING_SHARE = 0.8
+
+
+def warning(statuses: Iterable[Mapping[str, Any]]) -> str:
+    """Return a warning with the remedy if one of these members is nearly full or has the alarm, or else ""."""
+    for status in statuses:
+        size, quota = int(status.get("dbSize", 0)), int(status.get("dbSizeQuota", 0))
+        is_full = any("NOSPACE" in error for error in status.get("errors", ()))
+        if quota > 0 and (is_full or size >= quota * _WARNING_SHARE):
+            revision = status["header"]["revision"]
+            return (
+                f"warning: the store uses {size * 100 // quota} % of its quota"
+                f"{', and refuses writes until `balsa store alarm disarm`' if is_full else ''}. "
+                f"`balsa store compact {revision}` discards its history now, "
+                "and `balsa up --auto-compaction-retention 10m` does so regularly"
+            )
+    return ""
