@@ -64,3 +64,6 @@ CUT_SHORT = (
 
 # balsa_cluster
 TIMESTAMP = "tag:yaml.org,2002:timestamp"
+
+# The commands that `balsa store` had as a client in 0.6.0.
+STORE_ACTIONS = ("put", "get", "del", "watch", "lease", "lock")

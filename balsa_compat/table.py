@@ -201,6 +201,7 @@ NAMES = {
         "Blow": "cluster.chaos.outcome:InjectedFault",
         **dict.fromkeys(("FAILED", "HELD", "TOLERATED", "UNPROVEN"), "cluster.chaos.verdicts"),
     },
+    "cluster.commands.store.leases": {"lock": "cluster.commands.store.locks"},
     "cluster.chaos.remedies": {"explain": "cluster.chaos.review", "CUT_SHORT": "balsa_compat.constants"},
     "cluster.chaos.strikes": {
         **dict.fromkeys(("aimed", "land"), "cluster.chaos.catalog"),
@@ -295,6 +296,7 @@ NAMES = {
     },
     "cluster.home": {"Home.is_worker": "balsa_compat.cluster"},
     "cluster.commands": {
+        "STORE_ACTIONS": "balsa_compat.constants",
         "COUNTS": "balsa_compat.constants",
         "MAX_HOLLOW_NODES": "balsa_compat.constants",
         "FOLLOW_INTERVAL_S": "cluster.log_view.process_logs",

@@ -32,8 +32,14 @@ COMPONENT_NAMES = (
 )
 # These commands are refused under `balsa at`, where their answers would be mistaken for those of the past.
 OF_THE_PRESENT = ("bench", "cloud", "dashboard", "export", "revert", "save", "snapshot", "status", "store")
-# With any other word, `balsa store` is the program of a member.
-STORE_ACTIONS = ("put", "get", "del", "watch", "lease", "lock")
+# These commands of `balsa store` are programs of the package `store`, which parse their own flags.
+STORE_PROGRAMS = {
+    "status": "show the members and their roles in one table",
+    "snapshot": "save, inspect or restore a backup",
+    "verify": "check the files of a member",
+    "certs": "create certificates for members and clients",
+    "serve": "run a member",
+}
 # These commands need an API, which a cluster of only a store lacks.
 _OF_THE_API = ("cloud", "history", "kubeconfig", "net", "restore", "revert", "save", "snapshot", "token")
 
@@ -86,7 +92,7 @@ GROUPS = {
         Command("why", "explain all that is wrong, or what one object waits for"),
         Command("logs", "print the logs of processes and pods"),
         Command("dashboard", "show the cluster in the browser"),
-        Command("store", "put, get, del and watch keys, and use leases and locks, as with etcdctl"),
+        Command("store", "use the store's keys, leases, locks and members, as with etcdctl"),
         Command("image", "pull, load and remove container images, or choose a command instead"),
         Command("ls", "list all your clusters"),
         # `cluster.cli` runs this one itself.

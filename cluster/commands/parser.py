@@ -57,7 +57,8 @@ def run(words: list[str]) -> int:
 
 def _is_component(word: str, following: str = "") -> bool:
     if word == "store":
-        return following not in commands.STORE_ACTIONS
+        is_members_flag = following.startswith("-") and following not in suggestions.HELP_FLAGS
+        return not following or is_members_flag or following in commands.STORE_PROGRAMS
     if word in _BY_NAME or word == "help" or word.startswith("-"):
         return False
     from cluster.components import AT_FIRST_USE, COMPONENTS
@@ -76,7 +77,8 @@ def _run_command(args: argparse.Namespace) -> int:
         _follow_link(args)
         implied.announce(args)
         _hide_from_git(args.command_name)
-        _warn_of_other_code(args.command_name)
+        if not getattr(args, "endpoints", None):
+            _warn_of_other_code(args.command_name)
         with implied.noting_place():
             status: int = args.run(args)
         sys.stdout.flush()
@@ -177,33 +179,17 @@ def _parse(words: list[str]) -> argparse.Namespace:
     if not words[0].startswith("-") and words[0] not in by_name:
         advice = as_typed(suggestions.for_command(words, [*by_name, *COMPONENT_NAMES]))
         parser.exit(2, f"balsa: error: invalid choice: {words[0]!r}; {advice}\n")
+    if words[0] == "store":
+        from cluster.commands.store import command_line
+
+        defaults = argparse.Namespace(run=_BY_NAME["store"].run, command_name="store")
+        return command_line.parse(by_name["store"], words[1:], defaults)
     args, unknown = parser.parse_known_args(words)
-    if unknown and args.command_name == "store":  # flags may stand between the words, as with etcdctl
-        args, unknown = _parse_intermixed(by_name["store"], args, words)
     if unknown:
         meant = by_name[args.command_name]
         flags = [flag for each in _with_actions(meant) for flag in each._option_string_actions]
         meant.error(f"unrecognized arguments: {' '.join(unknown)}{suggestions.similar(unknown[0], flags)}")
     return args
-
-
-def _parse_intermixed(
-    command: argparse.ArgumentParser, args: argparse.Namespace, words: list[str]
-) -> tuple[argparse.Namespace, list[str]]:
-    """Parse the words after an action again, with all its flags moved to their front."""
-    action = [each for each in _with_actions(command) if " ".join(["balsa", *words]).startswith(each.prog)][
-        -1
-    ]
-    rest, flags, others = iter(words[action.prog.count(" ") :]), [], list[str]()
-    for word in rest:
-        if word == "--":
-            others += rest
-        elif word.startswith("-"):
-            known = action._option_string_actions.get(word)
-            flags += [word, next(rest, "")] if known and known.nargs != 0 else [word]
-        else:
-            others.append(word)
-    return action.parse_known_args([*flags, "--", *others], args)
 
 
 def _reachable(words: list[str]) -> Sequence[commands.Command]:

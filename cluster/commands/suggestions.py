@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterable
-
-from cluster.commands import STORE_ACTIONS
+from collections.abc import Iterable, Sequence
 
 # What users of kind, k3d, minikube and Docker type, by its first words. `other_tools` is asked first.
 ELSEWHERE = {
@@ -36,7 +34,20 @@ _NEEDLESS = {
     "podman-env": "that is not needed: the cluster finds the images of this machine's Podman",
 }
 OF_KUBECTL = ("get", "apply", "describe", "exec", "scale", "rollout", "port-forward")
-_OF_STORE_ACTIONS = ("--name", "--member", "-w", "--write-out", "--hex", "--command-timeout")
+HELP_FLAGS = ("-h", "--help")
+_STORE_SWITCHES = ("--hex", "--insecure-skip-tls-verify", "--cluster")
+_ONLY_IN_ETCDCTL = (
+    "auth",
+    "user",
+    "role",
+    "defrag",
+    "make-mirror",
+    "add",
+    "remove",
+    "promote",
+    "update",
+    "hashkv",
+)
 
 
 def with_flags_for_words(words: list[str]) -> list[str]:
@@ -58,13 +69,31 @@ def with_flags_for_words(words: list[str]) -> list[str]:
 
 def with_store_action_first(words: list[str]) -> list[str]:
     """Move the flags that stand before an action of `balsa store` behind it, since etcdctl takes them there too."""
-    at = 1
-    while at < len(words) and words[at].partition("=")[0] in _OF_STORE_ACTIONS:
-        at += 1 if "=" in words[at] or words[at] == "--hex" else 2
-    if words[:1] != ["store"] or at >= len(words) or words[at] not in STORE_ACTIONS:
+    if words[:1] != ["store"] or not (position := store_command_position(words[1:])):
         return words
-    end = at + (2 if words[at] == "lease" else 1)
-    return ["store", *words[at:end], *words[1:at], *words[end:]]
+    if (name := words[position + 1]) in HELP_FLAGS:
+        return words
+    return ["store", name, *words[1 : position + 1], *words[position + 2 :]]
+
+
+def store_command_position(words: Sequence[str]) -> int | None:
+    """Return the position of the first word that asks for help, or is neither a flag nor the value of one."""
+    awaits_value = False
+    for position, word in enumerate(words):
+        if word in HELP_FLAGS or not (word.startswith("-") or awaits_value):
+            return position
+        has_value = "=" in word or (not word.startswith("--") and len(word) > 2)
+        awaits_value = word.startswith("-") and not has_value and word not in _STORE_SWITCHES
+    return None
+
+
+def for_store_command(program: str, name: str, known: Iterable[str]) -> str:
+    """Return the error for an unknown command of `balsa store`, with a suggestion."""
+    if name in _ONLY_IN_ETCDCTL:
+        return f'unknown command {name!r}; use etcdctl for it, after `eval "$(balsa env)"`'
+    if close := _close_matches(name, list(known), n=1):
+        return f"unknown command {name!r}; did you mean {close[0]!r}?"
+    return f"unknown command {name!r}; `{program} --help` lists the commands"
 
 
 def _with_leader_flag(words: list[str]) -> list[str]:

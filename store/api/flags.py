@@ -29,7 +29,7 @@ Run one member of a key-value store that has etcd's v3 API and is replicated by 
 the same --initial-cluster and --initial-cluster-token. The --name is the common name of the peer certificate.
 As with etcd, a flag can also be set by its variable, such as ETCD_DATA_DIR; the command line takes precedence.
 
-Commands, each with its own --help: put, get, del, watch, lease and lock; certs, snapshot, status and verify."""
+`balsa store --help` lists the commands for keys, leases, members and backups."""
 
 
 @cache

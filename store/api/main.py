@@ -77,6 +77,8 @@ def main(argv: list[str]) -> int:
     if argv and argv[0] in COMMANDS:
         command = importlib.import_module(COMMANDS[argv[0]])  # imported here, since no member needs it
         return int(command.main(argv[1:]))
+    if argv[:1] == ["serve"]:
+        argv = argv[1:]
     if watchdog.VARIABLE not in os.environ:  # a cluster's members do not follow the shell that started it
         argv = [*flags.of_environment(os.environ), *argv]
     return process.run("store", parser(), config_file.expanded(argv), serve, works_in_batches=True)

@@ -1,72 +1,111 @@
-"""`balsa store put`, `get`, `del`, `watch`, `lease` and `lock`: etcdctl's commands, for the current cluster.
+"""etcdctl's everyday commands, as `balsa store put` and its siblings.
 
-grammar   their flags, which are spelled as etcdctl's
-keys      put, get, del and watch
-leases    lease and lock
-guard     which changes need --force (pure)
-output    what etcdctl would print
+grammar        their flags, which are spelled as etcdctl's
+command_line   how the words of a command line are read
+connection     which store they talk to
+keys           put, get, del, watch and compact
+transactions   txn
+leases, locks  lease; lock and elect
+process_tree   the command that runs under a lock
+members        member list, move-leader and alarm
+endpoints      endpoint status and health
+guard          which changes need --force (pure)
+output         what etcdctl would print
+go_strings     Go's quoted strings
 """
 
 from __future__ import annotations
 
 import asyncio
+import os
 import signal
+import string
 import sys
 from argparse import Namespace
 from contextlib import suppress
 
 from cluster import health
-from cluster.cluster_spec import ClusterSpec
+from cluster.cluster_spec import ETCD_PREFIX
+from cluster.commands.store import connection, members
+from cluster.commands.store.connection import Target
 from cluster.commands.store.grammar import arguments as arguments
 from cluster.commands.store.guard import Guard
-from cluster.errors import NO_OWN_STORE, ClusterError
+from cluster.errors import ClusterError
 from cluster.health import absences
 from cluster.home import Home
-from cluster.state import spec_file
-from cluster.store_access import StoreAccess
 from store.client import OutcomeUnknown, StoreClient, StoreError, Unavailable
-
-_MAX_VALUE_BYTES = 10 * 1024 * 1024  # no member can be set to take more
+from store.client.errors import PermissionDenied
 
 
 def run(args: Namespace) -> int:
-    home, spec = spec_file.existing()
-    if not spec.etcd_servers and not home.is_running():
-        health.require(home, api=False)
-    if args.action == "put" and args.value is None and not args.ignore_value:
-        args.value = sys.stdin.buffer.read(_MAX_VALUE_BYTES + 1)
-        if not 0 < len(args.value) <= _MAX_VALUE_BYTES:
-            args.refuse("give a value, as an argument or as 1 byte to 10 MiB on the standard input")
+    target = args.target = connection.find(args)
+    if args.prepare:  # The input is read before the event loop starts, so that Ctrl-C can interrupt the read.
+        args.prepare(args)
     try:
-        return asyncio.run(_connected(StoreAccess.of(home, spec), spec, args))
-    except asyncio.CancelledError:
-        return 128 + signal.SIGTERM
+        return asyncio.run(_until_signal(target, args))
+    except BrokenPipeError:
+        # Python flushes the output again when it exits, and would then change the status to 120.
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        return 128 + signal.SIGPIPE
     except (Unavailable, OutcomeUnknown) as error:
         effect = " The change may or may not be applied." if isinstance(error, OutcomeUnknown) else ""
-        raise ClusterError(f"{_cause(home, args.member) or f'{error}.'}{effect}") from error
+        cause = _cause(target.home, args.member) if target.home else ""
+        raise ClusterError(f"{cause or f'{error}.'}{effect}") from error
     except StoreError as error:
         raise ClusterError(str(error)) from error
 
 
-async def _connected(access: StoreAccess, spec: ClusterSpec, args: Namespace) -> int:
-    # SIGTERM ends a watch or a lock as Ctrl-C does, so that the lock is released.
-    task = asyncio.current_task()
-    assert task is not None
-    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
-    login, guard = access.login(), Guard("" if args.force or spec.is_store_only else access.prefix)
-    endpoints = [_url_of(spec, args.member)] if args.member else access.endpoints
-    async with StoreClient(
-        endpoints, access.context(), args.command_timeout, login=login, named_writes=login is None
-    ) as store:
-        return await args.act(store, args, guard) or 0
+async def _until_signal(target: Target, args: Namespace) -> int:
+    """Run the command. The first signal cancels it, and later ones do not interrupt its clean-up."""
+    task = asyncio.create_task(_connected(target, args))
+    received = 0
+
+    def cancel(number: int) -> None:
+        nonlocal received
+        if not received:
+            received = number
+            task.cancel()
+
+    for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT):
+        # `nohup` ignores SIGHUP, and a shell ignores SIGINT and SIGQUIT for a script's background job.
+        is_ignored = signal.getsignal(number) is signal.SIG_IGN
+        if not is_ignored or (number is signal.SIGINT and args.action in ("lock", "elect")):
+            asyncio.get_running_loop().add_signal_handler(number, cancel, number)
+    try:
+        return await task
+    except asyncio.CancelledError:
+        return 128 + received
 
 
-def _url_of(spec: ClusterSpec, member: str) -> str:
-    if spec.etcd_servers:
-        raise ClusterError(f"--member: {NO_OWN_STORE}")
-    if member not in (members := spec.store_members()):
-        raise ClusterError(f"there is no member {member!r}; there are: {', '.join(members)}")
-    return members[member]
+async def _connected(target: Target, args: Namespace) -> int:
+    async with target.client() as store:
+        if args.member:
+            store.set_endpoints(await _urls_of(store, target, args.member))
+        if target.home is None and args.action == "watch":
+            # A watch tries to connect for ever, which would hide a wrong address or certificate.
+            await store.range(args.key or b"\0", serializable=True, count_only=True)
+        prefix = await _kubernetes_prefix(store, target) if args.changes and not args.force else ""
+        return await args.act(store, args, Guard(prefix)) or 0
+
+
+async def _urls_of(store: StoreClient, target: Target, member: str) -> list[str]:
+    if member in target.members:
+        return [target.members[member]]
+    if target.members and member.strip(string.hexdigits):
+        raise ClusterError(f"there is no member {member!r}; there are: {', '.join(target.members)}")
+    if not (urls := members.find(await store.members(), member).client_urls):
+        raise ClusterError(f"the member {member} has not started yet")
+    return urls
+
+
+async def _kubernetes_prefix(store: StoreClient, target: Target) -> str:
+    """Return the prefix of Kubernetes' keys in this store, or "" if it is known to hold no Kubernetes."""
+    if target.home is not None:
+        return target.kubernetes_prefix
+    with suppress(PermissionDenied):
+        if not (await store.range(f"{ETCD_PREFIX}/namespaces/default".encode(), count_only=True)).count:
+            return ""
+    return ETCD_PREFIX
 
 
 def _cause(home: Home, member: str) -> str:

@@ -4,27 +4,57 @@ from __future__ import annotations
 
 import os
 import re
-from argparse import ArgumentParser, ArgumentTypeError, _SubParsersAction
+import sys
+from argparse import ArgumentParser, ArgumentTypeError, Namespace, _SubParsersAction
 from collections.abc import Awaitable, Callable
+from functools import partial
 
-from cluster.commands.store import keys, leases
+from cluster.commands import STORE_PROGRAMS
+from cluster.commands.store import endpoints, keys, leases, locks, members, transactions
 from cluster.store_access import REQUEST_TIMEOUT_S
 from component_base.program.flags import parse_duration
 
 _INT64_END = 2**63
+_MAX_VALUE_BYTES = 10 * 1024 * 1024  # no member can be set to take more
+_ELECTION_TTL_S = 60
 
 
 def arguments(parser: ArgumentParser) -> None:
-    actions = parser.add_subparsers(dest="action", required=True, metavar="ACTION")
+    actions = parser.add_subparsers(dest="action", required=True, metavar="COMMAND", title="commands")
     _put(_action(actions, "put", "write a key", keys.put, changes=True))
     _get(_action(actions, "get", "read a key or a range of keys", keys.get))
     _delete(_action(actions, "del", "delete a key or a range of keys", keys.delete, changes=True))
     _watch(_action(actions, "watch", "print each change, also while members fail", keys.watch))
-    _lease(actions.add_parser("lease", help="grant, renew and revoke leases"))
+    _txn(_action(actions, "txn", "run the transaction on the standard input", transactions.run, changes=True))
+    _lease(_group(actions, "lease", "grant, renew and revoke leases"))
     _lock(
         _action(
-            actions, "lock", "hold a lock until Ctrl-C, or while a command runs", leases.lock, changes=True
+            actions, "lock", "hold a lock until Ctrl-C, or while a command runs", locks.lock, changes=True
         )
+    )
+    _elect(_action(actions, "elect", "take part in an election, or observe it", locks.elect, changes=True))
+    _compact(
+        _action(actions, "compact", "discard the history before a revision", keys.compact, alias="compaction")
+    )
+    _member(_group(actions, "member", "list the members"))
+    _endpoint(_group(actions, "endpoint", "show the status or the health of each endpoint"))
+    _alarm(_group(actions, "alarm", "list or disarm alarms"))
+    move = _action(actions, "move-leader", "transfer the leadership to another member", members.move_leader)
+    move.add_argument("successor", metavar="MEMBER", help="its name, or its ID in hexadecimal")
+    for name, text in STORE_PROGRAMS.items():
+        actions.add_parser(name, help=text)
+    parser._action_groups.reverse()  # The help begins with the commands.
+    parser.epilog = (
+        "`balsa store COMMAND --help` shows the flags of a command. With only flags and no command, `balsa store` "
+        "runs a member; `balsa store serve --help` lists those flags."
+    )
+
+
+def _group(
+    actions: _SubParsersAction[ArgumentParser], name: str, text: str
+) -> _SubParsersAction[ArgumentParser]:
+    return actions.add_parser(name, help=text).add_subparsers(
+        dest=f"{name}_action", required=True, metavar="COMMAND"
     )
 
 
@@ -34,25 +64,49 @@ def _action(
     text: str,
     act: Callable[..., Awaitable[int | None]],
     changes: bool = False,
+    alias: str = "",
+    has_table: bool = False,
 ) -> ArgumentParser:
     parser = actions.add_parser(
-        name, help=text, description=f"{text[0].upper()}{text[1:]}.", allow_abbrev=False
+        name,
+        help=text,
+        description=f"{text[0].upper()}{text[1:]}.",
+        allow_abbrev=False,
+        aliases=[alias] if alias else [],
     )
-    parser.set_defaults(act=act, force=False, refuse=parser.error)
+    parser.set_defaults(act=act, force=False, changes=changes, prepare=None, refuse=parser.error)
     add = parser.add_argument
-    add("--member", default="", metavar="NAME", help="ask only this member, such as store-2")
-    add("-w", "--write-out", choices=("simple", "json"), default="simple", help="the output's format")
+    formats = ("simple", "json", "table") if has_table else ("simple", "json")
+    add("-w", "--write-out", choices=formats, default="simple", help="the output's format")
     add("--hex", action="store_true", help="print keys and values as hexadecimal escapes")
+    if changes:
+        add("--force", action="store_true", help="change Kubernetes' own keys too")
+    _connection(parser)
+    return parser
+
+
+def _connection(parser: ArgumentParser) -> None:
+    add = parser.add_argument_group("connection").add_argument
+    add("--member", default="", metavar="NAME", help="ask only this member, such as store-2")
+    add(
+        "--endpoints",
+        action="append",
+        metavar="URL,...",
+        help="use this store or etcd, not the current cluster's",
+    )
+    add("--cacert", default="", metavar="FILE", help="verify the servers with this certificate authority")
+    add("--cert", default="", metavar="FILE", help="present this client certificate")
+    add("--key", dest="key_file", default="", metavar="FILE", help="the private key of --cert")
+    add("--insecure-skip-tls-verify", action="store_true", help="do not verify the servers' certificates")
+    add("--user", default="", metavar="NAME[:PASSWORD]", help="log in as this user")
+    add("--password", default="", help="the password of --user")
     add(
         "--command-timeout",
         type=_timeout_s,
         default=REQUEST_TIMEOUT_S,
         metavar="DURATION",
-        help="of a request (default: 5s)",
+        help="the timeout of a request (default: 5s)",
     )
-    if changes:
-        add("--force", action="store_true", help="change Kubernetes' own keys too")
-    return parser
 
 
 def _put(parser: ArgumentParser) -> None:
@@ -63,6 +117,14 @@ def _put(parser: ArgumentParser) -> None:
     add("--prev-kv", action="store_true", help="print the key as it was before")
     add("--ignore-value", action="store_true", help="keep the key's value")
     add("--ignore-lease", action="store_true", help="keep the key's lease")
+    parser.set_defaults(prepare=_read_value)
+
+
+def _read_value(args: Namespace) -> None:
+    if args.value is None and not args.ignore_value:
+        args.value = sys.stdin.buffer.read(_MAX_VALUE_BYTES + 1)
+        if not 0 < len(args.value) <= _MAX_VALUE_BYTES:
+            args.refuse("give a value, as an argument or as 1 byte to 10 MiB on the standard input")
 
 
 def _range(parser: ArgumentParser) -> None:
@@ -87,6 +149,15 @@ def _get(parser: ArgumentParser) -> None:
         default="KEY",
         help="its field",
     )
+    for field, verb in (("create", "created"), ("mod", "last modified")):
+        for bound, side in (("min", "or later"), ("max", "or earlier")):
+            add(
+                f"--{bound}-{field}-rev",
+                type=_number,
+                default=0,
+                metavar="N",
+                help=f"only keys {verb} at revision N {side}",
+            )
     only = parser.add_mutually_exclusive_group().add_argument
     only("--keys-only", action="store_true", help="leave the values out")
     only("--print-value-only", action="store_true", help="leave the keys out")
@@ -96,18 +167,36 @@ def _get(parser: ArgumentParser) -> None:
 def _delete(parser: ArgumentParser) -> None:
     _range(parser)
     parser.add_argument("--prev-kv", action="store_true", help="print the deleted keys")
+    parser.add_argument("--range", action="store_true", help="has no effect; etcdctl pauses without it")
 
 
 def _watch(parser: ArgumentParser) -> None:
     _range(parser)
     parser.add_argument("--rev", type=_number, default=0, metavar="N", help="begin at this revision")
     parser.add_argument("--prev-kv", action="store_true", help="print each key as it was before too")
+    parser.set_defaults(runs_after_dashes=True, command=[])
+    parser.epilog = (
+        "`balsa store watch KEY -- COMMAND` runs the command for each change, with the variables ETCD_WATCH_KEY, "
+        "ETCD_WATCH_VALUE, ETCD_WATCH_EVENT_TYPE and ETCD_WATCH_REVISION."
+    )
 
 
-def _lease(parser: ArgumentParser) -> None:
-    actions = parser.add_subparsers(dest="lease_action", required=True, metavar="ACTION")
+def _txn(parser: ArgumentParser) -> None:
+    parser.add_argument("-i", "--interactive", action="store_true", help="print a prompt before each section")
+    parser.epilog = (
+        'The input has three sections: comparisons such as `mod("key") > "0"`, the get, put and del requests for '
+        "success, and those for failure. Each section ends with an empty line."
+    )
+    requests = transactions.RequestParser(add_help=False)
+    actions = requests.add_subparsers(dest="action")
+    for name, add_arguments in (("put", _put), ("get", _get), ("del", _delete)):
+        add_arguments(actions.add_parser(name, add_help=False))
+    parser.set_defaults(prepare=partial(transactions.read, requests))
+
+
+def _lease(actions: _SubParsersAction[ArgumentParser]) -> None:
     _action(actions, "grant", "create a lease", leases.grant).add_argument(
-        "ttl", type=_number, help="in seconds"
+        "ttl", type=_decimal, help="in seconds"
     )
     _action(actions, "list", "list all leases", leases.list_all)
     revoke = _action(actions, "revoke", "end a lease, and delete its keys", leases.revoke, changes=True)
@@ -121,6 +210,7 @@ def _lease(parser: ArgumentParser) -> None:
 
 def _lock(parser: ArgumentParser) -> None:
     parser.add_argument("lock", type=os.fsencode, metavar="LOCK")
+    parser.set_defaults(proposal=b"")
     parser.add_argument(
         "command", nargs="*", help="it gets ETCD_LOCK_KEY and ETCD_LOCK_REV; its flags need -- first"
     )
@@ -129,7 +219,59 @@ def _lock(parser: ArgumentParser) -> None:
     )
 
 
+def _elect(parser: ArgumentParser) -> None:
+    parser.add_argument("lock", type=os.fsencode, metavar="ELECTION")
+    add = parser.add_mutually_exclusive_group(required=True).add_argument
+    add("proposal", type=os.fsencode, nargs="?", help="the value that observers see while this command leads")
+    add("-l", "--listen", action="store_true", help="print each leader instead of taking part")
+    parser.set_defaults(ttl=_ELECTION_TTL_S, command=[])
+
+
+def _compact(parser: ArgumentParser) -> None:
+    parser.add_argument("revision", type=_decimal)
+    parser.add_argument("--physical", action="store_true", help="wait until the space is freed")
+
+
+def _member(actions: _SubParsersAction[ArgumentParser]) -> None:
+    parser = _action(actions, "list", "list the members", members.list_all, has_table=True)
+    parser.add_argument("--consistency", choices=("l", "s"), default="l", help="with s, no quorum is needed")
+
+
+def _endpoint(actions: _SubParsersAction[ArgumentParser]) -> None:
+    for parser in (
+        _action(
+            actions,
+            "status",
+            "show the size and the Raft state of each endpoint",
+            endpoints.status,
+            has_table=True,
+        ),
+        _action(
+            actions,
+            "health",
+            "check that each endpoint has a quorum and no alarm",
+            endpoints.health,
+            has_table=True,
+        ),
+    ):
+        parser.add_argument(
+            "--cluster", action="store_true", help="ask every member, not only the given endpoints"
+        )
+
+
+def _alarm(actions: _SubParsersAction[ArgumentParser]) -> None:
+    _action(actions, "list", "list the alarms", members.list_alarms)
+    _action(actions, "disarm", "disarm all alarms", members.disarm)
+
+
 def _number(text: str) -> int:
+    number = _decimal(text)
+    if text.startswith("0") and number >= 8:
+        print(f"warning: {text} counts as {number}; etcdctl reads a leading 0 as octal", file=sys.stderr)
+    return number
+
+
+def _decimal(text: str) -> int:
     if not text.isdecimal() or int(text) >= _INT64_END:
         raise ArgumentTypeError(f"{text!r} is not a whole number from 0 to 2^63 - 1")
     return int(text)

@@ -1,19 +1,15 @@
-"""`balsa store lease` and `lock`. Each raises StoreError and ClusterError."""
+"""`balsa store lease`. Each command raises StoreError and ClusterError."""
 
 from __future__ import annotations
 
 import asyncio
-import os
 from argparse import Namespace
 from contextlib import suppress
 
 from cluster.commands.store.guard import Guard
-from cluster.commands.store.output import answer, pairs, show
-from cluster.errors import ClusterError
-from store.client import KeyValue, LeaseNotFound, StoreClient, StoreError, Unavailable, lock_queue
-from store.client.lease import RETRY_S, LeaseKeeper, now
-
-_STOP_GRACE_S = 5.0  # between SIGTERM and SIGKILL, for a command that may no longer run
+from cluster.commands.store.output import show
+from store.client import LeaseNotFound, StoreClient, Unavailable
+from store.client.lease import RETRY_S
 
 
 async def grant(store: StoreClient, args: Namespace, _: Guard) -> None:
@@ -66,75 +62,3 @@ async def keep_alive(store: StoreClient, args: Namespace, _: Guard) -> None:
             with suppress(Unavailable):
                 pause_s = await renew() / 3
     show(args, {"ID": args.id, "TTL": 0}, [f"lease {args.id:016x} expired or revoked."])
-
-
-async def lock(store: StoreClient, args: Namespace, guard: Guard) -> int:
-    """Wait for a lock, and hold it until Ctrl-C or the command's end. Return the command's exit status."""
-    guard.check(args.lock + b"/")
-    asked_at, lease = now(), await store.lease_grant(args.ttl)
-    keeper = LeaseKeeper(store.lease_keep_alive, lease.id, lease.ttl_s, asked_at)
-    try:
-        own = await lock_queue.join(store, b"%s/%x" % (args.lock, lease.id), b"", lease.id)
-        return await _hold(store, args, own, keeper)
-    except asyncio.CancelledError:
-        if args.command:
-            raise
-        return 0
-    finally:
-        await keeper.close()
-        with suppress(StoreError):  # the lease then expires
-            await store.lease_revoke(lease.id)
-
-
-async def _hold(store: StoreClient, args: Namespace, own: KeyValue, keeper: LeaseKeeper) -> int:
-    using = asyncio.create_task(_use_in_turn(store, args, own))
-    tasks = [using, asyncio.create_task(keeper.lost.wait()), asyncio.create_task(_until_gone(store, own))]
-    try:
-        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-        status = using.result() if using.done() else None
-        if status is None or not await lock_queue.if_queued(store, own.key, own.create_revision):
-            raise ClusterError("the lock is lost: its lease has ended, or its key was deleted")
-        return status
-    finally:
-        for each in tasks:
-            each.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
-
-
-async def _use_in_turn(store: StoreClient, args: Namespace, own: KeyValue) -> int | None:
-    """Wait until the key is the first of its queue, and then use the lock. Return None if the key is gone."""
-    before = lock_queue.predecessor(args.lock + b"/", own.create_revision)
-    while True:
-        with suppress(Unavailable):  # the lease's keeper bounds these retries
-            if (found := await lock_queue.if_queued(store, own.key, own.create_revision, before)) is None:
-                return None
-            if not (ahead := lock_queue.keys_read(found)):
-                break
-            await lock_queue.deletion(store, ahead[0].key, found.revision)
-    if args.command:
-        return await _execute(
-            args.command, ETCD_LOCK_KEY=os.fsdecode(own.key), ETCD_LOCK_REV=str(found.revision)
-        )
-    show(args, answer(found.revision, kvs=[own], count=1), pairs(own))
-    return await asyncio.Future[int]()  # until it is cancelled
-
-
-async def _until_gone(store: StoreClient, own: KeyValue) -> None:
-    while True:
-        with suppress(Unavailable):
-            if (found := await lock_queue.if_queued(store, own.key, own.create_revision)) is None:
-                return
-            await lock_queue.deletion(store, own.key, found.revision)
-
-
-async def _execute(command: list[str], **variables: str) -> int:
-    process = await asyncio.create_subprocess_exec(*command, env=os.environ | variables)
-    try:
-        status = await process.wait()
-    finally:
-        for stop in (process.terminate, process.kill):
-            with suppress(ProcessLookupError, TimeoutError):
-                stop()
-                async with asyncio.timeout(_STOP_GRACE_S):
-                    await process.wait()
-    return status if status >= 0 else 128 - status

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from argparse import Namespace
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 
@@ -13,13 +13,21 @@ from store.client import KeyValue
 _FIELDS = ("key", "create_revision", "mod_revision", "version", "value", "lease")  # in etcdctl's order
 
 
-def show(args: Namespace, document: Mapping[str, object], lines: Iterable[str | bytes]) -> None:
+def show(args: Namespace, document: object, lines: Iterable[str | bytes]) -> None:
     """Print an answer at once, in the chosen format. The lines that are bytes are keys and values."""
     if args.write_out == "json":
         sys.stdout.buffer.write(msgspec.json.encode(document) + b"\n")
     else:
         sys.stdout.buffer.writelines(_line(each, args.hex) + b"\n" for each in lines)
     sys.stdout.buffer.flush()
+
+
+def show_rows(
+    args: Namespace, document: object, columns: Sequence[str], rows: Iterable[Sequence[object]]
+) -> None:
+    """Print an answer that can also be shown as a table."""
+    cells = [[str(cell).lower() if isinstance(cell, bool) else str(cell) for cell in row] for row in rows]
+    show(args, document, _table(columns, cells) if args.write_out == "table" else map(", ".join, cells))
 
 
 def answer(revision: int, **fields: object) -> dict[str, object]:
@@ -35,6 +43,22 @@ def filled(**fields: object) -> dict[str, object]:
 def pairs(*found: KeyValue | None) -> list[bytes]:
     """List each key, followed by its value."""
     return [part for each in found if each for part in (each.key, each.value)]
+
+
+def _table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> Iterator[str]:
+    widths = [max(map(len, column)) for column in zip(columns, *rows, strict=True)]
+
+    def rule(left: str, middle: str, right: str) -> str:
+        return left + middle.join("─" * (width + 2) for width in widths) + right
+
+    def line(cells: Sequence[str], alignment: str) -> str:
+        return "│" + "".join(
+            f" {cell:{alignment}{width}} │" for cell, width in zip(cells, widths, strict=True)
+        )
+
+    yield from (rule("┌", "┬", "┐"), line(columns, "^"), rule("├", "┼", "┤"))
+    yield from (line(row, ">") for row in rows)
+    yield rule("└", "┴", "┘")
 
 
 def _plain(value: object) -> object:

@@ -4,6 +4,9 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 
 from certs.ca import private_pem
+from cluster.commands import parser
+from cluster.commands.store import connection
+from cluster.health import store_quota
 from store.client import StoreClient, Unavailable
 from tests.cluster.simulated.cluster import SMALL, names_in
 
@@ -125,3 +128,31 @@ def test_an_error_names_its_cause_and_a_store_alone_needs_no_force(sim, monkeypa
     sim.balsa("pause store-2")
     assert "there are: store-1, store-2, store-3" in sim.balsa("store get a --member store-4")
     assert "store-2 is paused" in sim.balsa("store put /registry/a 1 --member store-2")
+
+
+def test_one_setting_turns_compaction_on(sim):
+    assert "auto-compaction" not in sim.balsa("up --store-only --dry-run")
+    assert "--auto-compaction-retention=10m" in sim.balsa(
+        "up --store-only --auto-compaction-retention 10m --dry-run"
+    )
+    assert "is not a duration" in sim.balsa("up --store-only --auto-compaction-retention soon")
+
+
+@pytest.mark.parametrize(
+    ("size", "errors", "advice"),
+    [("80", [], "compact 7`"), ("5", ["memberID:1 alarm:NOSPACE"], "alarm disarm")],
+)
+def test_a_store_that_is_nearly_full_gets_a_warning(size, errors, advice):
+    status = {"header": {"revision": "7"}, "dbSizeQuota": "100", "dbSize": "79"}
+    assert store_quota.warning([status]) == ""
+    assert advice in store_quota.warning([status | {"dbSize": size, "errors": errors}])
+
+
+def test_the_variables_of_etcdctl_count_only_without_a_cluster(sim, monkeypatch):
+    monkeypatch.setenv("ETCDCTL_ENDPOINTS", "127.0.0.1:1")
+    assert connection.find(parser._parse(["store", "get", "a"])).urls == ["http://127.0.0.1:1"]
+    sim.balsa("up --store-only")
+    assert len(connection.find(parser._parse(["store", "get", "a"])).urls) == 3
+    assert connection.find(parser._parse(["store", "get", "a", "--endpoints", "127.0.0.1:2"])).urls == [
+        "http://127.0.0.1:2"
+    ]

@@ -1,6 +1,7 @@
-"""`balsa store put` and its siblings, on a whole member in virtual time. tests/e2e compares them with etcdctl."""
+"""`balsa store put` and its siblings, on a whole member in virtual time. tests/peers compares them with etcdctl."""
 
 import asyncio
+import io
 import json
 import shlex
 from types import SimpleNamespace
@@ -8,9 +9,10 @@ from types import SimpleNamespace
 import pytest
 
 from cluster.commands import parser, suggestions
-from cluster.commands.store import leases
+from cluster.commands.store import go_strings, locks
 from cluster.commands.store.guard import Guard
 from cluster.errors import ClusterError
+from store.client import StoreError
 from tests.store.members import running_cluster
 from tests.waiting import eventually
 
@@ -20,15 +22,19 @@ def parse(line):
 
 
 @pytest.fixture
-async def shell(in_process, tmp_path, tls, capsysbinary):
+async def shell(in_process, tmp_path, tls, capsysbinary, monkeypatch):
     """Yield `run`, which types a line and returns its output; `begin` lets one run on."""
 
-    def begin(line):
+    def begin(line, stdin=""):
         args = parse(line)
+        args.target = SimpleNamespace(client=cluster.client, timeout_s=5, spellings={})
+        monkeypatch.setattr("sys.stdin", SimpleNamespace(buffer=io.BytesIO(stdin.encode())))
+        if args.prepare:
+            args.prepare(args)
         return asyncio.create_task(args.act(client, args, Guard("" if args.force else "/registry")))
 
-    async def run(line):
-        await begin(line)
+    async def run(line, stdin=""):
+        await begin(line, stdin)
         return capsysbinary.readouterr().out
 
     async def printed():
@@ -76,7 +82,13 @@ def test_what_needs_force(key, end, is_refused):
 async def test_no_command_changes_the_keys_of_kubernetes_without_force(shell):
     lease = (await shell.run("lease grant 60")).split()[1].decode()
     await shell.run(f"put /registry/a 1 --force --lease {lease}")
-    for line in ("put /registry/a 2", "del --prefix ''", f"lease revoke {lease}", "lock /registry"):
+    for line in (
+        "put /registry/a 2",
+        "del --prefix ''",
+        f"lease revoke {lease}",
+        "lock /registry",
+        "elect /registry a",
+    ):
         with pytest.raises(ClusterError, match="--force"):
             await shell.run(line)
     assert await shell.run("get --prefix /") == b"/registry/a\n1\n"
@@ -102,7 +114,7 @@ async def test_a_command_runs_only_while_it_holds_the_lock(shell, monkeypatch):
             running.clear()
 
     running = []
-    monkeypatch.setattr(leases, "_execute", execute)
+    monkeypatch.setattr(locks, "_execute", execute)
     first = shell.begin("lock a")
     await shell.printed()
     second = shell.begin("lock a work")
@@ -124,3 +136,82 @@ def test_wrong_usage(line, capsys):
     with pytest.raises(SystemExit, match="2"):
         parse(line)
     assert "error:" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("put k -- --", {"value": b"--"}),
+        ("put k -1", {"value": b"-1"}),
+        ("lock l -- echo a -- b", {"command": ["echo", "a", "--", "b"]}),
+        ("watch k -- reload -- -x", {"range_end": None, "command": ["reload", "--", "-x"]}),
+        ("watch -- -k", {"key": b"-k", "command": []}),
+        ("get --prefix=true k", {"prefix": True}),
+        ("del k --prefix --prefix=false --range", {"prefix": False}),
+        ("-wjson lease --key f list --password --", {"write_out": "json", "key_file": "f", "password": "--"}),
+    ],
+)
+def test_words_are_read_as_by_etcdctl(line, expected):
+    assert {name: getattr(parse(line), name) for name in expected} == expected
+
+
+def test_an_unknown_command_gets_one_line(capsys):
+    with pytest.raises(SystemExit, match="2"):
+        parse("gte greeting")
+    assert capsys.readouterr().err == "balsa store: unknown command 'gte'; did you mean 'get'?\n"
+
+
+def test_quoting_is_that_of_go():
+    data, quoted = 'é"\n\x01\u200b'.encode() + b"\xff", r'"é\"\n\x01\u200b\xff"'
+    assert go_strings.quote(data) == quoted
+    assert go_strings.unquote(quoted.encode()) == data
+
+
+async def test_the_watch_of_an_empty_range_is_refused(shell):
+    with pytest.raises(StoreError, match="range is empty"):
+        await shell.run("watch b a")
+
+
+async def test_a_transaction_takes_one_branch(shell):
+    transaction = 'ver("a") = "0"\n\nput a "x y"\n\nget a\ndel a\n\n'
+    assert await shell.run("txn", transaction) == b"SUCCESS\n\nOK\n"
+    assert await shell.run("txn", transaction) == b"FAILURE\n\na\nx y\n\n1\n"
+
+
+@pytest.mark.parametrize(
+    ("stdin", "complaint"),
+    [
+        ("\nput a 1\n\n", "incomplete"),
+        ('ver("a") >= "0"\n\nput a 1\n\n\n', "a comparison looks like"),
+        ('\nput a "1\n\n\n', "a quote is not closed"),
+        ("\nput a 1\nlock b\n\n\n", "get, put or del"),
+        ("\nput a 1\n\ndel / --prefix\n\n", "--force"),
+    ],
+)
+async def test_a_refused_transaction_changes_nothing(shell, stdin, complaint):
+    with pytest.raises(ClusterError, match=complaint):
+        await shell.run("txn", stdin)
+    assert await shell.run("get a") == b""
+
+
+async def test_an_observer_sees_each_leader(shell):
+    leading = shell.begin("elect e first")
+    key = (await shell.printed()).split()[0].decode()
+    observing = shell.begin("elect -l e")
+    assert (await shell.printed()).decode() == f"{key}\nfirst\n"
+    await shell.run("put e/1 second")
+    leading.cancel()
+    assert await shell.printed() == b"e/1\nsecond\n"
+    observing.cancel()
+    await asyncio.gather(leading, observing)
+
+
+async def test_members_and_their_state(shell):
+    member_id, _, name, *_ = (await shell.run("member list")).decode().split(", ")
+    assert member_id in (await shell.run("endpoint status -w table")).decode()
+    assert json.loads(await shell.run("endpoint health --cluster -w json"))[0]["health"] is True
+    assert await shell.run("alarm disarm") == b""
+    assert await shell.run("compact 1") == b"compacted revision 1\n"
+    assert (await shell.run(f"move-leader {name}")).decode().endswith(f" to {name}\n")
+    with pytest.raises(ClusterError, match="there is no member 'nobody'"):
+        await shell.run("move-leader nobody")
