@@ -356,6 +356,9 @@ class Core:
         self._votes = set()
         raft._SyncObj__raftElectionDeadline = -_NEVER_S
         self.tick(may_campaign=True)
+        if self.role is Role.FOLLOWER:  # pysyncobj does not stand while no peer is connected.
+            raft._SyncObj__transferInProgress = False
+            self.postpone_election()
 
     def postpone_election(self) -> None:
         self._raft._SyncObj__raftElectionDeadline = self._clock() + self.draw_timeout()

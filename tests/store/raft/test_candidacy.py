@@ -291,3 +291,13 @@ def test_a_member_that_knows_no_voters_waits_for_them() -> None:
     )
     candidacy.act(member.now + 9)
     assert sent == []
+
+
+def test_a_handover_is_forgotten_if_the_last_connection_closes_with_it() -> None:
+    follower = Scripted("AB")
+    follower.append()
+    follower.receive("B", "timeout_now")
+    follower.disconnect("B")
+    follower.run(5)
+    assert follower.replica.wake_at >= follower.now
+    assert to(follower.connect("B"), "request_vote") == ""
