@@ -147,7 +147,9 @@ class Compaction:
         if self._wanted or self._is_damaged:
             return None
         path = self._snapshots.latest()
-        assert path is not None, "the log is compacted, but there is no snapshot"
+        if path is None:
+            self.damaged(self.snapshot_index, "the snapshot is missing")
+            return None
         try:
             meta = self._snapshots.read_meta(path)
         except Corrupted as error:

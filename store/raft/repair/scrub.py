@@ -8,6 +8,7 @@ from pathlib import Path
 
 from store.raft.disk import Disk
 from store.raft.errors import Corrupted
+from store.raft.log import FIRST
 from store.raft.record import FRAME_BYTES, HEADER_BYTES, Found, check_header, intact_records
 from store.raft.storage import Storage
 
@@ -19,6 +20,8 @@ def steps(disk: Disk, storage: Storage) -> Iterator[int]:
     read. The steps may run in a thread, as long as no file is removed meanwhile. Raises Corrupted, OSError."""
     segments = [_verify_segment(disk, *each) for each in storage.log.wal.written()]
     newest = storage.snapshots.latest()
+    if newest is None and storage.log.base_index > FIRST[1]:
+        raise FileNotFoundError("the log is compacted, but the snapshot is missing")
     return chain(map(len, storage.snapshots.chunks(newest)) if newest else (), *segments)
 
 

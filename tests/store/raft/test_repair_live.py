@@ -9,7 +9,7 @@ from contextlib import closing
 import pytest
 
 from certs.tls import client_context
-from store.raft import Corrupted, background
+from store.raft import Corrupted, RaftNode, background
 from store.raft.repair import exchange
 from store.raft.snapshot import SnapshotWriter
 from store.raft.transport import address
@@ -131,3 +131,32 @@ async def test_a_snapshot_that_does_not_fit_is_put_off(cluster: Cluster, monkeyp
         await eventually(lambda: "no room for a snapshot" in caplog.text)
         await cluster.nodes["a"].propose(b"still works")
     await eventually(lambda: cluster.nodes["a"].status().snapshot_index)
+
+
+async def compact_and_lose_the_snapshot(cluster: Cluster, node: RaftNode) -> None:
+    for command in WRITES:
+        await node.propose(command)
+    await asyncio.sleep(1)
+    (snapshot,) = (cluster.directory / node.status().name / "member" / "snap").iterdir()
+    snapshot.unlink()
+
+
+async def test_a_leader_replaces_a_missing_snapshot_for_a_follower(cluster: Cluster) -> None:
+    cluster.settings = {"snapshot_count": 3, "catch_up_entries": 0}
+    await cluster.start()
+    leader, lagging = await cluster.leader(), (await cluster.follower()).status().name
+    await cluster.stop(lagging)
+    await compact_and_lose_the_snapshot(cluster, leader)
+    await cluster.start(lagging)
+    await is_whole(cluster)
+    assert await leader.propose(b"x") == len(WRITES) + 1
+
+
+async def test_the_scrub_replaces_a_missing_snapshot(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster.urls = {"a": cluster.urls["a"]}
+    await cluster.start(snapshot_count=3, catch_up_entries=0)
+    await compact_and_lose_the_snapshot(cluster, await cluster.leader())
+    monkeypatch.setattr(background, "SCRUB_INTERVAL_S", 1.0)
+    await eventually(lambda: list((cluster.directory / "a" / "member" / "snap").glob("*.snap")))
