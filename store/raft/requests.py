@@ -232,13 +232,16 @@ class Requests:
         """
         core = self._core
         if core.is_leader:
+            # Reads that arrived during a round can ask only once it is settled, and nothing else wakes them.
+            self.rounds.settle(self._electorate.others, self._electorate.quorum)
             number = self.reads.ask(now)
             if number is not None:
                 self._confirm_with_round(number)
             if self.rounds.idle:
                 return False
             begun = core.commit >= core.noop_index and self.rounds.begin(max(core.commit, vouched))
-            self.rounds.settle(self._electorate.others, self._electorate.quorum)
+            if begun:
+                self.rounds.settle(self._electorate.others, self._electorate.quorum)
             return begun
         if core.leader and leader_connected:
             number = self.reads.ask(now)
