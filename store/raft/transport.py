@@ -425,8 +425,10 @@ class PeerTransport:
             raise ProtocolError(f"{self._member_id:x} is this member")
         if member is None:
             return  # the greeter decides whether it was removed, or is not known yet
-        has_other_name = (member.name or name) != name  # a member that has never started has none
-        if has_other_name or self._is_anothers(name, member.id):
+        # A member that has never started may take any free name. One that has a name need not be alone with it,
+        # because a joiner that replays the log also lists removed members for a while.
+        has_wrong_name = member.name != name if member.started else self._is_anothers(name, member.id)
+        if has_wrong_name:
             raise ProtocolError(f"the certificate says {name!r}, but member {member.id:x} is {member.name!r}")
 
     def _log_refusal_and_close(self, link: _Link) -> None:
