@@ -64,6 +64,10 @@ class ClusterService:
         if target_id not in members or members[target_id].is_learner:
             raise MemberChangeRefused("etcdserver: bad leader transferee")
         await _guard(self._engine.transfer_leadership(target_id))
+        # This member may have lost its leadership for another reason. A read waits until there is a new leader.
+        await _guard(self._engine.read_index())
+        if self._engine.status().leader_id != target_id:
+            raise MemberChangeRefused("etcdserver: the member did not take over in time")
 
     def _find(self, id: int) -> Member:
         for member in self._engine.status().members:
