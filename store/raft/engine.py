@@ -213,12 +213,14 @@ class RaftNode:
 
     async def begun(self) -> None:
         """Wait until this member takes part in the cluster and has applied the entries that it now knows to be
-        committed, or until it stops. In a new cluster all members must meet first."""
-        replica, commit = self._replica, self._replica.core.commit
-        while not (self._stopping or self._failure):
-            if replica.greeter.takes_part and replica.core.applied >= commit:
-                return
-            with suppress(Stopped):
+        committed, or until it stops. In a new cluster all members must meet first. A member that has joined
+        waits for all entries from before its joining."""
+        replica = self._replica
+        commit = max(replica.core.commit, replica.greeter.joined_at)
+        with suppress(Stopped):
+            while not (self._stopping or self._failure):
+                if replica.greeter.takes_part and replica.core.applied >= commit:
+                    return
                 await self._turns.next()
 
     async def wait_stopped(self) -> BaseException | None:

@@ -39,6 +39,7 @@ async def revoke(client: Client, step: Step) -> None:
     await asyncio.sleep(rng.uniform(0, step.length_s / 3))
     world.needs_login = True
     await client.insist("AuthEnable")
+    world.has_enabled_auth = True
     anonymous = asyncio.ensure_future(_try_everywhere(client, "", {}, is_invalid=True))
     token = await _log_in(client, user, "first")
     async with AsyncExitStack() as stack:
@@ -53,6 +54,13 @@ async def revoke(client: Client, step: Step) -> None:
         await world.faults_are_over.wait()
         await _try_everywhere(client, token, streams, is_invalid)
     await anonymous
+
+
+async def try_new_member(client: Client, member: str) -> None:
+    """Read anonymously at a member that was added while authentication was on, as it catches up."""
+    for _ in range(10):
+        await _try(client, member, "", "Range", {"serializable": True, **_RANGE})
+        await asyncio.sleep(0.01)
 
 
 async def _log_in(client: Client, user: str, password: str) -> str:

@@ -34,6 +34,7 @@ class World:
     disturbed_until_s: dict[str, float] = field(default_factory=dict)  # by member
     compacted: int = 0  # the highest revision for which a compaction was requested
     needs_login: bool = False  # authentication may be on
+    has_enabled_auth: bool = False  # The enabling has been acknowledged.
 
     def violate(self, rule: str, detail: str) -> None:
         self.journal.violate(rule, detail)

@@ -8,6 +8,7 @@ from contextlib import suppress
 
 from tests.sim.cluster import programs
 from tests.sim.cluster.plan import Step
+from tests.sim.store.services import access
 from tests.sim.store.services.client import Client
 from tests.sim.store.services.members import NAMES
 from tests.sim.store.services.wire import Lost, Refused
@@ -39,9 +40,12 @@ async def move_leader(client: Client, _step: Step) -> None:
 
 async def _add(client: Client, name: str) -> None:
     members = client.world.members
+    was_auth_on = client.world.has_enabled_auth
     while await _find(client, name) is None:
         await _ask(client, "MemberAdd", peerURLs=[programs.peer_url_of(name)], isLearner=True)
     members.join(name)
+    if was_auth_on:
+        await access.try_new_member(client, name)
     while (found := await _find(client, name)).isLearner:
         await _ask(client, "MemberPromote", ID=found.ID)
     members.serving.append(name)
