@@ -86,6 +86,7 @@ QUOTA_BYTES = 2 * 1024**3  # etcd's default
 STATUS_AGE_S = 0.02
 NEVER_COMPACTED = -1  # etcd reports this value
 _MIDWAY_POLL_S = 0.01
+_CATCH_UP_WITHOUT_USERS_S = 1.0  # This is short, since authentication is very probably off.
 _QUOTA_INTERVAL_S = POLL_S
 _LEARNER = Role.LEARNER  # members of an enumeration are slow to look up
 _RANGE_BOUNDS_S = exponential(0.0001, 2, 20)  # etcd's buckets
@@ -430,9 +431,10 @@ class StoreService:
         """Check that the caller is an administrator in the state as it is when this returns. The member catches up
         first if it can: a backup must also be possible without a quorum.
         """
-        if self.auth.has_root and self.has_leader:
-            with suppress(RequestError):
-                await self.linearize()
+        if self.has_leader:
+            with suppress(RequestError, TimeoutError):
+                async with asyncio.timeout(None if self.auth.has_root else _CATCH_UP_WITHOUT_USERS_S):
+                    await self.linearize()
         await self.between_entries()
         self.auth.require_admin()
 

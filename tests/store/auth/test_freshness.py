@@ -300,3 +300,16 @@ async def test_a_renewal_without_a_check_is_checked_once_authentication_turns_ou
     with pytest.raises(e.PermissionDenied):
         await member.anonymous.on_behalf_of("ann").lease_keep_alive(1)
     assert member.machine.leases.find(1).renewals == 0
+
+
+async def test_an_anonymous_backup_is_refused_by_a_member_that_has_missed_even_the_first_user(member):
+    member.apply(auth.UserDelete("root"))
+    member.missed = [*ADD_ROOT, auth.Enable()]
+    with pytest.raises(e.UserEmpty):
+        await member.anonymous.admit_maintenance()
+
+
+async def test_a_backup_of_a_store_without_users_waits_only_briefly_for_a_quorum(member):
+    member.apply(auth.UserDelete("root"))
+    member.has_quorum = False
+    await asyncio.wait_for(member.anonymous.admit_maintenance(), 2)
