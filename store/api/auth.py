@@ -43,8 +43,8 @@ class TokenKeeper:
 
     def __init__(self, now: Callable[[], float], ttl_s: float = TOKEN_TTL_S) -> None:
         self._now = now
-        self._table = TokenTable(ttl_s)
-        self.ttl_s = ttl_s
+        self.ttl_s = ttl_s if ttl_s > 0 else TOKEN_TTL_S  # As in etcd, 0 means the default.
+        self._table = TokenTable(self.ttl_s)
 
     def assigned(self, user: str, token_digest: bytes) -> None:
         self._table.assign(user, token_digest, self._now())
@@ -75,7 +75,8 @@ class Token:
 
     @classmethod
     def from_header(cls, keeper: TokenKeeper, value: bytes) -> Token:
-        return cls(keeper, value.decode("latin-1").removeprefix("Bearer "))
+        """Read a header's token. Repeated headers arrive joined by commas, and as in etcd the first one counts."""
+        return cls(keeper, value.decode("latin-1").partition(",")[0].removeprefix("Bearer "))
 
 
 class Proposer(Protocol):

@@ -316,3 +316,12 @@ async def test_a_learner_refuses_what_etcds_does_until_it_is_promoted(tmp_path, 
 )
 async def test_locks_and_elections_refuse_with_the_code_unknown(peer, path, message, why) -> None:
     assert await refusal(peer.raw(path, message)) == (2, why)
+
+
+async def test_the_first_of_two_token_headers_counts(peer) -> None:
+    await peer.call("UserAdd", name="root", password="secret")
+    await peer.call("UserGrantRole", user="root", role="root")
+    await peer.call("AuthEnable")
+    token = (await peer.call("Authenticate", name="root", password="secret")).token
+    headers = {"token": token, "Token": "another"}  # h2 sends both names in lower case.
+    assert (await peer.call("UserList", headers)).users == ["root"]
