@@ -13,7 +13,7 @@ from collections.abc import Sequence
 
 from component_base.program.overload import stretched
 from component_base.program.process import FatalError
-from store.client import StoreClient, StoreError
+from store.client import PermissionDenied, StoreClient, StoreError
 from store.raft import Join, Member
 
 TIMEOUT_S = 10.0
@@ -34,6 +34,11 @@ async def ask_cluster(endpoints: Sequence[str], tls: ssl.SSLContext, peer_urls: 
         for endpoint in endpoints:
             try:
                 found = await _ask(endpoint, tls)
+            except PermissionDenied as error:
+                raise FatalError(
+                    "--join-endpoints does not work while authentication is on; leave it out, and name the "
+                    "other members in --initial-cluster"
+                ) from error
             except StoreError as error:
                 why = error
             else:

@@ -22,7 +22,7 @@ from component_base.program.overload import stretched
 from component_base.program.process import FatalError
 from store.api import flags
 from store.api.endings import fatal
-from store.client import MemberInfo, StoreClient, StoreError
+from store.client import MemberInfo, PermissionDenied, StoreClient, StoreError
 from store.raft.discovery import who_is_there
 from store.raft.disk import OsDisk
 from store.raft.errors import Forgotten, NewerFormat, StorageError
@@ -83,6 +83,12 @@ async def take_place(args: argparse.Namespace, tls: ssl.SSLContext) -> None:
                 await _check_vacant(await _at(client, peer_urls), args.name, tls)
                 while not await _is_expected(client, peer_urls):  # noqa: ASYNC110  # there is no event to wait for
                     await asyncio.sleep(PAUSE_S)
+    except PermissionDenied as error:
+        raise FatalError(
+            "--rejoin does not work while authentication is on; replace this member with `etcdctl member` as "
+            "docs/guides/store-recovery.md describes, and start it without --rejoin",
+            status=EXIT_FORGOTTEN,
+        ) from error
     except (StoreError, OSError, TimeoutError) as error:
         raise FatalError(
             (

@@ -21,7 +21,8 @@ from store.client.errors import PermissionDenied, StoreError
 from store.client.login import Login
 from store.mvcc.messages import PutRequest
 from store.raft.applier import Applier
-from tests.store.members import Cluster, client_context_of, running_cluster
+from tests.ports import free_port
+from tests.store.members import Cluster, Member, client_context_of, running_cluster
 from tests.store.tls_files import TlsFiles
 from tests.waiting import eventually
 
@@ -312,3 +313,58 @@ async def test_authentication_stays_on_after_a_crash_without_a_quorum(tls: TlsFi
         await survivor.start()
         answer = await gateway.post("/v3/kv/range", {"key": b("k"), "serializable": True})
         assert answer.get("message") == UserEmpty.message
+
+
+async def _add_learner(cluster: Cluster, directory: Path) -> Member:
+    """Turn authentication on, and add a learner that has yet to be started."""
+    gateway, peer_url = Gateway(cluster.urls[0], cluster.tls), "https://127.0.0.1:2381"
+    await _prepare(gateway)
+    token = await gateway.token("root", "pw")
+    await gateway.post("/v3/cluster/member/add", {"peerURLs": [peer_url], "isLearner": True}, token)
+    learner = Member(directory, cluster.tls, "m2", free_port(), f"{cluster.initial_cluster},m2={peer_url}")
+    learner.flags = ["--initial-cluster-state=existing"]
+    cluster.members.append(learner)
+    return learner
+
+
+async def test_a_new_member_serves_nobody_before_it_knows_that_authentication_is_on(
+    tls: TlsFiles, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with running_cluster(tmp_path, tls) as cluster:
+        for _ in range(100):
+            await cluster.members[0].engine.propose(encode(PutRequest(b"k", b"secret")))
+        learner = await _add_learner(cluster, tmp_path)
+        # Each pass of the Raft loop applies only one entry, so catching up takes many passes.
+        apply = Applier.apply
+        monkeypatch.setattr(Applier, "apply", lambda applier, last, _: apply(applier, last, -math.inf))
+        starting = asyncio.create_task(learner.start())
+
+        async def read() -> Any:
+            try:
+                request = {"key": b("k"), "serializable": True}
+                return await Gateway(learner.url, tls).post("/v3/kv/range", request)
+            except ConnectionRefusedError:
+                return None
+
+        answer = await eventually(read)
+        await starting
+        assert answer.get("message") == UserEmpty.message, answer
+
+
+@pytest.mark.parametrize("flag", ["--rejoin", "--join-endpoints"])
+async def test_a_new_member_names_the_flag_that_authentication_rules_out(
+    tls: TlsFiles, tmp_path: Path, flag: str
+) -> None:
+    async with running_cluster(tmp_path, tls) as cluster:
+        learner = await _add_learner(cluster, tmp_path)
+        learner.flags += [flag] if flag == "--rejoin" else [flag, cluster.urls[0]]
+        await learner.start()
+        _, message = await learner.ended()
+        assert f"{flag} does not work while authentication is on" in message
+
+
+async def test_a_token_ttl_of_zero_means_the_default(tls: TlsFiles, tmp_path: Path) -> None:
+    async with running_cluster(tmp_path, tls, flags=["--auth-token-ttl=0"]) as cluster:
+        await _prepare(gateway := Gateway(cluster.urls[0], tls))
+        token = await gateway.token("alice", "a")
+        assert "header" in await gateway.post("/v3/kv/put", {"key": b("k")}, token)
