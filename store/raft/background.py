@@ -111,6 +111,7 @@ class Background:
 
     def _start_job(self, job: Coroutine[Any, Any, None]) -> None:
         self._job = asyncio.get_running_loop().create_task(self._run_reporting_failure(job))
+        self._job.add_done_callback(lambda _: job.close())  # A stop may cancel the task before it begins.
 
     async def _run_reporting_failure(self, job: Coroutine[Any, Any, None]) -> None:
         try:
