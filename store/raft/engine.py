@@ -426,15 +426,20 @@ class RaftNode:
         membership has them.
         """
         urls, data_id = tuple(self._config.advertise_client_urls), self._storage.identity.data_id
+        is_current = False  # At the start the membership is the snapshot's, which later entries may change.
         while True:
             member = self._replica.membership.members.get(self._storage.member_id)
             if member is None:
                 return
             published = replace(member, name=self._config.name, client_urls=urls, data_id=data_id)
-            if member == published:
+            if member == published and is_current:
                 return
             try:
-                await self.propose(b"", change=Change(Operation.PUBLISH, published))
+                if member == published:
+                    await self.read_index()
+                else:
+                    await self.propose(b"", change=Change(Operation.PUBLISH, published))
+                is_current = True
             except RaftError as error:
                 _log.debug("cannot publish the client URLs yet", why=str(error))
                 await asyncio.sleep(self._config.heartbeat_interval_s)

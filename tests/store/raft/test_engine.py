@@ -6,9 +6,12 @@ import asyncio
 
 import pytest
 
+from store.api.cluster import ClusterService
+from store.api.errors import RequestError
 from store.raft import Member, MembershipError, NotLeader, RaftNode, ReadTimeout, Removed
 from tests.ports import free_port
 from tests.store.raft.cluster import Cluster
+from tests.virtual_time import now
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
@@ -147,3 +150,87 @@ async def test_a_member_catches_up_although_the_leader_joined_while_it_was_away(
     assert cluster.leader_name == "d"
     await cluster.start("c")
     assert await cluster.converged() == [b"before", b"meanwhile"]
+
+
+async def test_a_read_that_arrives_during_a_round_does_not_wait_for_a_heartbeat(cluster: Cluster) -> None:
+    await cluster.start()
+    leader = await cluster.leader()
+    await asyncio.sleep(1)
+    began = now()
+    for _ in range(5):
+        await leader.read_index()  # After a lone read, the next one starts its round at once.
+        await asyncio.gather(leader.read_index(), leader.read_index())
+    assert now() - began < 0.01
+
+
+async def test_moving_the_leader_fails_if_it_only_loses_its_quorum(cluster: Cluster) -> None:
+    await cluster.start()
+    leader, target = await cluster.leader(), (await cluster.follower()).status()
+    leader.transport.faults.cut(list(cluster.urls))
+    await asyncio.sleep(0.2)
+    assert leader.status().role == "leader"
+    with pytest.raises(RequestError):
+        await ClusterService(leader, lambda: None).move_leader(target.member_id)
+
+
+async def test_of_two_simultaneous_moves_of_the_leader_one_succeeds(cluster: Cluster) -> None:
+    await cluster.start()
+    leader = await cluster.leader()
+    await asyncio.sleep(1)
+    targets = [node.status().member_id for node in cluster.nodes.values() if node is not leader]
+    service = ClusterService(leader, lambda: None)
+    results = await asyncio.gather(*map(service.move_leader, targets), return_exceptions=True)
+    succeeded = [target for target, result in zip(targets, results, strict=True) if result is None]
+    assert succeeded == [(await cluster.leader()).status().member_id]
+
+
+async def test_a_member_that_returns_to_the_client_urls_of_its_snapshot_publishes_them(
+    cluster: Cluster,
+) -> None:
+    cluster.urls = {"a": cluster.urls["a"]}
+    for url, snapshot_count in (("https://first:1", 1), ("https://second:1", 100), ("https://first:1", 100)):
+        await cluster.start(advertise_client_urls=[url], snapshot_count=snapshot_count)
+        await asyncio.sleep(2)
+        assert cluster.nodes["a"].status().members[0].client_urls == (url,)
+        await cluster.stop()
+
+
+async def test_a_joiner_reconnects_while_it_replays_an_earlier_member_with_the_leaders_name(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster.urls = {"a": cluster.urls["a"]}
+    await cluster.start()
+    founder = await cluster.leader()
+
+    async def join(name: str, member_id: int) -> None:
+        cluster.urls[name] = [f"https://127.0.0.1:{free_port()}"]
+        await founder.add_member(Member(member_id, "", tuple(cluster.urls[name]), (), is_learner=True))
+        await cluster.start(name, existing=True, data_dir=cluster.directory / str(member_id))
+
+    await join("b", 71)
+    await eventually(lambda: _member(founder, 71).started, "the first b has started")
+    before_removal = founder.status().applied_index
+    await cluster.stop("b")
+    await founder.remove_member(71)
+    await join("b", 72)
+    await eventually(lambda: _member(founder, 72).started, "the second b has started")
+    await cluster.nodes["b"].promote_member(72)
+    await founder.transfer_leadership(72)
+    await founder.propose(b"x")
+    send = cluster.nodes["b"].transport.send
+
+    def send_only_the_beginning(peer: int, message: dict) -> bool:
+        if peer == 73 and message["type"] == "append_entries":
+            if cluster.nodes["b"]._replica.core.match(peer) >= before_removal:
+                return True
+            entries = [entry for entry in message["entries"] if entry[1] <= before_removal]
+            message = message | {"entries": entries}
+        return send(peer, message)
+
+    with monkeypatch.context() as interrupted:
+        interrupted.setattr(cluster.nodes["b"]._replica.outbox, "transmit", send_only_the_beginning)
+        await join("c", 73)
+        await eventually(lambda: cluster.nodes["c"].status().applied_index == before_removal)
+        await cluster.stop("c")
+    await cluster.start("c", data_dir=cluster.directory / "73")
+    assert await cluster.converged() == [b"x"]
