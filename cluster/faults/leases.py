@@ -341,10 +341,10 @@ class Leases:
 def end_timed_absence(home: Home, process: str, call: Callable[[control.Faults], Any] | None = None) -> bool:
     """Have the supervisor end a process's own timed kill or pause, and report whether it had one. Raises
     ClusterError. If `call` is given, it sends the requests, so they can go to another machine."""
-    ask = call or (lambda request: control.call(home, request))
-    held = ask({"op": "faults"})["faults"]
+    send = call or (lambda request: control.call(home, request))
+    held = send({"op": "faults"})["faults"]
     ids = [each["id"] for each in held if each["fault"] in _RESUMABLE and each["processes"] == [process]]
-    return bool(ids and ask({"op": "heal", "ids": ids})["faults"])
+    return bool(ids and send({"op": "heal", "ids": ids})["faults"])
 
 
 def _cuts_off(fault: Fault) -> bool:

@@ -95,6 +95,7 @@ DECLARED = {
     "proxy-mode": ("userspace", "shared"),
     "ingress-nginx": ("off", "saved shared"),
     "handover": ("expiry", "saved shared"),
+    "auto-compaction-retention": ("10m", "saved shared"),
     "zones": ("a,b", "saved"),
     "node-memory": ("1Gi", "saved"),
     "kubernetes-version": ("1.33", "saved shared"),

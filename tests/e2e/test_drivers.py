@@ -141,7 +141,7 @@ def test_storage(newest: Kubectl, apply: Run, node: str) -> None:
     assert newest("logs", "writer").split() == ["disk-1", "tmpfs"]
     apply(user("reader", "cat /data/file", volume))
     assert output(newest, "reader") == "written\n"
-    names = [each["name"] for each in newest.json("get", "csinode", node)["spec"]["drivers"]]
+    names = [each["name"] for each in newest.json("get", "csinode", node)["spec"]["drivers"] or ()]
     assert names.count("disk.example.com") == 1  # the cloud's own driver is there too once a test has used it
     newest("delete", "pod", "writer", "reader")
     until(lambda: "NodeUnstageVolume" in newest("logs", "storage"), "the volume is let go")

@@ -27,7 +27,7 @@ def test_a_pod_with_the_nodes_network_finds_the_usual_ports(newest: Kubectl) -> 
 def test_each_api_server_has_an_endpoint_of_its_own(cluster: Cluster, newest: Kubectl) -> None:
     def addresses() -> list[str]:
         found = newest.json("get", "endpointslice", "kubernetes", "--namespace=default")
-        return [each["addresses"][0] for each in found["endpoints"]]
+        return [each["addresses"][0] for each in found["endpoints"] or ()]
 
     first, second = until(addresses, "two endpoints", wanted=lambda found: len(found) == 2)
     pki = cluster.home / "pki"

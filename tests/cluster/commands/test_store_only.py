@@ -120,7 +120,7 @@ def test_env_rewrites_the_key_of_an_earlier_release_for_jetcd(store):
 
 
 def test_an_error_names_its_cause_and_a_store_alone_needs_no_force(sim, monkeypatch):
-    async def unavailable(*_):
+    async def unavailable(*_, **__):
         raise Unavailable("no answer")
 
     monkeypatch.setattr(StoreClient, "put", unavailable)

@@ -69,7 +69,7 @@ def test_slices_of_pods(client: Client, namespace: str) -> None:
         assert len(found) == 2
         for each in found:
             assert [port["name"] for port in each["ports"]] == ["http"]
-            for endpoint in each["endpoints"]:
+            for endpoint in each["endpoints"] or ():
                 pod = pods[endpoint["addresses"][0]]["metadata"]
                 reference = {key: pod[key] for key in ("name", "namespace", "uid")}
                 assert endpoint["targetRef"] == {"kind": "Pod", **reference}

@@ -71,7 +71,7 @@ def test_mirroring(client: Client, namespace: str) -> None:
             return False
         (one,) = found
         same_port = [each["port"] for each in one["ports"]] == [port]
-        return same_port and [each["addresses"] for each in one["endpoints"]] == [[address]]
+        return same_port and [each["addresses"] for each in one["endpoints"] or ()] == [[address]]
 
     until(lambda: shows(80, "10.1.2.3"), "the slice")
 

@@ -30,7 +30,7 @@ class Custom:
         return f"/apis/{crd['spec']['group']}/{crd['spec']['versions'][0]['name']}"
 
     def condition(self, name: str, type_: str) -> str:
-        found = self.api.get(f"{DEFINITIONS}/{name}").get("status", {}).get("conditions", [])
+        found = self.api.get(f"{DEFINITIONS}/{name}").get("status", {}).get("conditions") or []
         return next((each["status"] for each in found if each["type"] == type_), "")
 
     def update(self, name: str, change: Callable[[Object], None]) -> Object:
