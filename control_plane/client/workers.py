@@ -82,6 +82,9 @@ async def _worker(
             again_s = await reconcile(key)
         except Exception as error:
             complaints.failed(key, error)
+            if (task := asyncio.current_task()) and task.cancelling():
+                # An error in the reconciler's `finally` block has replaced the cancellation.
+                raise asyncio.CancelledError from error
             queue.add_rate_limited(key)
         else:
             complaints.succeeded(key)

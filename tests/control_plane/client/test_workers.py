@@ -142,3 +142,22 @@ def test_a_key_is_excused_from_one_rest() -> None:
     pace.excuse("a")
     assert [pace.rest_s("a", 0, 5), pace.rest_s("a", 5, 6)] == [0, workers.MAX_REST_S]
     assert (pace.is_busy(6), pace.is_busy(60)) == (True, False)
+
+
+async def test_a_cancelled_worker_ends_even_if_the_clean_up_of_its_reconcile_fails() -> None:
+    clock = VirtualClock()
+    queue = WorkQueue[str](clock)
+
+    async def reconcile(_: str) -> None:
+        try:
+            await clock.sleep(2)
+        finally:
+            raise NotLeading("the status was not sent")
+
+    queue.add("a/b")
+    working = asyncio.ensure_future(run_workers(queue, reconcile, 1, "loop"))
+    await clock.advance(1)
+    working.cancel()
+    await clock.advance(1)
+    queue.shut_down()
+    assert working.cancelled()

@@ -57,6 +57,8 @@ class Caches:
             bound = [each for each in self._history.list(gvr.PODS) if node_of(each) == name]
             if wrong := _differing(versions(agent.pods()), versions(bound)):
                 yield f"the agent of {name} is wrong about {wrong}"
+        if len(leaders := sorted(self.collectors.living())) > 1:
+            yield f"one of {leaders} has lost its lease, but has not ended"
         for name, collector in self.collectors.living().items():
             for uid, node in collector.graph.nodes.items():
                 if uid in self._facts.gone or node.owners != meta.owner_references(self._facts.latest(uid)):
