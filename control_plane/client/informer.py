@@ -331,7 +331,9 @@ class Informer:
         if old is None:
             for handler in self._handlers:
                 handler.added(obj)
-        elif old["metadata"].get("resourceVersion") != obj["metadata"].get("resourceVersion"):
+            return
+        version = obj["metadata"].get("resourceVersion")  # An aggregated API may have none.
+        if not version or version != old["metadata"].get("resourceVersion"):
             for handler in self._handlers:
                 handler.updated(old, obj)
 

@@ -121,7 +121,8 @@ async def _one_stream(client: Watcher, query: Query) -> AsyncGenerator[list[Watc
                 if batch := [_decode(line) for line in lines if line]:
                     # The version advances only once the whole batch is decoded, so that dropped events are sent
                     # again.
-                    query.resource_version = batch[-1].object["metadata"]["resourceVersion"]
+                    if version := batch[-1].object["metadata"].get("resourceVersion"):
+                        query.resource_version = version
                     yield batch
 
 

@@ -10,6 +10,7 @@ import pytest
 
 from control_plane.api import errors
 from control_plane.api.meta import Object
+from control_plane.client import watch
 from control_plane.client.client import Client
 from control_plane.client.errors import ConnectionFailed
 from control_plane.client.gvr import CONFIGMAPS, PODS
@@ -271,3 +272,16 @@ async def test_the_version_of_an_aggregated_api_need_not_be_a_number(
     await world.factory.start()
     await settle()
     assert [request.params.get("resourceVersion", "") for request in world.api.requests("WATCH")] == [version]
+
+
+async def test_the_events_of_an_aggregated_api_need_no_version(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    decode = watch._decode
+    monkeypatch.setattr(watch, "_decode", lambda line: decode(line.replace(b"resourceVersion", b"other")))
+    await world.factory.start()
+    await settle()
+    created = world.api.create(CONFIGMAPS, configmap("a", "1"))
+    await world.api.client().update(CONFIGMAPS, created | {"data": {"v": "2"}})
+    await settle()
+    assert world.reported.events == ["+a=1", "~a=1>2"]
