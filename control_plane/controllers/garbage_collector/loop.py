@@ -61,6 +61,11 @@ _OTHER_UID = re.compile("UID in (the )?precondition")  # the handler and the sto
 log = logs.get("garbage-collector")
 
 
+def _is_unserved(error: StatusError) -> bool:
+    """Tell whether the API did not find the resource, which leaves open whether the object exists."""
+    return is_not_found(error) and not (error.details or {}).get("name")
+
+
 class GarbageCollector(Controller):
     """The controller that deletes objects whose owners are gone.
 
@@ -267,7 +272,7 @@ class GarbageCollector(Controller):
         try:
             await self.writer.delete(gvr, identity.name, namespace, identity.uid, version, propagation=policy)
         except StatusError as error:
-            if is_conflict(error):
+            if is_conflict(error) or _is_unserved(error):
                 return False
             if not is_not_found(error):
                 raise
@@ -418,8 +423,7 @@ class GarbageCollector(Controller):
         except StatusError as error:
             if not is_not_found(error):
                 raise
-            is_about_object = bool((error.details or {}).get("name"))
-            return None if is_about_object else await self._live_in_other_version(identity, gvr)
+            return await self._live_in_other_version(identity, gvr) if _is_unserved(error) else None
         return obj if meta.uid_of(obj) == identity.uid else None
 
     async def _live_in_other_version(self, identity: Identity, unserved: GVR) -> Object | None:
@@ -494,14 +498,14 @@ class GarbageCollector(Controller):
         """Await a write, ignoring that the object is gone or replaced.
 
         Any other conflict is raised, so that the object is checked again. So is a missing namespace, whose objects
-        stay if it was removed by force.
+        stay if it was removed by force, and a resource that is not served at the moment.
         """
         try:
             await call
         except StatusError as error:
             if is_conflict(error) and not _OTHER_UID.search(str(error)):
                 raise
-            if not (is_not_found(error) or is_conflict(error)):
+            if _is_unserved(error) or not (is_not_found(error) or is_conflict(error)):
                 raise
             if is_not_found(error) and (error.details or {}).get("kind") == "namespaces":
                 raise

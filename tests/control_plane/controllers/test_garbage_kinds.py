@@ -224,3 +224,20 @@ async def test_deleting_the_dependent_of_an_owner_in_an_unserved_version_gives_a
         await loop.step("p")
         assert loop.names(PODS) == []
         assert loop.event_reasons == ["DiffersFromKubernetes"]
+
+
+async def test_garbage_is_still_deleted_if_its_resource_was_briefly_not_served() -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        loop.add(PODS, builders.pod("p", namespace="default", uid="p", owner=job()))
+        loop.fail_next(lambda method, _: method == "DELETE", errors.path_not_found)
+        await loop.step("p")
+        assert loop.names(PODS) == []
+
+
+async def test_a_finalizer_is_removed_later_if_its_resource_was_briefly_not_served() -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        loop.add(JOBS, job(**FOREGROUND))
+        loop.fail_next(lambda method, _: method == "PATCH", errors.path_not_found)
+        assert await loop.step("uid-web") == "NotFound", "only an error makes the worker try again"

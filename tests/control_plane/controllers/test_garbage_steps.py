@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import meta
+from control_plane.api import errors, meta
 from control_plane.api.meta import Object
 from control_plane.client.gvr import (
     JOBS,
@@ -55,14 +55,22 @@ async def test_an_owner_that_no_monitor_shows_is_read_from_the_api(uid: str | No
 
 
 @pytest.mark.parametrize(
-    ("refusal", "answer"), [("NotFound", None), ("Conflict", "Conflict"), ("Forbidden", "Forbidden")]
+    ("refusal", "answer"),
+    [
+        (errors.not_found("", "pods", "p"), None),
+        (errors.conflict("", "pods", "p"), "Conflict"),
+        (errors.forbidden("", "pods", "p", "no"), "Forbidden"),
+    ],
+    ids=["NotFound", "Conflict", "Forbidden"],
 )
-async def test_only_garbage_that_is_gone_needs_no_other_try(refusal: str, answer: str | None) -> None:
+async def test_only_garbage_that_is_gone_needs_no_other_try(
+    refusal: errors.StatusError, answer: str | None
+) -> None:
     async with Stepper(GarbageCollector) as loop:
         await watching(loop)
         loop.add(PODS, pod("p", owner=job()))
         for _ in ("as its monitor shows it", "as it is read"):
-            loop.refuse("DELETE", "pods", refusal)
+            loop.fail_next(lambda method, _: method == "DELETE", lambda: refusal)
         assert await loop.step("uid-p") == answer
 
 
