@@ -140,7 +140,7 @@ _REASON = re.compile(r"rpc error: code = (\w+) desc = (.*)", re.DOTALL)
 
 
 def from_reason(reason: str) -> StoreError:
-    """Turn a watch's cancel reason into an error. A gRPC status in it is decoded; an unknown text is Unavailable."""
+    """Turn a watch's cancel reason into an error. A gRPC status in it is decoded; unknown text is Unavailable."""
     if "watcher range is empty" in reason:
         return InvalidArgument(reason)
     found = _REASON.fullmatch(reason)
