@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from itertools import islice, repeat
 from operator import attrgetter
+from sys import maxsize
 from typing import Any
 
 from store.mvcc import slices
@@ -74,7 +75,7 @@ def reading_range(
         return _read_key(index.at(key, revision), request, now)
     if request.count_only:
         return RangeResponse(now, [], count=(yield from _count_in_steps(index, log, key, end, revision)))
-    sought = None if request.limit <= 0 or _needs_all(request) else request.limit + 1
+    sought = None if request.limit <= 0 or _needs_all(request) else min(request.limit + 1, maxsize)
     found: list[KeptRecord] = []
     for records, goes_on in walk(index, log, key, end, revision, sought):
         found += records if sought is None else islice(records, sought - len(found))

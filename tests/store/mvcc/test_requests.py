@@ -181,3 +181,8 @@ def test_a_change_has_a_previous_record_until_that_is_compacted(store):
 
 def test_an_empty_store_has_no_history():
     assert MvccStore(LeaseTable()).history(1, 10) == []
+
+
+def test_a_transaction_that_writes_can_read_with_the_largest_limit(store):
+    answer = store.txn(txn(PutRequest(b"e"), RangeRequest(b"a", b"z", limit=2**63 - 1)))
+    assert len(answer.responses[1].kvs) == 5
