@@ -59,14 +59,18 @@ class Selection:
     ) -> Iterable[tuple[str, Entry]]:
         """Return the cache keys and entries that may match the selectors, in key order from `start`
         on, using an index if possible. Raises StatusError if an object that may match cannot be read."""
-        for item in filter(self.covers, cache.unreadable):
-            cache.check_readable(item)
+        self.check_readable(cache)
         if self.item:
             entry = cache.get(self.item) if self.item >= start else None
             return [(self.item, entry)] if entry is not None else []
         if not is_custom and (node := self.fields.required_value(NODE_NAME)):
             return cache.entries_on(node, self.fields_of, self.prefix, start)
         return cache.entries(self.prefix, start)
+
+    def check_readable(self, cache: ResourceCache) -> None:
+        """Raise StatusError InternalError if an object that may match cannot be read."""
+        for item in filter(self.covers, cache.unreadable):
+            cache.check_readable(item)
 
     def covers(self, item: str) -> bool:
         return item == self.item if self.item else item.startswith(self.prefix)

@@ -210,7 +210,7 @@ class Session:
                 self._position = await self._cache.wait(silence_s, self._topic)
         except Lagged:
             return
-        except StatusError as error:  # a conversion webhook does not answer
+        except StatusError as error:  # A conversion webhook does not answer, or an object cannot be read.
             await write(self._encoder.error(error))
 
     def _must_leave(self) -> bool:
@@ -264,6 +264,8 @@ class Session:
     async def _send_changes(self, write: Write) -> bool:
         """Send the next batch of changes to the watch's client, and return False if there were
         no changes to read."""
+        if self._cache.unreadable:  # The history lacks a change, and the client must not get past it.
+            self._chosen.check_readable(self._cache)
         changes = self._cache.read(self._position, BATCH_CHANGES)
         if not changes:
             return False
@@ -300,6 +302,7 @@ class Session:
 
     async def _send_bookmark(self, write: Write) -> None:
         """Send the watch's client a BOOKMARK event with the revision that the watch cache has reached."""
+        self._chosen.check_readable(self._cache)
         self._sent_revision = max(self._sent_revision, self._ctx.core.feed.revision)
         await write(self._encoder.bookmark(self._sent_revision, None))
 

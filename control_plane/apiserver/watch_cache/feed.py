@@ -278,6 +278,7 @@ class Feed:
         cache = self._cache(place[0])
         if entry is None and not deleted:
             cache.unreadable.add(place[1])
+            cache.wake_all()
             return None
         cache.apply(place[1], entry, kv.mod_revision)
         if self.observer is not None:

@@ -33,7 +33,7 @@ class Replay:
 
     async def changes(self, collection: bytes, after: int, until: int, has_progress: bool) -> list[Change]:
         """Return a collection's changes with revisions in (after, until]. Raises StoreError, and TooOld if the
-        store has compacted them or they are more than a cache's history holds.
+        store has compacted them, one cannot be decoded, or they are more than a cache's history holds.
 
         A store that cannot be asked for progress shows only by a later event that nothing is missing, so all
         collections are read from it.
@@ -79,8 +79,8 @@ class Replay:
             raise TooOld(until)
         entry = None if is_deletion else self._entry(collection, event.kv)
         previous = None if event.prev_kv is None else self._entry(collection, event.prev_kv)
-        if (previous if is_deletion else entry) is None:
-            return None  # the caches leave out what cannot be read, too
+        if (entry is None and not is_deletion) or (previous is None and event.prev_kv is not None):
+            raise TooOld(until)  # No event can show this change, so the client has to list again.
         return Change(place[1], event.kv.mod_revision, entry, previous)
 
     def _entry(self, collection: bytes, kv: KeyValue) -> Entry | None:

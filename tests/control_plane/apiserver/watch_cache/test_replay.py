@@ -60,8 +60,14 @@ async def test_without_reliable_progress_only_a_later_event_ends_it():
     assert store.key == keys.ROOT
 
 
-async def test_what_cannot_be_read_is_left_out():
-    assert not await Store(write(2, value=UNREADABLE), write(3, 0, UNREADABLE), progress()).replayed()
+@pytest.mark.parametrize(
+    "change",
+    [write(2, value=UNREADABLE), write(2, 2, UNREADABLE), write(2, 0, UNREADABLE)],
+    ids=["creation", "update", "deletion"],
+)
+async def test_a_change_that_cannot_be_read_is_too_old(change):
+    with pytest.raises(TooOld):
+        await Store(change, progress()).replayed()
 
 
 @pytest.mark.parametrize("version", [0, 2])

@@ -171,3 +171,31 @@ def test_a_server_waits_for_one_of_its_own_objects_to_become_readable(encrypted:
     encrypted.wait(5)
     encrypted.run(encrypted.store.put(path, readable))
     encrypted.until(lambda: encrypted.request("GET", "/readyz").status == 200)
+
+
+@pytest.mark.parametrize("has_later_event", [False, True])
+def test_a_watch_gets_a_change_whose_key_arrives_late(encrypted: Local, has_later_event: bool) -> None:
+    encrypted.create(SECRETS, {"metadata": {"name": "a"}})
+    sealed = encrypted.stored("secrets/default/a")
+    encrypted.request("DELETE", SECRETS + "/a")
+    restart_without_the_first_key(encrypted)
+    version = encrypted.get(SECRETS)["metadata"]["resourceVersion"]
+    watch = f"{SECRETS}?watch=true&allowWatchBookmarks=true&timeoutSeconds=5&resourceVersion="
+    watching = encrypted.begin(encrypted.send("GET", watch + version))
+
+    encrypted.run(encrypted.store.put(b"/registry/secrets/default/a", sealed))
+    if has_later_event:
+        encrypted.create(SECRETS, {"metadata": {"name": "b"}})
+    for event in map(json.loads, encrypted.run(watching).raw.splitlines()):
+        version = event["object"]["metadata"].get("resourceVersion", version)
+    write_config(encrypted.directory, {"aesgcm": {"keys": [key("one", 1), key("two", 2)]}})
+    encrypted.wait(5)
+
+    assert b'"name":"a"' in encrypted.request("GET", watch + version).raw
+
+
+def test_a_watch_goes_on_beside_an_unreadable_object_of_another_namespace(encrypted: Local) -> None:
+    watching = encrypted.begin(encrypted.send("GET", f"{SECRETS}?watch=true&timeoutSeconds=5"))
+    encrypted.run(encrypted.store.put(b"/registry/secrets/kube-system/a", b"k8s:enc:lost"))
+    created = encrypted.create(SECRETS, {"metadata": {"name": "b"}})
+    assert encrypted.run(watching).body["object"] == created
