@@ -43,6 +43,7 @@ from store.client.types import prefix_end
 STORE_PAGE_OBJECTS = 500
 _UNPACKED_IN_A_TURN = 1024  # the cache may hold objects compressed, and takes some microseconds for each
 JOINED_BYTES = 256 * 1024  # a longer list is put together while it is sent
+_MAX_REVISION = 2**63 - 1  # A request to the store cannot hold a larger one.
 _LIST_TOO_OLD = "The resourceVersion for the provided list is too old."
 
 
@@ -128,6 +129,8 @@ async def _list_continued(ctx: Context, options: ListOptions, chosen: Selection)
 async def _list_at_revision(
     ctx: Context, options: ListOptions, chosen: Selection, revision: int, start: str
 ) -> Page:
+    if revision > _MAX_REVISION:
+        raise ctx.core.freshness.too_large(revision)
     if revision < ctx.core.horizon.revision:
         raise Compacted(ctx.core.horizon.revision)
     if ctx.cache.changed_at <= revision <= ctx.core.feed.revision and ctx.cache.floor <= revision:

@@ -52,7 +52,7 @@ def parse(token: str) -> Continuation:
         raise bad_request(f"continue key is not valid: {error}") from error
     if version != _VERSION:
         raise bad_request("continue key is not valid: server does not recognize this encoded version")
-    has_revision = isinstance(revision, int) and revision != 0
+    has_revision = type(revision) is int and revision != 0
     has_start = isinstance(start, str) and start
     if not (has_revision and has_start):
         raise bad_request(

@@ -207,3 +207,7 @@ def test_other_versions_of_one_resource(api: Harness, namespace: str) -> None:
 
 def test_the_largest_limit_lists_everything(api: Harness, path: str) -> None:
     assert len(names(api.get(f"{path}?limit={2**63 - 1}"))) == 10
+
+
+def test_a_version_that_no_store_can_reach_is_too_large(api: Harness) -> None:
+    assert api.request("GET", f"/api/v1/configmaps?limit=1&resourceVersion={2**63}").status == 504

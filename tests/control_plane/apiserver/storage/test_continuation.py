@@ -38,6 +38,7 @@ def _token(**fields: object) -> str:
         _token(v="meta.k8s.io/v1", rv=1, start="/a"),
         _token(v="meta.k8s.io/v1", rv=1, start="../a"),
         _token(v="meta.k8s.io/v1", rv=1, start=1),
+        _token(v="meta.k8s.io/v1", rv=True, start="a"),
         _token(rv=1),
     ],
 )
