@@ -170,10 +170,11 @@ def _finalizers(obj: Object, strategy: Strategy, options: DeleteOptions) -> list
     if strategy.resource.group_resource in _NOT_COLLECTED:
         return others
     if policy == ORPHAN:
-        return [*others, ORPHAN_FINALIZER]
-    if policy == FOREGROUND:
-        return [*others, FOREGROUND_FINALIZER]
-    return others
+        others.append(ORPHAN_FINALIZER)
+    elif policy == FOREGROUND:
+        others.append(FOREGROUND_FINALIZER)
+    # The order is kept if possible, since a JSON patch removes a finalizer by its index.
+    return current if set(others) == set(current) else others
 
 
 def _default_policy(current: list[str], strategy: Strategy) -> str:

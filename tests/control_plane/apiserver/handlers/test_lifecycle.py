@@ -202,3 +202,9 @@ def test_the_longest_grace_period_can_begin_and_be_shortened() -> None:
     for options in (DeleteOptions(), DeleteOptions(grace_period_s=20)):
         lifecycle.deletion(pod, strategy("", "pods"), options, NOW_S)
     assert pod["metadata"]["deletionTimestamp"] == "2023-11-14T22:13:40Z"
+
+
+def test_a_deletion_keeps_the_order_of_unchanged_finalizers() -> None:
+    held = obj("ConfigMap", finalizers=["orphan", "example.test/x"])
+    decided = lifecycle.deletion(held, strategy(), DeleteOptions(), NOW_S)
+    assert decided.object["metadata"]["finalizers"] == ["orphan", "example.test/x"]
