@@ -291,9 +291,10 @@ class Informer:
                 self._moved()
 
     def _moved(self) -> None:
-        self._list_version = self._query.resource_version
-        if self._list_version.isdecimal():  # An aggregated API may use any text, or none.
-            self._applied_version = int(self._list_version)
+        # A list with both a version and a limit would return exactly that old state again.
+        self._list_version = ""
+        if self.resource_version.isdecimal():  # An aggregated API may use any text, or none.
+            self._applied_version = int(self.resource_version)
 
     # ---- from events to the store and its handlers
 

@@ -285,3 +285,12 @@ async def test_the_events_of_an_aggregated_api_need_no_version(
     await world.api.client().update(CONFIGMAPS, created | {"data": {"v": "2"}})
     await settle()
     assert world.reported.events == ["+a=1", "~a=1>2"]
+
+
+async def test_a_later_list_asks_for_the_current_state(world: World) -> None:
+    world.api.create(CONFIGMAPS, configmap("a", "1"))
+    await world.factory.start()
+    await world.factory.wait_synced()
+    await world.factory.restart()
+    await world.factory.wait_synced()
+    assert [request.params.get("resourceVersion") for request in world.api.requests("GET")] == ["0", None]
