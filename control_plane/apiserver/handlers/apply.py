@@ -53,6 +53,7 @@ async def applied(ctx: Context, patch_body: bytes, live: Object | None, options:
         conversion.shows(ctx.core.registry, ctx.resource),
         ctx.resource.custom,
         _unowned_paths(ctx),
+        ctx.warn,
     )
     if has_duplicates:
         _check_duplicates(ctx, patch_body, options)

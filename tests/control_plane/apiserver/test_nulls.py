@@ -59,3 +59,22 @@ def test_only_a_list_of_metadata_has_null_for_no_items(api):
 @pytest.mark.parametrize("kind", ["Role", "Condition"])
 def test_a_custom_object_with_the_name_of_a_built_in_type_gets_no_null(kind):
     assert not nulls.fill({"apiVersion": "example.com/v1", "kind": kind, "rules": []})
+
+
+def apply_role(api, name, manager, rules):
+    role = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": name}}
+    headers = {"Content-Type": "application/apply-patch+yaml"}
+    return api.request("PATCH", f"{ROLES}/{name}?fieldManager={manager}", role | {"rules": rules}, headers)
+
+
+def test_two_managers_share_an_empty_list_with_a_warning(api):
+    apply_role(api, "shared", "first", [])
+    answer = apply_role(api, "shared", "second", [])
+    assert answer.status == 200
+    assert {entry["manager"] for entry in answer.body["metadata"]["managedFields"]} == {"first", "second"}
+    assert "Kubernetes stores it as null" in answer.headers["warning"]
+
+
+def test_an_empty_list_conflicts_with_the_items_of_another_manager(api):
+    apply_role(api, "filled", "first", [{"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]}])
+    assert apply_role(api, "filled", "second", []).status == 409

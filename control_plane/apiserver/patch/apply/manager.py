@@ -7,11 +7,12 @@ without bookkeeping holds belongs, at its first apply, to `before-first-apply`.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from control_plane.api import errors, meta
+from control_plane.api import errors, meta, nulls
+from control_plane.api.copying import copied_unchecked
 from control_plane.api.meta import Object
 from control_plane.api.schema import Node
 from control_plane.apiserver.patch.apply import fields, last_applied
@@ -62,6 +63,7 @@ async def apply(
     show: Show | None = None,
     schema_changes: bool = False,
     unowned: Paths = NOTHING,
+    warn: Callable[[str], None] = lambda _: None,
 ) -> Object:
     """Perform a server-side apply of `config` to the object `live`, and return the new object with
     its managedFields.
@@ -87,7 +89,7 @@ async def apply(
             # A free-form map of a custom object is owned itself, so that replacing it by a value is a conflict.
             wanted |= _paths_outside(unowned, fields.undeclared_maps(config, node))
         return await _apply_and_prune(
-            live or {}, config, wanted, node, manager, force, now, managers, versions, schema_changes
+            live or {}, config, wanted, node, manager, force, now, managers, versions, schema_changes, warn
         )
     except MalformedPatch as error:
         raise errors.bad_request(f"error decoding patch: {error}") from error
@@ -106,6 +108,7 @@ async def _apply_and_prune(
     managers: Managers,
     versions: Versions,
     is_custom: bool,
+    warn: Callable[[str], None],
 ) -> Object:
     last = managers.owned.get(manager, Owned(NOTHING))
     merged = merge(unmanaged(present), config, node)
@@ -120,7 +123,14 @@ async def _apply_and_prune(
         if conflicts and not force:
             allowed = last_applied.applied_before(present, manager.name, node)
             if refused := _without_allowed(conflicts, allowed):
-                raise _conflict_error(refused)
+                real = await _conflicts_as_stored(present, pruned, manager, managers, versions)
+                if any(paths & real.get(other, NOTHING) for other, paths in refused.items()):
+                    raise _conflict_error(refused)
+                warn(
+                    "an empty list has another field manager: Balsa shares it, "
+                    "but Kubernetes stores it as null and reports a conflict"
+                )
+                conflicts = {other: paths & allowed for other, paths in conflicts.items()}
         for other, paths in conflicts.items():
             managers.give_up(other, paths)
         _forget_missing(managers, differences)
@@ -128,6 +138,18 @@ async def _apply_and_prune(
         pruned = without_emptied(pruned, keeps=is_custom)
         pruned = with_nulls(pruned, config, node) if is_custom else pruned
     return _with_managers(last_applied.keep(pruned, config, manager.name), managers)
+
+
+async def _conflicts_as_stored(
+    present: Object, applied: Object, manager: Manager, managers: Managers, versions: Versions
+) -> dict[Manager, Paths]:
+    """Return the conflicts that remain once the applied object has null for its empty lists, as in the store."""
+    stored = copied_unchecked(applied)
+    if stored.keys() >= {"apiVersion", "kind"}:
+        nulls.fill(stored)
+    pairs = await versions.pairs(unmanaged(present), stored, managers.by_version())
+    differences = {version: _Difference.of(*pair) for version, pair in pairs.items()}
+    return _find_conflicts(differences, managers, manager)
 
 
 async def _load_managers(live: Object, versions: Versions, schema_changes: bool) -> Managers:
