@@ -76,7 +76,7 @@ from store.mvcc.messages import (
 )
 from store.mvcc.query import check_range
 from store.mvcc.slices import Steps
-from store.mvcc.txn import MAX_TXN_OPS, check_delete, check_put, check_txn, is_read_only
+from store.mvcc.txn import MAX_NESTING, MAX_TXN_OPS, check_delete, check_put, check_txn, is_read_only
 from store.raft.interface import Engine, RaftError, RaftStatus, Role
 
 VERSION = "3.6.0"  # the etcd API that this store presents
@@ -270,7 +270,7 @@ class StoreService:
         return self._write(request, name)
 
     async def txn(self, request: TxnRequest, name: c.Name | None = None) -> TxnResponse:
-        has_ranges = check_txn(request, self.limits.txn_ops)
+        has_ranges = check_txn(request, self.limits.txn_ops, MAX_NESTING)
         self.counters.txn += 1
         if is_read_only(request):
             self._refuse_corrupt()

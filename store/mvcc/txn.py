@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from operator import eq, gt, lt, ne
+from sys import maxsize
 from typing import Any, Protocol
 
 from store.mvcc.errors import (
@@ -36,7 +37,7 @@ from store.mvcc.query import check_range, in_range, read_revision, walk
 from store.mvcc.slices import Steps
 
 MAX_TXN_OPS = 128
-_MAX_NESTING = 128  # this bounds the recursion, however many operations are allowed
+MAX_NESTING = 128  # this bounds the recursion, however many operations are allowed
 
 
 class Leases(Protocol):
@@ -66,18 +67,22 @@ def check_delete(request: DeleteRangeRequest) -> None:
         raise EmptyKey
 
 
-def check_txn(request: TxnRequest, max_ops: int = MAX_TXN_OPS) -> bool:
-    """Refuse a malformed transaction, and return whether it has ranges, which may hold any number of keys."""
+def check_txn(request: TxnRequest, max_ops: int = MAX_TXN_OPS, max_nesting: int = maxsize) -> bool:
+    """Refuse a malformed transaction, and return whether it has ranges, which may hold any number of keys.
+
+    `max_nesting` also counts transactions that never run because their operation has another request as well. The
+    proposer sets it, since every member has to decode them. What is in the log already keeps its result.
+    """
     has_ranges = _check_shape(request, max_ops)
     for branch in (request.success, request.failure):
         if len(branch) > 1 or (branch and branch[0].request_txn):  # one operation overlaps nothing
-            _check_intervals(branch)
+            _check_intervals(branch, max_nesting)
     return has_ranges
 
 
 def _check_shape(request: TxnRequest, max_ops: int, depth: int = 0) -> bool:
     ops = max(len(request.compare), len(request.success), len(request.failure))
-    if ops > max_ops or depth > _MAX_NESTING:
+    if ops > max_ops or depth > MAX_NESTING:
         raise TooManyOps
     has_ranges = False
     for compare in request.compare:
@@ -109,7 +114,7 @@ def _check_op(op: RequestOp, max_ops: int, depth: int) -> bool:
 Interval = tuple[bytes, bytes]
 
 
-def _check_intervals(ops: Sequence[RequestOp]) -> tuple[set[bytes], list[Interval]]:
+def _check_intervals(ops: Sequence[RequestOp], max_nesting: int) -> tuple[set[bytes], list[Interval]]:
     """Return the puts and deletes of a branch. Raises DuplicateKey if any path through it puts a key twice, or both
     puts and deletes it.
     """
@@ -122,8 +127,10 @@ def _check_intervals(ops: Sequence[RequestOp]) -> tuple[set[bytes], list[Interva
     nested_deletes: list[Interval] = []
     for op in ops:
         if op.request_txn is not None:
-            then_puts, then_deletes = _check_intervals(op.request_txn.success)
-            else_puts, else_deletes = _check_intervals(op.request_txn.failure)
+            if max_nesting == 0:
+                raise TooManyOps
+            then_puts, then_deletes = _check_intervals(op.request_txn.success, max_nesting - 1)
+            else_puts, else_deletes = _check_intervals(op.request_txn.failure, max_nesting - 1)
             _refuse_overlap(then_puts | else_puts, puts, deletes + nested_deletes)
             _refuse_overlap(puts, set(), then_deletes + else_deletes)
             puts |= then_puts | else_puts

@@ -317,3 +317,18 @@ async def test_a_write_that_shares_its_operation_with_a_read_is_replicated(
 ) -> None:
     await fixture.service.txn(TxnRequest(success=[operation]))
     assert fixture.engine.index == 1
+
+
+async def test_nesting_is_also_limited_in_a_transaction_that_shares_its_operation_with_a_write(
+    fixture: Fixture,
+) -> None:
+    request = TxnRequest()
+    for _ in range(129):
+        request = TxnRequest(
+            success=[RequestOp(request_delete_range=DeleteRangeRequest(b"k"), request_txn=request)]
+        )
+    with pytest.raises(TooManyOps):
+        await fixture.service.txn(request)
+    assert fixture.engine.index == 0
+    # An earlier release may have put such a transaction into the log, and has applied it.
+    assert (await fixture.engine.propose(c.encode(request))).succeeded
