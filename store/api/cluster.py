@@ -8,10 +8,20 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from component_base.program import logs
-from store.api.errors import BadRequest, MemberChangeRefused, MemberNotFound, NotLeader, from_raft
+from store.api.errors import (
+    BadRequest,
+    MemberChangeRefused,
+    MemberNotFound,
+    NotLeader,
+    RequestTooLarge,
+    from_raft,
+)
 from store.api.messages import MembersResponse
 from store.raft.interface import Engine, Member, RaftError, Role
 from store.raft.membership import member_id
+
+# This bounds the peer URLs of all members together. A snapshot's head lists them, and cannot be read beyond 1 MiB.
+_MAX_URL_BYTES = 64 * 1024
 
 _log = logs.get("store.cluster")
 
@@ -78,8 +88,10 @@ class ClusterService:
     def _check_urls(self, urls: list[str], but: int) -> None:
         if not urls or not all(url.startswith(("http://", "https://")) for url in urls):
             raise BadRequest("etcdserver: given member URLs are invalid")
-        taken = {url for m in self._engine.status().members if m.id != but for url in m.peer_urls}
-        if taken.intersection(urls):
+        taken = [url for m in self._engine.status().members if m.id != but for url in m.peer_urls]
+        if len("".join(taken + urls).encode()) > _MAX_URL_BYTES:
+            raise RequestTooLarge
+        if set(taken).intersection(urls):
             raise MemberChangeRefused("etcdserver: Peer URLs already exists")
 
 

@@ -17,6 +17,7 @@ from component_base.transport import (
 )
 from store.api import (
     channel,
+    cluster,
     http1_parser,
     json_gateway,
     json_streams,
@@ -46,6 +47,7 @@ PROMISED = {
     "speed at which a snapshot is written": [RAFT.snapshot_bytes_per_s],
     "all data, which are kept in memory": [service.QUOTA_BYTES],
     "one request": [service.MAX_REQUEST_BYTES],
+    "peer URLs of all store members": [cluster._MAX_URL_BYTES],
     "operations in one transaction": [MAX_TXN_OPS],
     "writes that wait at a member": [RAFT.in_flight, RAFT.in_flight_bytes],
     "a request as JSON": [
