@@ -15,7 +15,7 @@ from store.api.errors import DowngradeInProcess, DowngradeRefused, WrongVersionF
 from store.api.messages import DowngradeRequest, DowngradeResponse
 from store.api.service import CLUSTER_VERSION, StoreService
 
-_VERSION = re.compile(r"(\d+)\.(\d+)(\.\d+)?(-[0-9A-Za-z.-]+)?(\+[0-9A-Za-z.-]+)?")
+_VERSION = re.compile(r"(\d{1,19})\.(\d{1,19})(\.\d+)?(-[0-9A-Za-z.-]+)?(\+[0-9A-Za-z.-]+)?")
 
 
 async def downgrade(service: StoreService, request: DowngradeRequest) -> DowngradeResponse:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from component_base.encodings.protobuf import message_field
-from store.api.downgrade import downgrade
+from store.api.downgrade import downgrade, parse
 from store.api.grpc import responses
 from store.api.json_encode import encode_status
 from store.api.leases import LeaseKeeper
@@ -52,3 +52,8 @@ async def test_answers(steps: list[Step], target: str) -> None:
     info = message_field(13, b"\x08\x01\x12\x05" + target.encode()) if target else b""
     assert responses.status(b"", status).endswith(info)
     assert (b'"targetVersion":"3.5.0"' in encode_status(b"{}", status)) == bool(target)
+
+
+def test_a_version_with_thousands_of_digits_has_the_wrong_format() -> None:
+    with pytest.raises(RequestError, match=FORMAT):
+        parse("3." + "9" * 5000)
