@@ -12,13 +12,12 @@ errors: `ConnectionLost` (the request was, at least in part, handed to the socke
 from __future__ import annotations
 
 import asyncio
-import socket
 from collections import deque
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import cast
 
 from component_base.program import faults
+from component_base.transport import tcp_keepalive
 from component_base.transport.frames import FrameReader, FrameTooLarge
 from component_base.transport.http_parser import Data, End, Head, HttpEvent, ResponseParser
 from component_base.transport.http_syntax import ProtocolError, chunk
@@ -27,8 +26,6 @@ MAX_RESPONSE_BYTES = 512 * 1024 * 1024
 STREAM_HIGH_WATER_BYTES = 4 * 1024 * 1024  # reading pauses above it, so a slow consumer holds the server back
 STREAM_LOW_WATER_BYTES = 1024 * 1024
 MAX_STREAM_LINE_BYTES = 256 * 1024 * 1024
-# A silent connection is probed after 15 seconds, and ends after three probes, 5 seconds apart, get no answer.
-_TCP_KEEPALIVE = {"TCP_KEEPIDLE": 15, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3}
 
 
 class ConnectionLost(Exception):
@@ -133,13 +130,8 @@ class Connection(asyncio.Protocol):
 
     def enable_tcp_keepalive(self) -> None:
         """Have the kernel end this connection if its peer, or a router on the way, has silently dropped it."""
-        if self._transport is None or (sock := self._transport.get_extra_info("socket")) is None:
-            return
-        with suppress(OSError):  # The socket may have been closed already.
-            sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-            for option, value in _TCP_KEEPALIVE.items():
-                if hasattr(socket, option):  # macOS has no TCP_KEEPIDLE.
-                    sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), value)
+        if self._transport is not None:
+            tcp_keepalive.enable(self._transport, idle_s=15, interval_s=5, probes=3)
 
     def write(self, data: bytes) -> None:
         if self._transport is None:

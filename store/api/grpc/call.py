@@ -6,6 +6,7 @@ message = compressed:u8 length:u32 bytes
 from __future__ import annotations
 
 import asyncio
+import re
 from struct import Struct
 from typing import Protocol, cast
 
@@ -18,6 +19,8 @@ _PREFIX = Struct(">BI")
 PREFIX_BYTES = _PREFIX.size
 MAX_MESSAGE_BYTES = 2 * 1024 * 1024  # as in etcd: its largest request and 512 KiB of overhead
 SEND_QUEUE_BYTES = 64 * 1024  # a sender waits while its stream has this much queued
+_TIMEOUT = re.compile(rb"(\d{1,8})([HMSmun])")
+_UNITS_S = {b"H": 3600.0, b"M": 60.0, b"S": 1.0, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
 
 
 class _Framed(bytearray):
@@ -118,6 +121,12 @@ class Call:
     @property
     def wants_leader(self) -> bool:
         return wants_leader(self.head)
+
+    @property
+    def timeout_s(self) -> float | None:
+        """Return how long the client waits for this call, or None if it has named no valid time."""
+        found = _TIMEOUT.fullmatch(self.head.headers.get(b"grpc-timeout", b""))
+        return int(found[1]) * _UNITS_S[found[2]] if found else None
 
     @property
     def buffered_bytes(self) -> int:

@@ -13,6 +13,7 @@ from collections.abc import Awaitable, Callable
 from functools import lru_cache, partial
 from typing import cast
 
+from component_base.transport import tcp_keepalive
 from component_base.transport.http2_frames import PREFACE
 from store.api.auth import Token, TokenKeeper
 from store.api.calls import Calls
@@ -26,6 +27,7 @@ from store.api.grpc.watch import watch
 from store.api.http1 import Server
 from store.api.methods import Row
 from store.api.service import StoreService
+from store.mvcc.errors import Code, RequestError
 
 ALPN_PROTOCOLS = ("http/1.1", "h2")
 FIRST_BYTES_TIMEOUT_S = 10.0
@@ -46,6 +48,11 @@ STREAMS: dict[bytes, Stream] = {
 _AUTHENTICATE = b"/etcdserverpb.Auth/Authenticate"
 SHORT = [b"/etcdserverpb.KV/" + name for name in (b"Put", b"Txn", b"Range", b"DeleteRange")]
 SHORT += [b"/etcdserverpb.Lease/" + name for name in (b"LeaseGrant", b"LeaseRevoke")]
+
+
+class _DeadlineExceeded(RequestError):
+    code = Code.DEADLINE_EXCEEDED
+    message = "context deadline exceeded"
 
 
 def offer(context: ssl.SSLContext) -> None:
@@ -80,7 +87,12 @@ class GrpcMethods:
 
     async def _blocking_unary(self, row: Row, call: Call) -> None:
         call.blocking = True
-        await serve_unary(self._for_caller(call.head, call.peer_name), row, call)
+        try:
+            # A client resets its call at the deadline, but that does not arrive if the client is cut off.
+            async with asyncio.timeout(call.timeout_s):
+                await self._unary(row, call)
+        except TimeoutError:
+            raise _DeadlineExceeded from None
 
     async def _stream(self, stream: Stream, call: Call) -> None:
         call.blocking = True
@@ -116,6 +128,8 @@ class ProtocolSelector(asyncio.Protocol):
             protocol = GrpcConnection(
                 self._server, self._methods.by_path, self._methods.short, _common_name(transport)
             )
+        else:  # HTTP/1.1 has no ping that would end the watch or the wait of a client that has vanished.
+            tcp_keepalive.enable(transport, idle_s=30, interval_s=15, probes=9)
         transport.set_protocol(protocol)
         protocol.connection_made(transport)
         return protocol

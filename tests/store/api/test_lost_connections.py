@@ -1,11 +1,15 @@
 """Calls of the JSON gateway that may wait for ever end when their connection is lost."""
 
 import asyncio
+import socket
 from base64 import b64encode
+from unittest.mock import Mock
 
 import orjson
 import pytest
 
+from store.api.grpc.listener import ProtocolSelector
+from store.api.http1 import Server
 from tests.store.members import running_cluster
 from tests.waiting import eventually
 
@@ -66,3 +70,10 @@ async def test_a_watch_with_a_request_behind_it_leaves_no_task_behind(cluster):
     await asyncio.sleep(1)
     writer.close()
     await eventually(lambda: asyncio.all_tasks() <= tasks)
+
+
+async def test_the_kernel_probes_a_silent_client():
+    with socket.socket() as accepted:
+        transport = Mock(get_extra_info={"socket": accepted}.get)
+        ProtocolSelector(Server(Mock(), max_connections=1), Mock()).connection_made(transport)
+        assert accepted.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
