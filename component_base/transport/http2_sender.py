@@ -35,6 +35,7 @@ class Sender:
         self.spoke = False  # a stream's frame is in the output; the connection resets this
         self.drained: list[int] = []  # streams whose queue became empty; the connection takes them
         self.ended: list[int] = []  # streams whose end is sent; the connection takes them
+        self.table_update = b""  # The next header block of a response begins with this HPACK instruction.
         self._streams: dict[int, Outgoing] = {}
         self._waiting: dict[int, Outgoing] = {}  # in the order of their turns
         self._window = f.DEFAULT_WINDOW_BYTES
@@ -62,7 +63,7 @@ class Sender:
     def headers(self, stream_id: int, block: bytes) -> None:
         if stream_id in self._streams:
             self.spoke = True
-            self.output.append(f.headers(stream_id, block, False))
+            self.output.append(f.headers(stream_id, self._with_table_update(block), False))
 
     def data(self, stream_id: int, data: bytes, ends: bool = False) -> int:
         """Send or queue data, which with `ends` is the stream's last. Return how many of its bytes are queued."""
@@ -108,6 +109,8 @@ class Sender:
         del self._streams[stream_id]
         self._window -= size
         self.spoke = True
+        if self.table_update:
+            block = self._with_table_update(block)
         self.output += f.whole_answer(stream_id, block, data, trailers)
         return True
 
@@ -124,9 +127,15 @@ class Sender:
 
     def _end(self, stream: Outgoing, trailers: bytes) -> None:
         self.spoke = True
+        if trailers:
+            trailers = self._with_table_update(trailers)
         last = f.headers(stream.id, trailers, True) if trailers else f.frame(f.DATA, f.END_STREAM, stream.id)
         self.output.append(last)
         self._note_end(stream.id)
+
+    def _with_table_update(self, block: bytes) -> bytes:
+        update, self.table_update = self.table_update, b""
+        return update + block
 
     def _note_end(self, stream_id: int) -> None:
         del self._streams[stream_id]

@@ -11,6 +11,7 @@ that a client makes us queue (pings, settings, resets) are bounded by who writes
 from __future__ import annotations
 
 from component_base.transport import http2_frames as f
+from component_base.transport.hpack_decoder import TABLE_BYTES
 from component_base.transport.http2_endpoint import Http2Endpoint
 from component_base.transport.http2_frames import ErrorCode, Http2Error
 from store.api.grpc.call import MAX_MESSAGE_BYTES, PREFIX_BYTES
@@ -30,6 +31,9 @@ MAX_STREAMS = 4096  # calls on one connection, those included whose client has g
 STREAM_WINDOW_BYTES = 2560 * 1024  # holds any request (1.5 MiB and its overhead), so none waits half sent
 # Only whole messages are consumed, so the rest of a window must always have room for the largest one.
 _REFILL_BYTES = STREAM_WINDOW_BYTES - PREFIX_BYTES - MAX_MESSAGE_BYTES
+_EMPTY_TABLE = (
+    b"\x20"  # This HPACK instruction sets the size of the table to 0. Responses never use the table.
+)
 _MEASURING_PING = bytes([2, 4, 16, 16, 9, 14, 7, 7])
 """Go's gRPC sends this ping after each answer, to size its window, unless the last one is still unanswered."""
 
@@ -107,6 +111,11 @@ class Connection(Http2Endpoint):
 
     def _on_stream_lost(self, stream_id: int, code: int) -> None:
         self._events.append(StreamReset(stream_id))
+
+    def _on_settings(self, settings: dict[int, int]) -> None:
+        if settings.get(f.SETTING_HEADER_TABLE_SIZE, TABLE_BYTES) < TABLE_BYTES:
+            self.sender.table_update = _EMPTY_TABLE  # A smaller table has to be confirmed (RFC 9113 §4.3.1).
+        super()._on_settings(settings)
 
     def _on_ping(self, answer: bytes) -> None:
         """Answer a ping. A measuring one waits, unless data waits for the larger window that it may bring."""

@@ -11,8 +11,9 @@ from typing import Annotated, Any, Literal, TypeVar, get_args, get_origin, get_t
 import msgspec
 
 from component_base.encodings.protobuf import BYTES, FIXED32, FIXED64, VARINT, Malformed, packed, read_varint
+from store.mvcc.txn import MAX_NESTING
 
-MAX_DEPTH = 64  # of nested messages; a transaction in a transaction costs two
+MAX_DEPTH = 2 * (MAX_NESTING + 1)  # of nested messages; a transaction in a transaction costs two
 
 T = TypeVar("T", bound=msgspec.Struct)
 Reader = Callable[[Any, int], Any]  # (wire value, depth) → value

@@ -4,15 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import gzip
+from contextlib import suppress
+from functools import partial
 
 import h2.events
 import pytest
 from aetcd.rpc import rpc_pb2 as pb
 
+from component_base.encodings.protobuf import message_field
+from component_base.transport.http2_frames import SETTING_HEADER_TABLE_SIZE
 from store.api.grpc import server
 from store.api.grpc.header_block import TRAILERS_OK
 from store.api.grpc.keepalive import PingPolicy
 from store.api.service import StoreService
+from store.raft import RaftConfig
 from tests.ports import free_port
 from tests.store.api.grpc.peer import Peer, Refused, framed
 from tests.store.api.grpc.test_methods import refusal
@@ -266,3 +271,58 @@ async def test_a_lock_call_that_arrives_with_its_cancellation_does_not_queue(pee
     peer.cancel(stream)
     await asyncio.sleep(1)
     assert (await peer.call("Range", key=b"l/", range_end=b"l0")).count == 1
+
+
+@pytest.mark.parametrize("path", ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"])
+async def test_a_contender_leaves_the_queue_at_its_deadline_without_a_reset(peer, path) -> None:
+    await peer.call("Put", key=b"l/holder")
+    stream = peer.open(path, framed(b"\x0a\x01l"), end=True, **{"grpc-timeout": "2000m"})
+    await asyncio.sleep(1.5)
+    assert (await peer.call("Range", key=b"l/", range_end=b"l0")).count == 2
+    await asyncio.sleep(1)
+    assert (await peer.call("Range", key=b"l/", range_end=b"l0")).count == 1
+    assert peer.headers[stream][b"grpc-status"] == b"4"
+
+
+@pytest.mark.parametrize("timeout", ["99999999H", "soon"])
+async def test_a_lock_is_granted_with_a_distant_or_unreadable_deadline(peer, timeout) -> None:
+    assert b"l/" in await peer.raw("/v3lockpb.Lock/Lock", b"\x0a\x01l", **{"grpc-timeout": timeout})
+
+
+@pytest.mark.parametrize(
+    ("path", "body", "status"),
+    [("Range", GET, b"0"), ("Range", b"", b"13"), ("LeaseKeepAlive", b"", b"0")],
+    ids=["an answer", "an error", "a stream"],
+)
+async def test_a_client_may_shrink_its_header_table(peer, path, body, status) -> None:
+    peer.http.update_settings({SETTING_HEADER_TABLE_SIZE: 0})
+    stream = peer.open(path, body, end=True)
+    await eventually(lambda: stream in peer.ended)
+    assert peer.headers[stream][b"grpc-status"] == status
+
+
+async def test_transactions_nest_as_deeply_as_the_limit_of_operations_allows(peer) -> None:
+    request = message_field(2, message_field(2, pb.PutRequest(key=b"k").SerializeToString()))
+    for _ in range(127):
+        request = message_field(2, message_field(4, request))
+    await peer.raw("Txn", request)
+    assert (await peer.call("Range", key=b"k")).count == 1
+
+
+async def test_a_member_starts_again_after_it_was_offered_a_huge_peer_url(member, monkeypatch) -> None:
+    monkeypatch.setattr("store.api.main.RaftConfig", partial(RaftConfig, catch_up_entries=1))
+    await member.terminate()
+    member.flags = ["--snapshot-count=5"]
+    await member.start()
+    peer = await Peer.connect(member.port, None)
+    (url,) = member.engine.status().members[0].peer_urls
+    with suppress(Refused):
+        await peer.call("MemberUpdate", ID=member.id, peerURLs=[url + "/" * 1_100_000])
+    for _ in range(30):
+        await peer.call("Put", key=b"k", value=bytes(100_000))
+        await asyncio.sleep(1)
+    await member.terminate()
+    await member.start()
+    await asyncio.sleep(3)
+    peer = await Peer.connect(member.port, None)
+    assert (await peer.call("Range", key=b"k")).kvs[0].version == 30
