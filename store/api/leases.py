@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 
 from component_base.program import logs
 from component_base.program.ticks import tick
@@ -21,6 +21,8 @@ from store.raft.interface import Engine, RaftError
 
 EXPIRY_INTERVAL_S = 0.5  # as in etcd
 QUIET_INTERVAL_S = 2.0  # while no lease is about to end
+# A longer gap between two looks at the leader counts as an outage.
+_ABSENT_AFTER_S = QUIET_INTERVAL_S + 1.0
 MAX_EXPIRIES_IN_FLIGHT = 16
 _LEASES_PER_CHECKPOINT = 10_000  # keeps a command far below the limit of a request
 RECONNECT_S = 3.0  # the time for a leader's death to be noticed, and for clients to find the next
@@ -33,6 +35,7 @@ class LeaseKeeper:
         self._now = now
         self._clock = LeaseClock()
         self._leading = False
+        self._terms_led = 0
         self._led_at = now()  # when there last was a leader, as far as this member knows
         self._is_leaderless = False
         self._outages_s = (
@@ -60,17 +63,19 @@ class LeaseKeeper:
     def on_leadership(self, table: LeaseTable, leading: bool) -> None:
         self._leading = leading
         if leading:
+            self._terms_led += 1
             now = self._now()
             self._clock.take_office(table, now, self._outages_s + now - self._led_at + RECONNECT_S)
             self._led_at, self._is_leaderless, self._outages_s = now, False, 0.0
 
     def _note_leader(self, has_leader: bool) -> None:
         """Add up the outages. One may end well before this member takes office, because another member leads
-        first, or because this one still has entries to apply after its election.
+        first, or because this one still has entries to apply after its election. A member that was paused
+        still knows its old leader, but cannot tell whether anybody led meanwhile.
         """
         if has_leader:
             now = self._now()
-            if self._is_leaderless:
+            if self._is_leaderless or now - self._led_at > _ABSENT_AFTER_S:
                 self._outages_s += now - self._led_at
             self._led_at = now
         self._is_leaderless = not has_leader
@@ -109,10 +114,7 @@ class LeaseKeeper:
         return [c.LeaseExpire(id, renewals) for id, (_, renewals) in expired]
 
     async def _expire(self, engine: Engine, table: LeaseTable, with_stamps: bool = True) -> None:
-        due = self._expiries(table, with_stamps)
-        for start in range(0, len(due), MAX_EXPIRIES_IN_FLIGHT):
-            commands = due[start : start + MAX_EXPIRIES_IN_FLIGHT]
-            await asyncio.gather(*(_propose(engine, command) for command in commands))
+        await self._propose_while_leading(engine, self._expiries(table, with_stamps), MAX_EXPIRIES_IN_FLIGHT)
 
     async def _checkpoint(self, engine: Engine, table: LeaseTable) -> None:
         remaining = [
@@ -120,8 +122,34 @@ class LeaseKeeper:
             for id, remaining_s in self._clock.checkpoints(table, self._now())
             if (stamp := table.stamp(id))
         ]
-        for start in range(0, len(remaining), _LEASES_PER_CHECKPOINT):
-            await _propose(engine, c.CheckpointIfUnchanged(remaining[start : start + _LEASES_PER_CHECKPOINT]))
+        checkpoints = [
+            c.CheckpointIfUnchanged(remaining[start : start + _LEASES_PER_CHECKPOINT])
+            for start in range(0, len(remaining), _LEASES_PER_CHECKPOINT)
+        ]
+        await self._propose_while_leading(engine, checkpoints, at_once=1)
+
+    async def _propose_while_leading(
+        self, engine: Engine, commands: Sequence[c.Command], at_once: int
+    ) -> None:
+        """Propose commands that follow from this leader's deadlines, and drop the rest when its term is over.
+
+        The engine would forward them to the next leader, which has extended the deadlines. A leader that was paused
+        may not know of its successor yet, so it asks a quorum first.
+        """
+        if not commands:
+            return
+        terms_led = self._terms_led
+        try:
+            await engine.read_index()
+        except RaftError as error:
+            log.debug("could not confirm the leadership", reason=error)
+            return
+        for start in range(0, len(commands), at_once):
+            if not self._leading or self._terms_led != terms_led:
+                return
+            await asyncio.gather(
+                *(_propose(engine, command) for command in commands[start : start + at_once])
+            )
 
 
 def can_enable_conditions(engine: Engine, table: LeaseTable) -> bool:

@@ -18,7 +18,8 @@ pytestmark = pytest.mark.usefixtures("virtual_time")
 
 class Member:
     def __init__(self):
-        self.keeper = LeaseKeeper(now)
+        self.paused_s = 0  # This much time has passed without the member running.
+        self.keeper = LeaseKeeper(lambda: now() + self.paused_s)
         self.machine = StoreMachine(self.keeper)
         self.engine = InstantEngine(self.machine)
         self.engine.version = c.CONDITIONS_VERSION
@@ -159,3 +160,49 @@ async def test_an_outage_is_given_back_only_once(member):
     member.lead(False)
     member.lead()
     assert await member.leases_after(11 + RECONNECT_S + QUIET_INTERVAL_S) == []
+
+
+async def test_the_time_in_which_a_follower_was_paused_is_given_back(member):
+    await member.grant(30)
+    member.paused_s = 60
+    await asyncio.sleep(QUIET_INTERVAL_S + 0.1)  # It still believes in the leader from before the pause.
+    member.lead()
+    assert await member.leases_after(25) == [30]
+    assert await member.leases_after(6) == []
+
+
+@pytest.mark.parametrize("ttl_s", [30, 1000], ids=["expiry", "checkpoint"])
+async def test_a_leader_that_was_replaced_while_it_was_paused_proposes_nothing(member, ttl_s):
+    async def hear_of_the_successor():
+        member.lead(False)
+
+    member.lead()
+    await member.grant(ttl_s)
+    await asyncio.sleep(5)
+    index = member.engine.index
+    member.paused_s, member.engine.read_index = CHECKPOINT_INTERVAL_S, hear_of_the_successor
+    await asyncio.sleep(5)
+    assert member.engine.index == index
+
+
+async def test_a_leader_expires_a_lease_only_once_a_quorum_has_confirmed_it(member):
+    member.lead()
+    await member.grant(2)
+    member.engine.read_failure = OutcomeUnknown()
+    assert await member.leases_after(5) == [2]
+    member.engine.read_failure = None
+    assert await member.leases_after(2) == []
+
+
+async def test_the_expiries_that_are_left_from_an_earlier_term_are_dropped(member, monkeypatch):
+    def propose_across_an_election(command, propose=member.engine.propose):
+        member.lead(False)
+        member.lead()
+        return propose(command)
+
+    monkeypatch.setattr("store.api.leases.MAX_EXPIRIES_IN_FLIGHT", 1)
+    member.lead()
+    await member.grant(30, 31)
+    await asyncio.sleep(5)
+    member.paused_s, member.engine.propose = 60, propose_across_an_election
+    assert await member.leases_after(QUIET_INTERVAL_S + 0.1) == [31]
