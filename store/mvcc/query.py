@@ -180,9 +180,9 @@ def _has_filters(request: RangeRequest) -> bool:
 def _passes_revision_filters(request: RangeRequest, record: KeptRecord) -> bool:
     return not (
         record.mod_revision < request.min_mod_revision
-        or 0 < request.max_mod_revision < record.mod_revision
+        or 0 != request.max_mod_revision < record.mod_revision
         or record.create_revision < request.min_create_revision
-        or 0 < request.max_create_revision < record.create_revision
+        or 0 != request.max_create_revision < record.create_revision
     )
 
 

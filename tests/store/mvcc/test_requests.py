@@ -47,6 +47,8 @@ def store():
 READS = {
     "created since": (RangeRequest(b"a", b"z", min_create_revision=4), "c=2 d=1", 4),
     "created until": (RangeRequest(b"a", b"z", max_create_revision=3), "a=4 b=3", 4),
+    "created until a negative revision": (RangeRequest(b"a", b"z", max_create_revision=-1), "", 4),
+    "changed until a negative revision": (RangeRequest(b"b", max_mod_revision=-1), "", 1),
     "one key that passes a filter": (RangeRequest(b"b", min_mod_revision=3, max_mod_revision=3), "b=3", 1),
     "one key that does not": (RangeRequest(b"b", min_mod_revision=4), "", 1),
     "one key without its value": (RangeRequest(b"b", keys_only=True), "b=", 1),
