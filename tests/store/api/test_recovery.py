@@ -11,10 +11,12 @@ from pathlib import Path
 import pytest
 
 from store.api import main, recovery
+from store.api.service import STATUS_AGE_S
 from store.client import StoreClient
 from store.raft.errors import Diverged, EntriesLost
 from tests.store.members import Cluster, ready, running_cluster
 from tests.store.tls_files import TlsFiles
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.usefixtures("in_process")
 
@@ -68,6 +70,9 @@ async def test_a_lost_quorum_with_one_member_left_running(tls: TlsFiles, tmp_pat
         for member in old.members[:2]:
             await member.kill()
             shutil.rmtree(tmp_path / "old" / member.name)
+        # A backup briefly waits for a known leader, and virtual time stands still while the thread below runs.
+        await eventually(lambda: not survivor.engine.status().leader_id)
+        await asyncio.sleep(2 * STATUS_AGE_S)  # The cached status expires.
         files = (tls.ca, tls.directory / "client.crt", tls.directory / "client.key")
         flags = [
             part
