@@ -26,7 +26,7 @@ from store.raft.config import RaftConfig
 from store.raft.disk import OsDisk
 from store.raft.errors import StorageError
 from store.raft.membership import Membership
-from store.raft.storage import has_log, lock_directory, open_storage
+from store.raft.storage import has_log, is_newly_restored, lock_directory, open_storage
 
 _DRAFT, _READY = "new-cluster.part", "new-cluster"
 
@@ -38,7 +38,7 @@ def prepare(data_dir: Path, name: str, is_forced: bool) -> None:
     interrupted. Raises FatalError.
     """
     try:
-        if is_forced and has_log(data_dir, OsDisk()):
+        if is_forced and (has_log(data_dir, OsDisk()) or is_newly_restored(data_dir, OsDisk())):
             _force(data_dir, name)
         if os.path.isdir(data_dir / _READY):  # noqa: PTH112 - the start reports a directory that is closed
             _finish(data_dir)
@@ -52,9 +52,14 @@ def _force(data_dir: Path, name: str) -> None:
     """
     copy = recovery.read(data_dir)
     machine, status, members = copy.machine, copy.status, copy.committed_members.members
-    if status.name != name:
+    if status.name and status.name != name:
         raise FatalError(f"{data_dir} belongs to member {status.name!r}, not to {name!r}")
-    own = members.get(status.member_id)
+    if status.name:
+        own = members.get(status.member_id)
+    elif len(members) == 1:
+        return
+    else:  # A restored directory does not say whose it is before its first start.
+        own = copy.committed_members.by_name(name)
     if own is None:
         raise FatalError(f"--force-new-cluster: {name} is no member of its cluster; choose one that is")
     if len(members) == 1:
