@@ -68,8 +68,8 @@ class Repairer:
         if (intact := self._snapshots.newest_intact()) is not None:
             path, meta = intact
             self._base = _Base((meta.term, meta.index), path)
-        known = self._found.pool.longest(self._base.position, self._own_end)
-        self._membership = after_changes(self._membership, known, listed_at, self._found.commit)
+        known = self._found.pool.longest(listed_at, self._own_end)
+        self._membership = after_changes(self._membership, known, listed_at[1], self._found.commit)
         self._ends: dict[str, Position] = {}  # where the log ends at each member that has answered
         self._refused: set[tuple[str, int]] = set()  # (member, index) of the snapshots that are of no use
         self._whole: Assembled | None = None
@@ -91,8 +91,12 @@ class Repairer:
         return sorted(self.peers.keys() - self._ends.keys())
 
     def is_other_cluster(self, membership: Membership) -> bool:
-        """Tell whether a peer's membership lists this member with other data. The peer's log may then be from
+        """Tell whether a peer's membership knows any member by other data. The peer's log may then be from
         before a restore that kept the cluster's ID, and have other entries at the same terms and indexes."""
+        for member in self._membership.members.values():
+            listed = membership.members.get(member.id)
+            if listed is not None and member.data_id and listed.data_id not in (0, member.data_id):
+                return True
         own = membership.members.get(self._member_id)
         return own is not None and bool(self._data_ids) and own.data_id not in {0, *self._data_ids}
 
@@ -140,9 +144,9 @@ class Repairer:
             self._spare_identity.write()
         _log.warning("repaired the damage", snapshot=index, last_entry=entries[-1][1], old_files=kept)
 
-    def _learn_from_heads(self) -> int:
+    def _learn_from_heads(self) -> Position:
         """Take the members and the commit index from the newest snapshot whose head is intact, even if its rest is
-        not. Return its index, or 0. Raises NewerFormat."""
+        not. Return its position, or that at which every log begins. Raises NewerFormat."""
         for path in reversed(self._snapshots.all()):
             try:
                 meta = self._snapshots.read_meta(path)
@@ -152,8 +156,8 @@ class Repairer:
                 continue
             self._membership = meta.membership
             self._found.commit = max(self._found.commit, meta.index)
-            return meta.index
-        return 0
+            return meta.term, meta.index
+        return FIRST[2], FIRST[1]
 
     def _fetch(self, wanted: list[int]) -> Asking:
         """Ask each member for the entries at these indexes, and else for a snapshot that includes one of them.

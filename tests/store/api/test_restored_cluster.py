@@ -10,6 +10,7 @@ import pytest
 
 from component_base.program.exits import EXIT_FORGOTTEN
 from store.api import snapshot_command
+from store.raft.interface import Role
 from tests.store.members import Cluster, Member, ready, running_cluster
 from tests.waiting import eventually
 
@@ -152,3 +153,50 @@ async def test_a_repair_takes_nothing_from_an_old_member_with_the_same_cluster_i
     async with stopped.client(damaged.url) as client:
         await ready(client)
         assert [each.version for each in (await client.range(b"key")).kvs] == [2]
+
+
+async def test_a_repair_takes_nothing_from_an_earlier_restore_that_has_replaced_the_member(
+    stopped: Cluster,
+) -> None:
+    """Both clusters keep their first leader, so their logs have different entries at the same terms and indexes."""
+    restore(stopped, *stopped.members)
+    await start_and_write(stopped, *stopped.members)
+    await wait_until_published(*stopped.members)
+    damaged, intact, old = sorted(
+        stopped.members, key=lambda member: member.engine.status().role is Role.LEADER
+    )
+    await old.engine.remove_member(damaged.engine.status().member_id)
+    await damaged.ended()
+    shutil.rmtree(damaged.data_dir)
+    damaged.flags = ["--rejoin"]
+    await damaged.start()
+    await eventually(lambda: damaged.name in [member.name for member in old.engine.status().members])
+    damaged.flags = []
+    for member in stopped.members:
+        await member.kill()
+
+    restore(stopped, damaged, intact)
+    await start_and_write(stopped, damaged, intact)
+    await wait_until_published(damaged, intact)
+    async with stopped.client(damaged.url) as client:
+        await client.put(b"hit", b"by damage")
+        await client.put(b"last", b"")
+    await damaged.kill()
+    (segment,) = damaged.data_dir.glob("member/wal/*.wal")
+    segment.write_bytes(segment.read_bytes().replace(b"by damage", b"BY DAMAGE"))
+    await intact.kill()
+    await old.start()
+    await damaged.start()
+    await asyncio.sleep(OBSERVED_S)
+    await intact.start()
+    async with stopped.client(damaged.url) as client:
+        await ready(client)
+        assert [each.value for each in (await client.range(b"hit")).kvs] == [b"by damage"]
+
+
+async def test_a_new_cluster_can_be_forced_at_the_first_start_after_a_restore(stopped: Cluster) -> None:
+    alone = stopped.members[0]
+    restore(stopped, alone)
+    alone.flags = ["--force-new-cluster"]
+    await start_and_write(stopped, alone)
+    assert [member.name for member in alone.engine.status().members] == [alone.name]
