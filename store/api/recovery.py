@@ -59,6 +59,8 @@ def verify(data_dir: Path) -> tuple[StoreMachine, RaftStatus, offline.Tail | Non
     with _locked(data_dir):
         identity.read(OsDisk(), data_dir / "member")
         remains = offline.read(OsDisk(), data_dir)
+        if remains.damage is not None:
+            raise remains.damage
         copy = _restore(remains)
         return copy.machine, copy.status, remains.tail
 

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 import msgpack
 
-from store.raft import watermark
+from store.raft import identity, watermark
 from store.raft.disk import Disk
 from store.raft.errors import Corrupted, NewerFormat
 from store.raft.log import FIRST
@@ -125,6 +125,9 @@ def _read(disk: Disk, directory: Path, up_to_damage: bool) -> Remains:
                 directory / "snap", 0, "there is no snapshot, and the beginning of the log is missing"
             )
         return Remains(cluster, member, name, membership, state, found, None, 0, damage, tail)
+    if not state.metadata and identity.NAME in disk.list(directory):
+        # Only a restored directory has no log, and it gets its identity after its log.
+        damage = damage or Corrupted(directory / "wal", 0, "the log is missing")
     meta = found.read_meta(newest)
     return Remains(
         cluster, member, name, meta.membership, state, found, newest, meta.index, damage, tail, meta.term

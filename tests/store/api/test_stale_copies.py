@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import shutil
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -90,3 +91,21 @@ def test_a_backup_may_go_to_a_directory_that_cannot_be_synced(
     write_log(tmp_path, [(put(b"key"), 1)])
     monkeypatch.setattr(OsDisk, "sync_dir", Mock(side_effect=OSError(number, "refused")))
     assert save(tmp_path / "file", tmp_path) == status
+
+
+@pytest.fixture
+def without_log(tmp_path: Path) -> Path:
+    """The directory of a member that has lost its whole log, and with it a write that the snapshot lacks."""
+    write_log(tmp_path, [(put(b"covered"), 1), (put(b"later"), 1)], commit=3)
+    write_snapshot(tmp_path, index=2, term=1, values={b"covered": b""})
+    shutil.rmtree(tmp_path / "member" / "wal")
+    return tmp_path
+
+
+def test_a_backup_warns_that_the_whole_log_is_missing(without_log: Path, capsys) -> None:
+    assert save(without_log / "file", without_log) == 0
+    assert "the log is missing" in capsys.readouterr().err
+
+
+def test_a_directory_without_its_log_fails_verification(without_log: Path) -> None:
+    assert main.main(["verify", str(without_log)]) == 1
