@@ -135,8 +135,10 @@ def _copies(home: Home, spec: ClusterSpec) -> Iterator[_Copy]:
 
 
 def _read_copy(directory: Path, urls: Mapping[str, str]) -> _Copy:
-    machine, status, committed_revision, _, _ = recovery.read(directory)
-    voters = (each for each in status.members if each.started and not each.is_learner)
+    machine, status, committed_revision, committed_members, _ = recovery.read(directory)
+    # A voter counts until its removal is committed, which may be impossible without it.
+    members = (*committed_members.sorted(), *status.members)
+    voters = (each for each in members if each.started and not each.is_learner)
     has_wrong_urls = any(urls.get(each.name) not in each.peer_urls for each in voters)
     last_entry = status.applied_term, status.applied_index
     return _Copy(directory.name, machine, last_entry, committed_revision, has_wrong_urls)

@@ -14,10 +14,12 @@ from cluster.lifecycle.store_reset import REVISION_BUMP
 from cluster.state import spec_file
 from cluster.supervisor import store_members
 from store.api import etcd_restore, recovery, snapshot_command
-from store.raft import origin
+from store.raft import RaftConfig, origin
 from store.raft.disk import OsDisk
+from store.raft.entry import pack_change
 from store.raft.interface import Member
-from store.raft.membership import Membership
+from store.raft.membership import Change, Membership, Operation
+from store.raft.storage import open_storage
 from tests.store.stopped import put, write_log
 
 
@@ -142,3 +144,17 @@ def test_an_interrupted_reset_keeps_the_store_stopped_until_it_is_repeated(tmp_p
     store.reset()
     assert (store.revisions(), store.revisions("*.before-*")) == ([9 + REVISION_BUMP] * 5, [9, 7])
     assert not store_members.loss(store.home, store.spec)
+
+
+def test_the_uncommitted_removal_of_a_lost_voter_does_not_prevent_a_reset(tmp_path):
+    store, lost = Stopped(tmp_path), Member(255, "guest", ("https://127.0.0.1:1",), ())
+    store.spec = spec_file.create(stores=1)
+    peers = {name: [url] for name, url in peer_urls(store.spec).items()}
+    log = open_storage(RaftConfig("store-1", store.home.stores / "store-1", peers), OsDisk()).log
+    for index, operation in enumerate((Operation.ADD, Operation.PUBLISH, Operation.REMOVE), 2):
+        log.append((pack_change(1, index, Change(operation, lost)), index, 1))
+    log.set_commit(3)
+    log.sync()
+    log.wal.close()
+    store.reset()
+    assert store.revisions() == [1 + REVISION_BUMP]
