@@ -21,6 +21,7 @@ from component_base.program import durability
 
 _SPARE = "spare"  # a file in a member's directory
 _REMOVED = "member/removed"  # another one: its data no longer counts for the majority
+_DIVERGED = "member/diverged"  # The member writes this file if it may hold the only good copy.
 RESET = "`balsa up --cluster-reset` makes a new store from the newest data that is left"
 
 
@@ -106,8 +107,8 @@ def mark_as_removed(directory: Path) -> None:
 
 def mark_as_spare(directory: Path) -> None:
     """Write a marker into a store member's directory that says that it has no data that the cluster lacks,
-    and so may be deleted. Raises OSError."""
-    if directory.is_dir():
+    and so may be deleted. A member that has diverged from the others gets none. Raises OSError."""
+    if directory.is_dir() and not (directory / _DIVERGED).exists():
         (directory / _SPARE).touch()
 
 

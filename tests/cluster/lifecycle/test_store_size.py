@@ -16,6 +16,7 @@ from cluster.home import Home
 from cluster.lifecycle import rollout, store_size
 from cluster.lifecycle.progress import Progress
 from cluster.state import intents, pki, ports, spec_file
+from store.api import recovery
 
 
 class Store:
@@ -185,3 +186,10 @@ def test_a_member_is_joining_until_it_votes_or_is_removed(make) -> None:
         [],
     )
     assert store_size.remove_last(store.home, spec, 0, quiet).joining == ["store-2"]
+
+
+def test_a_member_that_may_hold_the_only_good_copy_keeps_its_data(make) -> None:
+    store = make(3)
+    recovery.keep_stopped(store.home.stores / "store-3")
+    store.resize(1)
+    assert (store.home.stores / "store-3.former/member/wal/0").exists()
