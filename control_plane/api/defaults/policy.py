@@ -117,7 +117,7 @@ def custom_resource_definition(obj: Object) -> None:
     if spec.get("conversion") is None:  # a conversion without a strategy is refused
         spec["conversion"] = {"strategy": "None"}
     conversion = spec["conversion"]
-    if conversion.get("webhook") == {}:
+    if conversion.get("webhook") in ({}, {"conversionReviewVersions": None}):
         del conversion["webhook"]
     service = ((conversion.get("webhook") or {}).get("clientConfig") or {}).get("service")
     if service is not None:
