@@ -39,6 +39,7 @@ COMPUTED = {
     "cluster/commands/dashboard.py": "whether there is a display",
     "cluster/commands/env.py": "it prints only the names",
     "cluster/commands/image/build.py": "a build's arguments: tests/cluster/builder/test_builder.py",
+    "cluster/commands/store/connection.py": "etcdctl's certificates and user, which go only to the store",
     "cluster/lifecycle/builds.py": "a build's secrets: tests/cluster/builder/test_builder.py",
     "cluster/machines/autostart.py": "KEPT_VARIABLES, which a unit shows to everybody",
     "cluster/supervisor/spawn.py": "it restores what it has set",
