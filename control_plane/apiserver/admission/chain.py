@@ -40,6 +40,7 @@ from control_plane.apiserver.admission.plugins.pod_node_selector import PodNodeS
 from control_plane.apiserver.admission.plugins.pod_resize import PodResizeValidator
 from control_plane.apiserver.admission.plugins.pod_security import PodSecurity
 from control_plane.apiserver.admission.plugins.pod_topology_labels import PodTopologyLabels
+from control_plane.apiserver.admission.plugins.policy_parameter_access import PolicyParameterAccess
 from control_plane.apiserver.admission.plugins.priority import Priority
 from control_plane.apiserver.admission.plugins.rbac_escalation import RBACEscalation
 from control_plane.apiserver.admission.plugins.resource_quota import ResourceQuota
@@ -86,6 +87,7 @@ PLUGINS: tuple[tuple[Factory, str], ...] = (
     (PodResizeValidator, ON),
     (RBACEscalation, ALWAYS),
     (DeviceAdminAccess, ALWAYS),
+    (PolicyParameterAccess, ALWAYS),
     (MutatingPolicies, ON),
     (MutatingAdmissionWebhook, ON),
     (AppArmorProfiles, ALWAYS),

@@ -76,8 +76,8 @@ def namespace_value(namespace: Object | None) -> Object | None:
         "kind": "Namespace",
         "metadata": {key: metadata[key] for key in _NAMESPACE_METADATA if key in metadata},
     }
-    for part, key in (("spec", "finalizers"), ("status", "phase")):
-        shown[part] = {key: value} if (value := (namespace.get(part) or {}).get(key)) else {}
+    for part in ("spec", "status"):
+        shown[part] = {key: value for key, value in (namespace.get(part) or {}).items() if value}
     return shown
 
 

@@ -44,8 +44,6 @@ class Matcher:
     ) -> AsyncIterator[Invocation | Misconfigured]:
         """Yield each pair of a binding and a parameter object with which a policy applies to the request, and a
         `Misconfigured` for each that cannot be resolved.
-
-        Each binding is matched only after the earlier ones have run, since they may change the object.
         """
         try:
             view = await self._view(policy.match, request)

@@ -23,7 +23,7 @@ from control_plane.apiserver.admission.policies import environment
 from control_plane.apiserver.admission.policies.authorizer import with_answers
 from control_plane.apiserver.admission.policies.conditions import ConditionFailed, all_hold, namespace_for
 from control_plane.apiserver.admission.policies.configuration import Binding, Policies, Policy
-from control_plane.apiserver.admission.policies.matching import Matcher, Misconfigured
+from control_plane.apiserver.admission.policies.matching import Invocation, Matcher, Misconfigured
 from control_plane.apiserver.admission.policies.patches import (
     JSON_PATCH,
     BadMutation,
@@ -64,18 +64,29 @@ class MutatingAdmissionPolicy(Plugin):
         if request.reinvocation.running and calls.output != request.snapshot():
             calls.changed()
         problems: list[str] = []
-        for policy in policies:
-            found = await self._apply(policy, request, calls)
+        # As in Kubernetes, selectors see the labels as they were before any policy changed them.
+        selected = [
+            (policy, [invocation async for invocation in self._matcher.invocations(policy, request)])
+            for policy in policies
+        ]
+        for policy, invocations in selected:
+            found = await self._apply(policy, invocations, request, calls)
             if not policy.ignore_failure:
                 problems += found
         calls.output = request.snapshot()
         if problems:
             raise denial(request, problems)
 
-    async def _apply(self, policy: Policy[Body], request: AdmissionRequest, calls: Calls) -> list[str]:
+    async def _apply(
+        self,
+        policy: Policy[Body],
+        invocations: list[Invocation | Misconfigured],
+        request: AdmissionRequest,
+        calls: Calls,
+    ) -> list[str]:
         """Apply a policy's mutations to the request, and return the messages of any failures."""
         problems: list[str] = []
-        async for each in self._matcher.invocations(policy, request):
+        for each in invocations:
             if isinstance(each, Misconfigured):
                 problems.append(_denial_message(policy, each.binding, each.why))
                 continue

@@ -17,7 +17,7 @@ from control_plane.apiserver.authz.build import build_authorizer
 from control_plane.apiserver.authz.escalation import EscalationCheck
 from control_plane.apiserver.authz.interface import Attributes, Decision
 from control_plane.apiserver.authz.rbac import GROUP, RBACAuthorizer
-from tests.control_plane.apiserver.admission.helpers import dependencies, request
+from tests.control_plane.apiserver.admission.helpers import FakeAuthorizer, dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader, obj
 from tests.tables import awaited
 
@@ -211,3 +211,45 @@ async def test_a_policy_waits_for_a_remote_authorizer() -> None:
     chain = build_admission(dependencies(reader, authorizer=RemoteAuthorizer()))
     with pytest.raises(StatusError, match="may not put"):
         await chain.validate(request("nodes", obj("n"), namespace=""))
+
+
+OF_SECRETS = {"paramKind": {"apiVersion": "v1", "kind": "Secret"}}
+BY_NAME = {"policyName": "secrets", "paramRef": {"name": "limits"}}
+BY_SELECTOR = {"policyName": "secrets", "paramRef": {"selector": {}}}
+WITHOUT_POLICY = BY_NAME | {"policyName": "missing"}
+
+
+@pytest.mark.parametrize("phase", ["validating", "mutating"])
+@pytest.mark.parametrize(
+    ("resource", "spec", "old_spec", "permission", "allowed"),
+    [
+        ("policies", {}, None, "", True),
+        ("policies", OF_SECRETS, None, "get secrets *", True),
+        ("policies", OF_SECRETS, None, "get secrets limits", False),
+        ("policies", OF_SECRETS, {}, "", False),
+        ("policies", OF_SECRETS, OF_SECRETS, "", True),
+        ("policybindings", BY_NAME, None, "get secrets limits", True),
+        ("policybindings", BY_NAME, None, "get secrets other", False),
+        ("policybindings", BY_SELECTOR, None, "list secrets", True),
+        ("policybindings", BY_SELECTOR, None, "get secrets", False),
+        ("policybindings", WITHOUT_POLICY, None, "get secrets limits", False),
+        ("policybindings", WITHOUT_POLICY, None, "get * limits", True),
+        ("policybindings", BY_NAME, WITHOUT_POLICY, "", False),
+        ("policybindings", BY_NAME, BY_NAME, "", True),
+    ],
+)
+async def test_the_parameters_of_policies_need_read_access(
+    phase: str, resource: str, spec: dict, old_spec: dict | None, permission: str, allowed: bool
+) -> None:
+    group, reader = "admissionregistration.k8s.io", FakeReader()
+    reader.add(f"{phase}admissionpolicies", obj("secrets", spec=OF_SECRETS), group=group)
+    services = dependencies(
+        reader,
+        authorizer=FakeAuthorizer(permission),
+        resource_of_kind=lambda _, kind: {"Secret": "secrets"}.get(kind),
+    )
+    write = request(f"{phase}admission{resource}.{group}", obj("new", spec=spec), namespace="")
+    if old_spec is not None:
+        write.operation, write.old_object = Operation.UPDATE, obj("new", spec=old_spec)
+    refusal = await awaited(StatusError, build_admission(services).validate(write))
+    assert (refusal is None) is allowed

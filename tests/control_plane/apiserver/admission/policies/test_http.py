@@ -489,3 +489,42 @@ def test_a_policy_sees_allocated_node_ports(api: Harness, namespace: str, enforc
     assert "denied request" in api.request("POST", services, exposed).body["message"]
     internal["spec"]["type"] = "NodePort"
     assert "denied request" in api.request("PUT", f"{services}/internal", internal).body["message"]
+
+
+@pytest.mark.parametrize("labelled", [True, False])
+def test_mutating_policies_are_selected_before_any_of_them_runs(
+    api: Harness, namespace: str, apply: Any, labelled: bool
+) -> None:
+    sent, mutated = ("yes", "no") if labelled else ("no", "yes")
+    apply("mutating", setting(("/metadata/labels/inject", f"'{mutated}'")), name=f"a-{namespace}")
+    binding = {"matchResources": {"objectSelector": {"matchLabels": {"inject": "yes"}}}}
+    apply("mutating", setting(("/data/injected", "'1'")), binding, name=f"b-{namespace}")
+    api.get(f"{BASE}/mutatingadmissionpolicybindings")  # A list waits for the caches.
+    created = try_to_create(api, namespace, {"k": "v"}, metadata={"labels": {"inject": sent}}).body
+    assert ("injected" in created["data"]) is labelled
+
+
+def test_a_policy_sees_the_conditions_of_the_namespace(api: Harness, namespace: str, enforce: Any) -> None:
+    stored = api.get(f"/api/v1/namespaces/{namespace}")
+    stored["status"]["conditions"] = [{"type": "Frozen", "status": "True"}]
+    assert api.request("PUT", f"/api/v1/namespaces/{namespace}/status", stored).status == 200
+    enforce("validating", {"validations": [{"expression": "!has(namespaceObject.status.conditions)"}]})
+    assert try_to_create(api, namespace).status == 422
+
+
+def test_the_author_of_a_policy_cannot_use_secrets_without_access(api: Harness, namespace: str) -> None:
+    rbac, metadata = "/apis/rbac.authorization.k8s.io/v1", {"name": namespace}
+    rules = [{"apiGroups": ["admissionregistration.k8s.io"], "resources": ["*"], "verbs": ["create"]}]
+    role, subjects = {"kind": "ClusterRole", "name": namespace}, [{"kind": "User", "name": "jane"}]
+    api.create(f"{rbac}/clusterroles", {"metadata": metadata, "rules": rules})
+    api.create(f"{rbac}/clusterrolebindings", {"metadata": metadata, "roleRef": role, "subjects": subjects})
+    api.get(f"{rbac}/clusterrolebindings")  # A list waits for the caches.
+    spec = constrained_to("configmaps", operation="CREATE") | {
+        "paramKind": {"apiVersion": "v1", "kind": "Secret"},
+        "validations": [{"expression": "false", "messageExpression": "string(params.data.password)"}],
+    }
+    path = f"{BASE}/validatingadmissionpolicies?dryRun=All"
+    answer = api.request("POST", path, {"metadata": metadata, "spec": spec}, user="jane")
+    api.request("DELETE", f"{rbac}/clusterrolebindings/{namespace}")
+    assert answer.status == 422
+    assert "spec.paramKind: Forbidden" in answer.body["message"]
