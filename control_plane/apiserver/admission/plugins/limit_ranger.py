@@ -93,7 +93,8 @@ def violations(resource: str, obj: Object, limit_range: Object) -> Iterator[str]
         requests, limits = (pod_resources.of_container(container, kind) for kind in ("requests", "limits"))
         for item in _limits_of_type(limit_range, "Container"):
             yield from _bound_violations("Container", item, requests, limits)
-    requests, limits = (pod_resources.of_pod(spec, kind) for kind in ("requests", "limits"))
+    without_overhead = {**spec, "overhead": {}}
+    requests, limits = (pod_resources.of_pod(without_overhead, kind) for kind in ("requests", "limits"))
     for item in _limits_of_type(limit_range, "Pod"):
         yield from _bound_violations("Pod", item, requests, limits)
 
@@ -147,7 +148,7 @@ def _ratio_violations(
         yield f"{start}, but no request is specified or request is 0"
     elif name not in limits or limits[name].is_zero:
         yield f"{start}, but no limit is specified or limit is 0"
-    elif limits[name].as_float() / requests[name].as_float() > bound.as_float():
+    elif limits[name].milli_value() * 1000 > bound.milli_value() * requests[name].milli_value():
         yield f"{start}, but provided ratio is {limits[name].as_float() / requests[name].as_float():f}"
 
 

@@ -7,6 +7,8 @@ from control_plane.api.meta import Object
 from control_plane.apiserver.admission.interface import AdmissionRequest, Operation
 from control_plane.apiserver.admission.plugin import PODS, Dependencies, Plugin, forbidden, is_resource
 
+_OTHER_OVERHEAD = "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead"
+
 
 class RuntimeClass(Plugin):
     name = "RuntimeClass"
@@ -25,9 +27,7 @@ class RuntimeClass(Plugin):
         overhead = (found.get("overhead") or {}).get("podFixed") or {}
         if overhead:
             if spec.get("overhead") and not _same_quantities(spec["overhead"], overhead):
-                raise forbidden(
-                    request, "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead"
-                )
+                raise forbidden(request, _OTHER_OVERHEAD)
             spec["overhead"] = dict(overhead)
         _merge_scheduling(request, spec, found.get("scheduling") or {})
 
@@ -37,6 +37,8 @@ class RuntimeClass(Plugin):
         spec = (request.object or {}).get("spec") or {}
         found = await self._get_runtime_class(request, spec)
         defined = ((found or {}).get("overhead") or {}).get("podFixed")
+        if defined and not _same_quantities(spec.get("overhead") or {}, defined):
+            raise forbidden(request, _OTHER_OVERHEAD)
         if spec.get("overhead") is not None and not defined:
             raise forbidden(
                 request, "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead"

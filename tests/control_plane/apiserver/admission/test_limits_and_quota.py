@@ -65,6 +65,18 @@ def ranger(*limits: Object) -> LimitRanger:
 
 
 class TestLimitRanger:
+    async def test_the_exact_ratio_is_allowed(self) -> None:
+        plugin = ranger({"type": "Container", "maxLimitRequestRatio": {"cpu": "3"}})
+        await plugin.validate(request("pods", pod(container("c", {"cpu": "700m"}, {"cpu": "2100m"}))))
+        with pytest.raises(StatusError, match="provided ratio"):
+            await plugin.validate(request("pods", pod(container("c", {"cpu": "700m"}, {"cpu": "2101m"}))))
+
+    async def test_overhead_does_not_count_towards_the_maximum(self) -> None:
+        sandboxed = pod(container("c", {"cpu": "1"}, {"cpu": "1"}), overhead={"cpu": "250m"})
+        await ranger({"type": "Pod", "max": {"cpu": "1"}}).validate(request("pods", sandboxed))
+        with pytest.raises(StatusError, match=r"limit is 1$"):
+            await ranger({"type": "Pod", "max": {"cpu": "999m"}}).validate(request("pods", sandboxed))
+
     async def test_defaults(self) -> None:
         item = {
             "type": "Container",

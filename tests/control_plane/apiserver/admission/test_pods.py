@@ -291,6 +291,11 @@ class TestRuntimeClass:
         reader.add("runtimeclasses", made, obj("plain"), group="node.k8s.io")
         return RuntimeClass(dependencies(reader))
 
+    @pytest.mark.parametrize("spec", [{}, {"overhead": {"cpu": "1m"}}])
+    async def test_a_webhook_cannot_change_the_overhead(self, spec: Object) -> None:
+        with pytest.raises(StatusError, match="doesn't match"):
+            await self.plugin().validate(request("pods", pod(runtimeClassName="vm", **spec)))
+
     async def test_completes_the_pod(self) -> None:
         spec = await admit(self.plugin(), pod(runtimeClassName="vm", nodeSelector={"a": "b"}))
         assert spec["overhead"] == {"cpu": "250m"}
