@@ -35,7 +35,7 @@ def api_versions(server_address: str = "") -> Document:
 def api_groups(registry: Registry, aggregated: Sequence[Document] = ()) -> Document:
     """Return the document for `GET /apis`. `aggregated` are the APIGroup objects of other servers."""
     groups = [_api_group(registry, name) for name in registry.groups()]
-    return {"kind": "APIGroupList", "apiVersion": "v1", "groups": [*groups, *aggregated]}
+    return {"kind": "APIGroupList", "apiVersion": "v1", "groups": _merged(groups, aggregated)}
 
 
 def api_group(registry: Registry, group: str) -> Document | None:
@@ -68,7 +68,7 @@ def aggregated_groups(
         "kind": "APIGroupDiscoveryList",
         "apiVersion": f"apidiscovery.k8s.io/{api_version}",
         "metadata": {},
-        "items": items if core else [*items, *others],
+        "items": items if core else _merged(items, others),
     }
 
 
@@ -119,8 +119,13 @@ class Discovery:
         other = next((each for each in self.other_groups if each["name"] == group), None)
         if group not in self._registry.groups() and other is None:
             return None
-        of_another = {"kind": "APIGroup", "apiVersion": "v1", **(other or {})}
-        return self._render(("group", group), lambda: api_group(self._registry, group) or of_another)
+
+        def document() -> Document:
+            local = api_group(self._registry, group)
+            [merged] = _merged([local] if local else [], [other] if other else [])
+            return {"kind": "APIGroup", "apiVersion": "v1", **merged}
+
+        return self._render(("group", group), document)
 
     def resources(self, group: str, version: str) -> Rendered | None:
         if not self._registry.has_group_version(group, version):
@@ -147,6 +152,20 @@ class Discovery:
         if key not in self._rendered:
             self._rendered[key] = render(make())
         return self._rendered[key]
+
+
+def _merged(local: Sequence[Document], others: Sequence[Document]) -> list[Document]:
+    """Join the local groups and those of aggregated servers, in either form of discovery.
+
+    A group that both serve is listed once, with its local versions first.
+    """
+    groups: dict[str, Document] = {}
+    for group in (*local, *others):
+        name = group.get("metadata", group)["name"]
+        versions = groups.setdefault(name, {**group, "versions": []})["versions"]
+        listed = {entry["version"] for entry in versions}
+        versions.extend(entry for entry in group["versions"] if entry["version"] not in listed)
+    return list(groups.values())
 
 
 def _api_group(registry: Registry, group: str) -> Document:

@@ -293,7 +293,7 @@ class Controller:
 
     def _publish_discovery(self) -> None:
         remotes = list(self.remotes.current().values())
-        documents.publish(self.discovery, remotes, self._known, set(self.core.registry.groups()))
+        documents.publish(self.discovery, remotes, self._known)
         self.openapi.change(remotes, self._known)
 
 

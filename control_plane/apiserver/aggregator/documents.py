@@ -7,7 +7,7 @@ was removed from one that is down.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -22,7 +22,7 @@ from control_plane.api.meta import Object
 from control_plane.api.openapi.additions import Additions, Piece
 from control_plane.api.openapi.served import built_in_definitions
 from control_plane.api.registry import version_priority
-from control_plane.apiserver.aggregator.remote import AGGREGATOR, Remote, RemoteClient, user_headers
+from control_plane.apiserver.aggregator.remote import AGGREGATOR, Remote, RemoteClient, Unusable, user_headers
 from control_plane.apiserver.dial_errors import describe
 from control_plane.apiserver.messages import JSON
 
@@ -96,7 +96,7 @@ class Fetcher:
                 if answer.status != 200:
                     raise NoDocument(f"{path}: {answer.status}")
                 body = await read_up_to(answer.content, MAX_DOCUMENT_SIZE_BYTES + 1)
-        except (aiohttp.ClientError, OSError) as error:
+        except (aiohttp.ClientError, OSError, Unusable) as error:
             raise NoDocument(f"{path}: {describe(error)}") from error
         if len(body) > MAX_DOCUMENT_SIZE_BYTES:
             raise NoDocument(f"{path} is longer than {MAX_DOCUMENT_SIZE_BYTES} bytes")
@@ -115,7 +115,8 @@ def _reading(document: str) -> Iterator[None]:
 def _parse_object(body: bytes) -> Object:
     try:
         value = orjson.loads(body)
-        orjson.dumps(value)  # It is encoded again when it is served, and the encoder allows less nesting.
+        # Its parts are served up to six levels deeper, and the encoder allows less nesting than the decoder.
+        orjson.dumps([[[[[[value]]]]]])
     except (orjson.JSONDecodeError, orjson.JSONEncodeError) as error:
         raise NoDocument(str(error)) from error
     if not isinstance(value, dict):
@@ -205,7 +206,7 @@ def by_group(remotes: Sequence[Remote]) -> list[tuple[str, list[Remote]]]:
 
 
 def publish(
-    discovery: Discovery, remotes: Sequence[Remote], known: Mapping[str, Known], local: set[str]
+    discovery: Discovery, remotes: Sequence[Remote], known: Mapping[str, Known], local: Container[str] = ()
 ) -> None:
     """Add the API groups of aggregated servers to this server's discovery, except those in `local`."""
     others = [remote for remote in remotes if remote.group not in local]

@@ -149,3 +149,14 @@ async def test_malformed_openapi_is_left_out(openapi: object) -> None:
 def test_a_subresource_may_be_listed_before_its_resource() -> None:
     [things] = documents.from_legacy({"resources": [{"name": "things/scale"}, {"name": "things"}]}, REMOTE)
     assert [entry["subresource"] for entry in things["subresources"]] == ["scale"]
+
+
+async def test_discovery_that_is_too_deep_to_publish_is_no_document() -> None:
+    document = b'{"resources":[{"name":"things/scale","verbs":' + b"[" * 250 + b"1" + b"]" * 250 + b"}]}"
+    assert await fetched({ROOT: document}) == "Recursion limit reached"
+
+
+async def test_an_unreadable_client_certificate_gives_no_document(tmp_path) -> None:
+    client = remote.RemoteClient(None, remote.Identity(tmp_path / "missing.crt", None))
+    with pytest.raises(documents.NoDocument, match="cannot be read"):
+        await documents.Fetcher(client).resources(REMOTE)

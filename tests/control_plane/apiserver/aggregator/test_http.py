@@ -331,3 +331,21 @@ def test_open_watches_do_not_hold_up_other_requests(api: Harness, registered: Sa
         other.timeout = stretched(5)  # The sample server ends its watches after 20 seconds.
         other.request("GET", f"{ROOT}/flunders")
         assert other.getresponse().status == 200
+
+
+def test_discovery_lists_an_aggregated_version_of_a_local_group(api: Harness) -> None:
+    path = "/apis/apiregistration.k8s.io/v1/apiservices"
+    spec = {"group": "batch", "version": "v2alpha1", "groupPriorityMinimum": 1, "versionPriority": 1}
+    spec["service"] = {"namespace": "default", "name": "absent"}
+    accept = {"Accept": "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"}
+    api.create(path, {"metadata": {"name": "v2alpha1.batch"}, "spec": spec})
+    try:
+        until(lambda: len(api.get("/apis/batch")["versions"]) == 2)
+        groups = api.get("/apis")["groups"]
+        items = api.request("GET", "/apis", headers=accept).body["items"]
+    finally:
+        api.request("DELETE", f"{path}/v2alpha1.batch")
+    [group] = [group for group in groups if group["name"] == "batch"]
+    assert [entry["version"] for entry in group["versions"]] == ["v1", "v2alpha1"]
+    [item] = [item for item in items if item["metadata"]["name"] == "batch"]
+    assert [entry["version"] for entry in item["versions"]] == ["v1", "v2alpha1"]
