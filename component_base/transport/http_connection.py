@@ -304,6 +304,7 @@ class LineStream(BodyStream):
         self._partial = bytearray()
         self._framed_type = framed_type.encode()
         self._frames: FrameReader | None = None
+        self.has_overflowed = False  # A line or frame was too long, which has ended the stream.
 
     def begin(self, head: Head) -> None:
         if self._framed_type and head.headers.get(b"content-type") == self._framed_type:
@@ -324,6 +325,7 @@ class LineStream(BodyStream):
             for _, _, payload in self._frames.feed(data):
                 super().feed(payload)
         except FrameTooLarge as error:
+            self.has_overflowed = True
             raise ProtocolError("a frame of the stream is too long") from error
 
     def _feed_lines(self, data: bytes) -> None:
@@ -333,6 +335,7 @@ class LineStream(BodyStream):
         self._partial += data
         if b"\n" not in data:
             if len(self._partial) > MAX_STREAM_LINE_BYTES:
+                self.has_overflowed = True
                 raise ProtocolError("a line of the stream is too long")
             return
         *lines, rest = bytes(self._partial).split(b"\n")

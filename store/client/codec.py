@@ -194,6 +194,7 @@ class WatchBody(msgspec.Struct):
     compact_revision: int = 0
     cancel_reason: str = ""
     events: list[t.Event] = msgspec.field(default_factory=list)
+    fragment: bool = False
 
 
 class StreamError(msgspec.Struct):

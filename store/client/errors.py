@@ -101,6 +101,9 @@ class PermissionDenied(StoreError): ...
 class InvalidArgument(StoreError): ...
 
 
+# The gateway of older etcd releases also says this of a response above 4 MiB.
+TOO_LARGE = "grpc: received message larger than max"
+
 _NOT_APPLIED = frozenset(
     {
         "etcdserver: no leader",
@@ -156,7 +159,7 @@ def from_status(code: int, message: str) -> StoreError:
         return Compacted(0, message, code)
     if message in _NOT_APPLIED:
         return Unavailable(message, code)
-    if message.startswith("grpc: received message larger than max"):
+    if message.startswith(TOO_LARGE):
         return InvalidArgument(message, code)  # its code alone would suggest a passing overload
     kind = _BY_MESSAGE.get(message) or _BY_CODE.get(code, StoreError)
     return kind(message, code)

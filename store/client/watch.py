@@ -12,6 +12,9 @@ One that has heard nothing for a further second asks its member for a sign of li
 The watch of a quiet key must keep up with the store's revision, or it could not resume after a compaction. Balsa's
 members send progress at each compaction, and are asked for it after `_PROGRESS_S`. What a stream has delivered is
 read before the watch leaves it.
+
+After a response that was too large for one message, the watch asks for fragments and joins them. It does not ask
+from the start, because the time that etcd takes to make a fragment is quadratic in the number of its events.
 """
 
 from __future__ import annotations
@@ -28,6 +31,7 @@ from store.client import codec
 from store.client.channel_frames import WATCH_TYPE
 from store.client.endpoints import ConnectFailed, Endpoint
 from store.client.errors import (
+    TOO_LARGE,
     Compacted,
     InvalidArgument,
     PermissionDenied,
@@ -82,6 +86,8 @@ class Watch:
         self._announced = False
         self._closed = False
         self._failures = 0
+        self._wants_fragments = False
+        self._fragment_events: list[Event] = []
         self._deadlines = Deadlines()
         self.on_close: Callable[[Watch], None] = lambda watch: None
         transport.endpoints.on_moved.append(self._on_moved)
@@ -150,7 +156,8 @@ class Watch:
         # Checks of the member use other connections, so they cannot notice that only this one is broken.
         connection.enable_tcp_keepalive()
         request = codec.encode({"create_request": self._create_request()}) + b"\n"
-        headers = LEADER_HEADERS + token + (_ACCEPT_FRAMES if endpoint.duplex else b"")
+        wants_frames = endpoint.duplex and not self._wants_fragments  # Frames are never fragmented.
+        headers = LEADER_HEADERS + token + (_ACCEPT_FRAMES if wants_frames else b"")
         self._stream = connection.open_stream("/v3/watch", request, headers, endpoint.duplex, WATCH_TYPE)
 
     def _create_request(self) -> dict[str, object]:
@@ -161,6 +168,8 @@ class Watch:
             request["start_revision"] = str(self._next)
         if self._filters:
             request["filters"] = list(self._filters)
+        if self._wants_fragments:
+            request["fragment"] = True
         request["prev_kv"] = self._prev_kv
         request["progress_notify"] = self._progress_notify
         return request
@@ -173,7 +182,7 @@ class Watch:
         if self._stream is None:
             return None
         line = await self._read_line(self._stream)
-        if line is None or self._stream is None:
+        if line is None or self._stream is None or self._stream.has_overflowed:
             raise Unavailable("the watch's stream ended")
         if self._stream.head is not None and self._stream.head.status != 200:
             raise self._refusal(error_of(self._stream.head.status, line))
@@ -194,7 +203,9 @@ class Watch:
 
     def _refusal(self, error: StoreError) -> StoreError:
         """Return a watch's permanent error as it is, and any other as Unavailable, so another member is tried."""
-        if isinstance(error, InvalidArgument | PermissionDenied | Compacted):
+        if error.message.startswith(TOO_LARGE) and not self._wants_fragments:
+            self._wants_fragments = True
+        elif isinstance(error, InvalidArgument | PermissionDenied | Compacted):
             return error
         return Unavailable(error.message, error.code)
 
@@ -259,6 +270,11 @@ class Watch:
         self._failures = 0
         if body.created:
             return self._accept_created(body)
+        if body.fragment:
+            self._fragment_events += body.events
+            return None
+        if self._fragment_events:
+            body.events, self._fragment_events = self._fragment_events + body.events, []
         revision = body.header.revision
         if not body.events:
             # A member that lags behind this watch's position has no progress to report.
@@ -329,5 +345,7 @@ class Watch:
 
     def _drop_stream(self) -> None:
         stream, self._stream = self._stream, None
+        self._fragment_events = []
         if stream is not None:
+            self._wants_fragments |= stream.has_overflowed
             stream.close()

@@ -330,3 +330,15 @@ async def test_a_request_behind_a_stream_is_answered_after_it(cluster: Cluster, 
     _, first, second = received.split(b"HTTP/1.1 200 OK\r\n")
     assert first.endswith(b"\r\n0\r\n\r\n")
     assert second.endswith(b"ok\n")
+
+
+async def test_a_watch_gets_a_revision_that_exceeds_its_message_limit(cluster: Cluster, monkeypatch) -> None:
+    monkeypatch.setattr("component_base.transport.http_connection.MAX_STREAM_LINE_BYTES", 2_000_000)
+    keys = [b"a", b"b", b"c"]
+    async with cluster.client() as client:
+        for key in keys:
+            await client.put(key, bytes(800_000))
+        await anext(watch := client.watch(b"a", b"d", prev_kv=True, progress_notify=False))
+        await client.delete_range(b"a", b"d")
+        response = await asyncio.wait_for(anext(watch), 1)
+    assert [event.kv.key for event in response.events] == keys

@@ -350,3 +350,32 @@ async def test_the_kernel_checks_that_a_silent_stream_is_still_connected(monkeyp
     async with watching(Member()):
         await asyncio.sleep(0.1)
     set_option.assert_any_call(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+
+
+TOO_LARGE = {"code": Code.RESOURCE_EXHAUSTED, "message": "grpc: received message larger than max (5 vs. 4)"}
+
+
+@pytest.mark.parametrize(
+    "refusal", [line(error=TOO_LARGE), b"x" * 2000], ids=["for etcd's gateway", "for the client"]
+)
+async def test_a_response_that_is_too_large_is_requested_in_fragments(monkeypatch, refusal: bytes) -> None:
+    monkeypatch.setattr("component_base.transport.http_connection.MAX_STREAM_LINE_BYTES", 1000)
+    async with watching(first := Member(), second := Member()):
+        await asyncio.sleep(0.1)
+        first.streams[0].write(refusal)
+        await asyncio.sleep(0.1)
+    assert b'"fragment":true' in second.received
+
+
+async def test_a_watch_fails_if_even_its_fragments_are_too_large() -> None:
+    async with watching(Member(CREATED + line(error=TOO_LARGE))) as it:
+        with pytest.raises(InvalidArgument):
+            await asyncio.wait_for(it.reader, 1)
+
+
+async def test_a_failover_between_fragments_neither_loses_nor_repeats_an_event() -> None:
+    unfinished = CREATED + line(result=events(8) | {"fragment": True})
+    failing = Member(unfinished + line(result=CANCELED))
+    async with watching(failing, Member(unfinished + line(result=events(8, 9)))) as it:
+        await asyncio.sleep(0.1)
+    assert [event.kv.mod_revision for event in it.got[1].events] == [8, 8, 9]
