@@ -21,7 +21,7 @@ from store.client import types as t
 from store.client.channel_codec import Done, WriteOp
 from store.client.channel_frames import RAFT_PATH
 from store.client.endpoints import Endpoint
-from store.client.errors import LeaseNotFound, PermissionDenied, StoreError
+from store.client.errors import TOO_LARGE, LeaseNotFound, PermissionDenied, StoreError, Unanswered
 from store.client.lease import LeaseKeeper
 from store.client.login import Login
 from store.client.outage import Outage
@@ -97,7 +97,12 @@ class StoreClient:
         """Read one key or a range; the options are those of `types.RangeOp` (limit, revision, serializable,
         …)."""
         operation = t.RangeOp(key, range_end, **options)
-        response: t.RangeResponse = await self._transport.operate(operation, not operation.serializable)
+        try:
+            response: t.RangeResponse = await self._transport.operate(operation, not operation.serializable)
+        except StoreError as error:
+            if range_end and error.message.startswith(TOO_LARGE):  # The caller can read smaller pages.
+                raise Unanswered(error.message, error.code) from error
+            raise
         return response
 
     async def put(

@@ -39,7 +39,8 @@ async def read(
         except Unanswered:
             if size.limit == 1:
                 raise
-            await client.range(key, count_only=True)  # this raises if the page's size was not the cause
+            # This raises if the page's size was not the cause.
+            await client.range(key, count_only=True, serializable=options.get("serializable", False))
             size.too_large()
             continue
         yield page

@@ -45,3 +45,11 @@ async def test_a_store_that_is_away_is_not_asked_for_each_size(monkeypatch, erro
     with pytest.raises(error):
         await anext(read())
     assert asked.await_count == calls
+
+
+async def test_serializable_pages_shrink_without_a_quorum(monkeypatch) -> None:
+    monkeypatch.setattr(
+        StoreClient, "range", asked := AsyncMock(side_effect=[Unanswered("late"), None, None])
+    )
+    await anext(read(serializable=True))
+    assert [call.kwargs.get("serializable") for call in asked.await_args_list] == [True] * 3

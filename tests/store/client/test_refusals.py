@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from store.client import InvalidArgument, LeaseNotFound, OutcomeUnknown, PermissionDenied, StoreClient
+from store.client import InvalidArgument, LeaseNotFound, OutcomeUnknown, PermissionDenied, StoreClient, pages
 from store.client.errors import StoreError, TooManyRequests, Unavailable, from_reason
 from store.client.login import Login
 from tests.store.client.test_failover import Member, answer, serving
@@ -154,3 +154,10 @@ async def test_the_hash_of_keys_is_asked_for_by_its_own_name() -> None:
     async with serving(member) as urls, StoreClient(urls) as client:
         assert await client.hash_kv(urls[0], 4) == (5, 3)
     assert member.requests == [b"/v3/maintenance/hashkv"]
+
+
+async def test_a_page_that_is_too_large_for_the_gateway_is_read_again() -> None:
+    refusal = answer(429, b'{"code":8,"message":"grpc: received message larger than max (5 vs. 4)"}')
+    member = Member(refusal, answer(200, b'{"count":"1"}'))
+    async with serving(member) as urls, StoreClient(urls) as client:
+        assert [page.count async for page in pages.read(client, b"a", b"b")] == [1]
