@@ -39,17 +39,23 @@ class Token:
 
     def __init__(self, login: Login) -> None:
         self.header: bytes | None = None
+        self._logins = 0
         self._request = codec.encode({"name": login.user, "password": login.password})
         self._login_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
-    async def get(self, post: Callable[[str, bytes], Awaitable[bytes]], member_url: str = "") -> bytes:
+    async def get(
+        self, post: Callable[[str, bytes], Awaitable[bytes]], member_url: str = "", is_renewed: bool = False
+    ) -> bytes:
         """Return the HTTP header line with the auth token, logging in first if there is none. Raises StoreError.
 
         Only calls to the same member share a login, so that a member that hangs delays no call to another.
+        `is_renewed` asks for a new token. Other calls keep the old one meanwhile, since a login needs a quorum.
         """
+        logins_before = self._logins
         async with self._login_locks.setdefault(member_url, asyncio.Lock()):
-            if self.header is None:
+            if self.header is None or (is_renewed and self._logins == logins_before):
                 self.header = await self._log_in(post)
+                self._logins += 1
             return self.header
 
     def is_refused(self, header: bytes, error: StoreError) -> bool:

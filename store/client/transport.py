@@ -118,9 +118,7 @@ class Transport:
         """Return the header line with the user's token, if there is a user. Raises StoreError."""
         if self._token is None:
             return b""
-        if is_renewed:
-            self._token.header = None
-        if self._token.header is not None:
+        if self._token.header is not None and not is_renewed:
             return self._token.header
         connect_s = min(self.endpoints.connect_timeout_s(len(self.endpoints.all) * 2), timeout_s)
         post = partial(
@@ -128,7 +126,7 @@ class Transport:
         )
         try:
             async with asyncio.timeout(timeout_s):  # This includes the wait for the logins of other calls.
-                return await self._token.get(post, endpoint.url)
+                return await self._token.get(post, endpoint.url, is_renewed)
         except TimeoutError as error:
             raise Unavailable(f"{endpoint.url}: no answer in time") from error
 

@@ -368,3 +368,17 @@ async def test_a_token_ttl_of_zero_means_the_default(tls: TlsFiles, tmp_path: Pa
         await _prepare(gateway := Gateway(cluster.urls[0], tls))
         token = await gateway.token("alice", "a")
         assert "header" in await gateway.post("/v3/kv/put", {"key": b("k")}, token)
+
+
+async def test_a_watch_that_cannot_log_in_does_not_stop_serializable_reads(
+    tls: TlsFiles, tmp_path: Path
+) -> None:
+    async with running_cluster(tmp_path, tls, size=2) as cluster:
+        await _prepare(Gateway(cluster.urls[0], tls))
+        async with cluster.client(cluster.urls[0], login=Login("alice", "a")) as client:
+            await client.put(b"k", b"1")
+            await anext(watch := client.watch(b"k", progress_notify=False))
+            await cluster.members[1].kill()
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(anext(watch), TIMEOUT_S)
+            assert (await client.range(b"k", serializable=True)).kvs[0].value == b"1"
