@@ -119,6 +119,8 @@ class Registry:
     def add(self, *served: Resource) -> None:
         """Register resources to be served, replacing any of the same group, version and name."""
         for resource in served:
+            if (former := self._by_path.get(resource.gvr)) is not None and former.kind != resource.kind:
+                self._release_kind(former)
             self._by_path[resource.gvr] = resource
             self._by_kind[resource.gvk] = resource
             self._members.setdefault((resource.group, resource.version), {})[resource.resource] = resource
@@ -132,7 +134,7 @@ class Registry:
     def remove(self, *served: Resource) -> None:
         for resource in served:
             self._by_path.pop(resource.gvr, None)
-            self._by_kind.pop(resource.gvk, None)
+            self._release_kind(resource)
             members = self._members.get((resource.group, resource.version), {})
             members.pop(resource.resource, None)
             if not members:
@@ -143,6 +145,13 @@ class Registry:
                 if not versions:
                     self._versions.pop(resource.group, None)
         self.generation += 1
+
+    def _release_kind(self, resource: Resource) -> None:
+        """Stop finding a resource by its kind. Another resource of the same kind takes its place."""
+        self._by_kind.pop(resource.gvk, None)
+        for other in self._members.get((resource.group, resource.version), {}).values():
+            if other.kind == resource.kind and other.resource != resource.resource:
+                self._by_kind[other.gvk] = other
 
     def get(self, group: str, version: str, resource: str) -> Resource | None:
         return self._by_path.get((group, version, resource))

@@ -91,7 +91,7 @@ def _resource_for_version(
     return Resource(
         group=spec["group"],
         version=declared["name"],
-        resource=names["plural"],
+        resource=spec["names"]["plural"],  # Unlike the status, it cannot name another resource.
         kind=names["kind"],
         singular=names.get("singular", ""),
         namespaced=spec["scope"] == "Namespaced",

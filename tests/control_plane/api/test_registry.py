@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import importlib.util
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -107,3 +108,18 @@ def test_version_order() -> None:
     assert sorted(versions, key=version_priority) == [
         "v10", "v2", "v1", "v11beta2", "v1beta1", "v12alpha1", "v1alpha1", "foo1", "foo10",
     ]  # fmt: skip
+
+
+def test_a_replaced_resource_is_not_found_by_its_former_kind() -> None:
+    registry = Registry.builtin()
+    registry.add(replace(registry.find("apps", "deployments"), kind="Other"))
+    assert registry.by_api_version("apps/v1", "Deployment") is None
+
+
+def test_a_kind_is_still_found_after_a_second_resource_of_that_kind_is_removed() -> None:
+    registry = Registry.builtin()
+    first = registry.find("apps", "deployments")
+    second = replace(first, resource="others")
+    registry.add(second)
+    registry.remove(second)
+    assert registry.by_api_version("apps/v1", "Deployment") is first

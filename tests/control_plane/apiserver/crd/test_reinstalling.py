@@ -274,3 +274,13 @@ def test_an_object_without_replicas_can_be_scaled_through_an_admission_webhook(a
     api.patch(CRD, {"spec": {"versions": [version | {"subresources": {"scale": scale}}]}})
     hold_in_webhook(api, "UPDATE", "widgets/scale").set()
     assert api.patch(f"{WIDGETS}/a/scale", {"spec": {"replicas": 2}})["spec"] == {"replicas": 2}
+
+
+def test_a_status_with_the_plural_of_another_definition_leaves_that_one_served(api):
+    install(api)
+    api.create(WIDGETS, widget("a"))
+    other = define(api, "others", "Other")
+    api.wait(1)
+    api.patch(f"{other}/status", {"status": {"acceptedNames": {"plural": "widgets"}}})
+    api.wait(5)
+    assert names(api) == ["a"]
