@@ -23,6 +23,8 @@ from control_plane.controllers.discovery import Served, served_resources
 
 PAGE = 500
 WRITES_AT_ONCE = 16
+_DISCOVERY_GRACE_S = 60.0  # A new migration waits this long for its resource to be served, as in Kubernetes.
+_DISCOVERY_RETRY_S = 2.0
 RUNNING, SUCCEEDED, FAILED = "Running", "Succeeded", "Failed"
 _MIGRATING, _DONE = "StorageMigrating", "MigrationSucceeded"
 
@@ -76,6 +78,9 @@ class StorageVersionMigrator(Controller):
         if migration is None or meta.is_deleting(migration) or is_over(migration):
             return None
         served = named_by(migration, await served_resources(self.client))
+        created_s = meta.parse_time(migration["metadata"].get("creationTimestamp")) or 0.0
+        if served is None and self.context.now() < created_s + _DISCOVERY_GRACE_S:
+            return _DISCOVERY_RETRY_S
         if served is None or not {"list", "patch"} <= served.verbs:
             text = "the resource is not served, or cannot be listed and patched"
             await self._write(migration, FAILED, "ResourceNotFound", text)

@@ -123,10 +123,26 @@ async def test_what_cannot_be_is_said(world: tuple[FakeApi, VirtualClock]) -> No
     refusal = errors.forbidden("", "configmaps", "c", "no")
     api.fail_next(lambda method, target: method == "PATCH" and "configmaps" in target, lambda: refusal)
     api.create(STORAGE_VERSION_MIGRATIONS, migration())
-    await clock.advance(1)
+    await clock.advance(65)
     await settle()
     assert conditions(api, "move-widgets") == {"Failed": "True"}
     assert conditions(api) == {"Running": "False", "Failed": "True"}
+
+
+async def test_a_new_migration_waits_for_its_resource_to_be_served(
+    world: tuple[FakeApi, VirtualClock], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    api, clock = world
+    served_at = clock.wall() + 10
+
+    async def served(client: object) -> list[Served]:
+        return SERVED if clock.wall() >= served_at else []
+
+    monkeypatch.setattr(migrator, "served_resources", served)
+    api.create(STORAGE_VERSION_MIGRATIONS, migration())
+    await clock.advance(20)
+    await settle()
+    assert conditions(api) == {"Running": "False", "Succeeded": "True"}
 
 
 async def test_what_broke_is_begun_again(world: tuple[FakeApi, VirtualClock]) -> None:
