@@ -100,11 +100,20 @@ def _validate_object_meta(embedded: Object, path: str) -> Iterator[FieldError]:
     except DecodeError as error:
         yield errors.invalid_value(where, embedded["metadata"], str(error))
         return
-    for key in ("generateName", "name"):
-        for problem in names.path_segment(held.get(key) or ""):
+    for key, suffix in (("generateName", "a"), ("name", "")):
+        for problem in names.path_segment((held.get(key) or "") + suffix):
             yield errors.invalid_value(f"{where}.{key}", held[key], problem)
     yield from metadata.labels(f"{where}.labels", held.get("labels"))
     yield from metadata.annotations(f"{where}.annotations", held.get("annotations"))
 
 
-__all__ = ["DecodeError", "coerce", "embedded_in", "validate_embedded"]
+def is_valid_metadata(value: Any, fields: tuple[str, ...]) -> bool:
+    """Tell whether a value is valid metadata at this place of an embedded resource, such as `metadata.labels`."""
+    if fields[:1] != ("metadata",):
+        return False
+    for name in reversed(fields):
+        value = {name: value}
+    return not any(_validate_object_meta(value, "")) and not coerce(value, {})
+
+
+__all__ = ["DecodeError", "coerce", "embedded_in", "is_valid_metadata", "validate_embedded"]

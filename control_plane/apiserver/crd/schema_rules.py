@@ -243,15 +243,16 @@ def _has_newlines(text: str) -> bool:
     return "\n" in text or "\r" in text
 
 
-def _defaults(schema: Schema, path: str, is_root: bool = False) -> Errors:
+def _defaults(schema: Schema, path: str, is_root: bool = False, fields: tuple[str, ...] = ()) -> Errors:
     """Yield an error for each default in a schema that is invalid or would be pruned.
 
-    Defaults in forbidden places are not checked.
+    Defaults in forbidden places are not checked. `fields` leads here from the enclosing embedded resource, if any.
     """
     default = schema.get("default")
     if default is not None:
         validated = {**schema, EMBEDDED: True} if is_root else schema
-        if prune_value(deepcopy(default), validated):
+        unknown = prune_value(deepcopy(default), validated)
+        if unknown and not objectmeta.is_valid_metadata(deepcopy(default), fields):
             yield errors.invalid_value(f"{path}.default", default, "must not have unknown fields")
         held, holder = {"default": default}, {"properties": {"default": validated}}
         if embedded := list(objectmeta.validate_embedded(held, holder)):
@@ -265,7 +266,8 @@ def _defaults(schema: Schema, path: str, is_root: bool = False) -> Errors:
                 )
     for name, child in (schema.get("properties") or {}).items():
         if not (is_root and name in META_FIELDS) and not structural.is_plain_leaf(child):
-            yield from _defaults(child, f"{path}.properties[{name}]")
+            below = (name,) if schema.get(EMBEDDED) else (*fields, name) if fields else ()
+            yield from _defaults(child, f"{path}.properties[{name}]", fields=below)
     if isinstance(schema.get("items"), Mapping):
         yield from _defaults(schema["items"], f"{path}.items")
 

@@ -162,3 +162,24 @@ def test_a_default_with_metadata_of_a_wrong_type_is_refused() -> None:
     default = {"apiVersion": "v1", "kind": "Pod", "metadata": {"labels": 1}}
     embedded = {"type": "object", EMBEDDED: True, PRESERVE: True, "default": default}
     assert problems(with_schema(spec_schema({"a": embedded})), "[a].") == ["default.metadata Invalid"]
+
+
+@pytest.mark.parametrize(
+    ("metadata", "expected"),
+    [
+        ({"default": {"labels": {"a": "b"}}}, []),
+        ({"properties": {"labels": {"type": "object", "default": {"a": "b"}}}}, []),
+        ({"default": {"labels": {"a": 1}}}, ["default Invalid"]),
+        ({"default": {"labels": {"a b": "c"}}}, ["default Invalid"]),
+    ],
+    ids=str,
+)
+def test_a_default_of_embedded_metadata_needs_no_declared_fields(metadata: dict, expected: list[str]) -> None:
+    embedded = {"type": "object", EMBEDDED: True, "properties": {"metadata": {"type": "object"} | metadata}}
+    assert problems(with_schema(spec_schema({"a": embedded})), "[metadata].") == expected
+
+
+def test_the_name_prefix_of_an_embedded_object_may_be_a_dot() -> None:
+    default = {"apiVersion": "v1", "kind": "Pod", "metadata": {"generateName": "."}}
+    embedded = {"type": "object", EMBEDDED: True, PRESERVE: True, "default": default}
+    assert problems(with_schema(spec_schema({"a": embedded}))) == []
