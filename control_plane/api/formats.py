@@ -31,9 +31,18 @@ _HOSTNAME = f"^(?:{_ONE_LABEL}|{_SEVERAL_LABELS})$"
 
 _TIME = re.compile(r"([0-9]{2}):([0-9]{2}):([0-9]{2})(.[0-9]+)?(z|[+-][0-9]{2}:[0-9]{2})")
 _DATE = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
-_COUNTED = re.compile(r"\d+\s*([A-Za-zµ]+)", re.ASCII)
-_UNITS = {"ns", "us", "µs", "ms", "s", "m", "h", "hr", "d", "w", "wk"}
-_LONG_UNITS = ("nano", "micro", "milli", "sec", "min", "hour", "day", "week")
+_COUNTED = re.compile(r"(\d+)\s*([A-Za-zµ]+)", re.ASCII)
+# Each unit of a duration has its abbreviations, the beginning of its long names, and its nanoseconds.
+_UNITS = (
+    (("ns",), "nano", 1),
+    (("us", "µs"), "micro", 10**3),
+    (("ms",), "milli", 10**6),
+    (("s",), "sec", 10**9),
+    (("m",), "min", 60 * 10**9),
+    (("h", "hr"), "hour", 3600 * 10**9),
+    (("d",), "day", 86400 * 10**9),
+    (("w", "wk"), "week", 7 * 86400 * 10**9),
+)
 
 _ATOM = r"[^\s()<>\[\]:;@\\,.\"\x00-\x1f\x7f]+"
 _DOMAIN = rf"(?:{_ATOM}(?:\.{_ATOM})*|\[{_BYTE}(?:\.{_BYTE}){{3}}\])"
@@ -94,13 +103,21 @@ def _is_datetime(text: str) -> bool:
     return _is_date(day) and time is not None and time[1] <= "23" and time[2] <= "59" and time[3] <= "59"
 
 
-def _is_duration(text: str) -> bool:
-    """Tell whether a text is a Go duration (`1h30m`), or contains a number with a unit word (`3 days`)."""
+def duration_ns(text: str) -> int | None:
+    """Parse a Go duration (`1h30m`), or add up a text's numbers with unit words (`3 days`). Return None if the
+    text is no duration."""
     with contextlib.suppress(ValueError):
-        durations.parse_ns(text)
-        return True
-    units = [unit.lower() for unit in _COUNTED.findall(text)]
-    return any(unit in _UNITS or unit.startswith(_LONG_UNITS) for unit in units)
+        return durations.parse_ns(text)
+    try:
+        parts = [
+            int(count) * unit_ns
+            for count, word in _COUNTED.findall(text)
+            for abbreviations, prefix, unit_ns in _UNITS
+            if word.lower() in abbreviations or word.lower().startswith(prefix)
+        ]
+    except ValueError:  # Python refuses a number with thousands of digits.
+        return None
+    return sum(parts) if parts else None
 
 
 def _is_hostname(text: str) -> bool:
@@ -195,7 +212,7 @@ _FORMATS: Mapping[str, Check] = {
     "byte": _full_matcher(r"([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=|[A-Za-z0-9+/]{4})"),
     "password": lambda text: True,
     "date": _is_date,
-    "duration": _is_duration,
+    "duration": lambda text: duration_ns(text) is not None,
     "datetime": _is_datetime,
     "k8sshortname": lambda text: len(text) <= 63 and re.fullmatch(_LABEL, text) is not None,
     "k8slongname": lambda text: (

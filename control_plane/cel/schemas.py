@@ -13,6 +13,8 @@ from collections.abc import Callable, Mapping
 from functools import cache
 from typing import Any
 
+from component_base.encodings.durations import MAX_NS
+from control_plane.api import formats
 from control_plane.api.schema_extensions import EMBEDDED, INT_OR_STRING
 from control_plane.cel import (
     BOOL,
@@ -135,7 +137,8 @@ def _parse_by_format(text: str, name: str) -> Any:
             case type_ if type_ == TIMESTAMP:
                 return Timestamp.parse(f"{text}T00:00:00Z" if name == "date" else text)
             case type_ if type_ == DURATION:
-                return Duration.parse(text)
+                nanos = formats.duration_ns(text)
+                return text if nanos is None or nanos > MAX_NS else Duration(nanos)
             case type_ if type_ == BYTES:
                 return base64.b64decode(text, validate=True)
     except (CELError, binascii.Error):

@@ -22,12 +22,15 @@ def value_of(old: Any, key: str) -> Any:
 
 def element_of(item: Any, index: int, schema: Schema, old: Any) -> Any:
     """Return the old list element with the same keys as `item`, or NEW if there is none."""
+    return old_elements([item], schema, old)[0]
+
+
+def old_elements(items: list[Any], schema: Schema, old: Any) -> list[Any]:
+    """Return, for each of `items`, the first element of the old list with the same keys, or NEW."""
     if schema.get("x-kubernetes-list-type") != "map" or not isinstance(old, list):
-        return NEW
-    if not isinstance(item, dict):
-        return NEW
-    wanted = element_key(item, schema)
-    return next((each for each in old if isinstance(each, dict) and element_key(each, schema) == wanted), NEW)
+        return [NEW] * len(items)
+    by_key = {element_key(item, schema): item for item in reversed(old) if isinstance(item, dict)}
+    return [by_key.get(element_key(item, schema), NEW) if isinstance(item, dict) else NEW for item in items]
 
 
 def element_key(item: Mapping[str, Any], schema: Schema) -> tuple[Any, ...]:

@@ -5,7 +5,7 @@ Such lists are merged element by element, so one with duplicates cannot be merge
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Hashable, Iterator, Mapping
 from typing import Any
 
 from control_plane.api import errors
@@ -63,16 +63,18 @@ def _are_distinct(keys: list[dict[str, Any]]) -> bool:
 
 
 def _duplicate_errors(items: list[Any], shown: list[Any], path: str) -> Errors:
-    seen: list[Any] = []
-    reported: list[Any] = []
-    known: set[Any] = set()
+    counts: dict[Hashable, int] = {}
     for index, item in enumerate(items):
-        if isinstance(item, str | int):
-            twice = (type(item), item) in known
-            known.add((type(item), item))
-        else:
-            twice = any(equal(item, each) for each in seen)
-            seen.append(item)
-        if twice and not any(equal(item, each) for each in reported):
-            reported.append(item)
+        key = (type(item), item if isinstance(item, str | int) else _frozen(item))
+        counts[key] = count = counts.get(key, 0) + 1
+        if count == 2:
             yield errors.duplicate(f"{path}[{index}]", shown[index])
+
+
+def _frozen(value: Any) -> Hashable:
+    """Return a hashable form of a JSON value. Two forms are the same if the values are `equal`."""
+    if isinstance(value, dict):
+        return frozenset((key, _frozen(item)) for key, item in value.items())
+    if isinstance(value, list):
+        return tuple(map(_frozen, value))
+    return isinstance(value, bool), value

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from decimal import Decimal
+from math import isfinite
 from typing import Any
 
 from control_plane.api import errors
@@ -63,7 +64,7 @@ def _validate_multiple_of(value: float, schema: Schema, path: str) -> Errors:
 
 
 def _is_whole(quotient: float) -> bool:
-    return abs(quotient - round(quotient)) <= _TOLERANCE * max(1.0, abs(quotient))
+    return isfinite(quotient) and abs(quotient - round(quotient)) <= _TOLERANCE * max(1.0, abs(quotient))
 
 
 def _validate_minimum(value: float, schema: Schema, path: str) -> Errors:

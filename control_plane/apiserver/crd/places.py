@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from control_plane.apiserver.crd.correlation import NEW
@@ -21,6 +21,7 @@ class Place:
     schema: Schema
     path: str = ""
     above: Place | None = None
+    _is_unchanged: bool | None = field(default=None, init=False, repr=False, compare=False)
 
     @property
     def kind(self) -> str:
@@ -30,7 +31,9 @@ class Place:
         """Tell whether an update left this value unchanged. For an element without an old
         counterpart, its list decides."""
         if self.old is not NEW:
-            return unchanged(self.value, self.old, self.schema)
+            if self._is_unchanged is None:  # Every element of a list may ask this.
+                self._is_unchanged = unchanged(self.value, self.old, self.schema)
+            return self._is_unchanged
         return self.above is not None and self.above.is_unchanged()
 
     def below(self, value: Any, old: Any, schema: Schema, step: str) -> Place:

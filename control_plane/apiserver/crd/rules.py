@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from control_plane.api import patterns
 from control_plane.api.errors import FieldError, forbidden_field
 from control_plane.api.meta import Object
-from control_plane.apiserver.crd.correlation import NEW, element_of, value_of
+from control_plane.apiserver.crd.correlation import NEW, old_elements, value_of
 from control_plane.apiserver.crd.places import Place
 
 if TYPE_CHECKING:
@@ -120,9 +120,9 @@ class _Walk:
         if isinstance(place.value, dict):
             self._visit_fields(place)
         elif isinstance(place.value, list) and self._rules.reach(place.schema.get("items", {})):
+            before = old_elements(place.value, place.schema, place.old)
             for index, item in enumerate(place.value):
-                before = element_of(item, index, place.schema, place.old)
-                self._visit(place.below(item, before, place.schema["items"], f"[{index}]"))
+                self._visit(place.below(item, before[index], place.schema["items"], f"[{index}]"))
 
     def _visit_fields(self, place: Place) -> None:
         properties: Mapping[str, Schema] = place.schema.get("properties") or {}

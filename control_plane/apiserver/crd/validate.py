@@ -15,7 +15,7 @@ from control_plane.api import errors, formats, patterns
 from control_plane.api.errors import FieldError, FieldErrorType
 from control_plane.api.schema_extensions import INT_OR_STRING
 from control_plane.apiserver.crd import number_rules
-from control_plane.apiserver.crd.correlation import NEW, element_of, equal, value_of
+from control_plane.apiserver.crd.correlation import NEW, equal, old_elements, value_of
 
 Schema = Mapping[str, Any]
 Errors = Iterator[FieldError]
@@ -48,9 +48,9 @@ def validate(value: Any, schema: Schema, path: str = "", old: Any = NEW) -> Erro
     elif kind == "object":
         yield from _validate_children(value, schema, path, old)
     elif kind == "array" and isinstance(schema.get("items"), Mapping):
-        items = schema["items"]
+        items, before = schema["items"], old_elements(value, schema, old)
         for index, item in enumerate(value):
-            yield from validate(item, items, f"{path}[{index}]", element_of(item, index, schema, old))
+            yield from validate(item, items, f"{path}[{index}]", before[index])
 
 
 def unchanged(value: Any, old: Any, schema: Schema) -> bool:
@@ -69,8 +69,8 @@ def unchanged(value: Any, old: Any, schema: Schema) -> bool:
     if isinstance(value, list) and schema.get("x-kubernetes-list-type") == "map" and isinstance(old, list):
         items = schema.get("items") or {}
         return len(value) == len(old) and all(
-            (before := element_of(item, index, schema, old)) is not NEW and unchanged(item, before, items)
-            for index, item in enumerate(value)
+            before is not NEW and unchanged(item, before, items)
+            for item, before in zip(value, old_elements(value, schema, old), strict=True)
         )
     return equal(value, old)
 

@@ -27,6 +27,7 @@ LIMITS = {
     "exclusive minimum": (NUMBER | {"minimum": 1.5, "exclusiveMinimum": True}, [1.6], [1.4, 1.5]),
     "exclusive maximum": (NUMBER | {"maximum": 1.5, "exclusiveMaximum": True}, [1.4], [1.5, 1.6]),
     "whole multiple": (INTEGER | {"multipleOf": 3}, [-3, 0, 3, 300], [1, 2, 4, -1]),
+    "infinite quotient": (NUMBER | {"multipleOf": 0.1}, [0.3], [1e308, -1e308]),
     "multiple of one": (INTEGER | {"multipleOf": 1}, [7], []),
     "multiple of a tenth": (
         NUMBER | {"multipleOf": 0.1},

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from control_plane.api.meta import Object
-from control_plane.apiserver.crd import rules
+from control_plane.apiserver.crd import correlation, rules
 from control_plane.apiserver.crd.rules import Rules
 from control_plane.cel.budget import OUT_OF_BUDGET
 from tests.control_plane.apiserver.crd.samples import spec_schema
@@ -243,3 +244,30 @@ def test_a_message_that_costs_too_much_stops_all(monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr(rules, "RUNTIME_COST_BUDGET", 5000)
     whole = f"messageExpression evaluation failed due to running out of cost budget, {LAST}"
     assert validated(schema, new) == [f'spec: Invalid value: "object": {whole}']
+
+
+@pytest.mark.parametrize(
+    ("text", "same"),
+    [("1.5h", "90m"), ("1d", "24h"), ("3 Days", "72h"), ("1w 2hr", "170h"), ("1 minute 5 millis", "60.005s")],
+)
+def test_a_rule_reads_every_notation_of_the_duration_format(text: str, same: str) -> None:
+    properties = {"keep": {"type": "string", "format": "duration"}}
+    schema = on_spec({"rule": f"self.keep == duration('{same}')"}, properties=properties)
+    assert validated(schema, spec(keep=text)) == []
+
+
+@pytest.mark.parametrize(("list_type", "step"), [("map", "element_key"), ("atomic", "equal")])
+def test_the_work_for_an_update_is_linear_in_the_length_of_a_list(
+    monkeypatch: pytest.MonkeyPatch, list_type: str, step: str
+) -> None:
+    counted = Mock(wraps=getattr(correlation, step))
+    monkeypatch.setattr(correlation, step, counted)
+    ranges = {
+        "type": "array",
+        "items": on_spec({"rule": "self.min < 0"})["properties"]["spec"],
+        "x-kubernetes-list-type": list_type,
+        "x-kubernetes-list-map-keys": ["min"] if list_type == "map" else [],
+    }
+    obj = spec(ranges=[{"min": number} for number in range(100)])
+    assert len(let_be(spec_schema({"ranges": ranges}), obj, obj)) == 100
+    assert counted.call_count <= 400

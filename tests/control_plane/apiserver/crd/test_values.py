@@ -351,3 +351,19 @@ def test_cells() -> None:
     }
     assert Columns(declared).cells(obj, 60.0) == ["x", "t", 3, True, "60s", None, None, '{"k":[1]}']
     assert [each["name"] for each in Columns(()).definitions] == ["Name", "Age"]
+
+
+def test_the_elements_of_a_set_are_not_compared_in_pairs() -> None:
+    comparisons = []
+
+    class Counted(str):
+        __hash__ = str.__hash__
+
+        def __eq__(self, other: object) -> bool:
+            comparisons.append(other)
+            return super().__eq__(other)
+
+    items = [{"name": Counted(number % 100)} for number in range(101)]
+    schema = {"items": {"type": "object"}, "x-kubernetes-list-type": "set"}
+    assert [error.field for error in listtypes.validate(items, schema, "x")] == ["x[100]"]
+    assert len(comparisons) <= 100
