@@ -30,6 +30,9 @@ class MachineTokenAuthenticator:
         secret = self._reader.get("", "secrets", machines.NAMESPACE, machines.secret_name(name))
         if node is None or secret is None:
             raise Unauthenticated(f"the machine {name} is not in this cluster")
+        # A finalizer, which the machine can set itself, must not delay its removal.
+        if meta.is_deleting(node):
+            raise Unauthenticated(f"the machine {name} has been removed")
         if secret.get("type") != machines.SIGNER:  # a Secret that merely has the name is no credential
             raise Unauthenticated(f"the machine {name} is not in this cluster")
         expected = base64.b64encode(f"{meta.uid_of(node)} {machines.hash_of(token)}".encode()).decode()

@@ -302,6 +302,11 @@ async def test_a_machine_is_known_by_its_token():
         pytest.param(machines.new_token("m2"), {}, id="another token"),
         pytest.param(TOKEN.replace(":m2:", ":m3:"), {}, id="another name"),
         pytest.param(TOKEN, {"nodes": ()}, id="its Node is deleted"),
+        pytest.param(
+            TOKEN,
+            {"nodes": [changed("m2", ("metadata", "deletionTimestamp"), "2026-01-01T00:00:00Z")]},
+            id="a finalizer holds its deleted Node",
+        ),
         pytest.param(TOKEN, {"uid": "earlier"}, id="a new Node has its name"),
         pytest.param(TOKEN, {"kind": "Opaque"}, id="a Secret of another type"),
     ],
