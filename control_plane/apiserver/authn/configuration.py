@@ -16,6 +16,7 @@ import yaml
 from certs.errors import Unreadable
 from certs.tls import client_context_of
 from component_base.encodings import yaml_text
+from component_base.program import logs
 from control_plane.api import names
 from control_plane.api.meta import Object
 from control_plane.apiserver.authn.anonymous import AnonymousConfig
@@ -31,6 +32,8 @@ from control_plane.apiserver.authn.external_issuer import TokenIssuer
 
 API_VERSIONS = tuple(f"apiserver.config.k8s.io/{version}" for version in ("v1", "v1beta1", "v1alpha1"))
 MAX_ISSUERS = 64
+
+_log = logs.get("apiserver.authn")
 
 
 class BadAuthentication(ValueError):
@@ -64,7 +67,7 @@ class _Reading:
         self._problems: list[str] = []
 
     def configuration(self, document: Object) -> AuthenticationConfiguration:
-        issuers = _list(document.get("jwt"))
+        issuers = [_dict_or_empty(each) for each in _list(document.get("jwt"))]
         if len(issuers) > MAX_ISSUERS:
             raise BadAuthentication(f"jwt: Too many: {len(issuers)}: must have at most {MAX_ISSUERS} items")
         made = [self._parse_authenticator(each, f"jwt[{index}]") for index, each in enumerate(issuers)]
@@ -84,7 +87,7 @@ class _Reading:
             return None
         config = _dict_or_empty(given)
         paths = frozenset(
-            str(_dict_or_empty(each).get("path", "")) for each in _list(config.get("conditions"))
+            str(_dict_or_empty(each).get("path", "")) for each in _restrictions(config, "conditions")
         )
         enabled = config.get("enabled") is True
         if paths and not enabled:
@@ -121,10 +124,10 @@ class _Reading:
         uid = self._parse_source(mappings.get("uid"), f"{where}.uid", prefixed=False)
         extra = self._parse_extra(_list(mappings.get("extra")), f"{where}.extra")
         required, claim_rules = self._parse_claim_rules(
-            _list(config.get("claimValidationRules")), f"{path}.claimValidationRules"
+            _restrictions(config, "claimValidationRules"), f"{path}.claimValidationRules"
         )
         user_rules = self._parse_user_rules(
-            _list(config.get("userValidationRules")), f"{path}.userValidationRules"
+            _restrictions(config, "userValidationRules"), f"{path}.userValidationRules"
         )
         self._check_email(config, where)
         return ClaimMapping(username, groups, uid, extra, required, claim_rules, user_rules)
@@ -293,6 +296,15 @@ def _bad_key(key: str) -> Iterator[str]:
         yield "must be lowercase"
     if any(domain == own or domain.endswith(f".{own}") for own in ("k8s.io", "kubernetes.io")):
         yield "k8s.io, kubernetes.io and their subdomains are reserved for Kubernetes use"
+
+
+def _restrictions(config: Object, key: str) -> list[Any]:
+    """Return a list of rules or conditions. A lone one counts too, since ignoring it would admit more users."""
+    value = config.get(key)
+    if value and isinstance(value, dict):
+        _log.warning("kube-apiserver requires a list in the authentication configuration", field=key)
+        return [value]
+    return _list(value)
 
 
 def _dict_or_empty(value: Any) -> Object:

@@ -191,3 +191,19 @@ def test_a_changed_file_counts_unless_it_is_bad(tmp_path) -> None:
         (tmp_path / "config").write_bytes(raw)
         built.structured.reloading.check()
         assert built.authenticator.admits_anonymous(request()) is admits
+
+
+def test_an_issuer_that_is_no_mapping_is_reported() -> None:
+    assert "jwt[0].issuer.url: Required value" in problems(document(jwt=[None]))
+
+
+def test_a_condition_without_its_list_still_restricts_anonymous_requests() -> None:
+    loaded = load(document(anonymous={"enabled": True, "conditions": {"path": "/livez"}}))
+    assert loaded.anonymous == AnonymousConfig(True, frozenset({"/livez"}))
+
+
+@pytest.mark.parametrize("field", ["claimValidationRules", "userValidationRules"])
+async def test_a_rule_without_its_list_is_still_enforced(web, field: str) -> None:
+    (authenticator,) = load(document(issuer() | {field: {"expression": "false"}})).issuers
+    with pytest.raises(Unauthenticated, match="validation expression 'false' failed"):
+        await authenticator.authenticate_token(token(), ())
