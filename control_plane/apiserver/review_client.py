@@ -44,6 +44,8 @@ class ReviewClient:
         self._token = TokenSource(config.token, config.token_file)
         self._timeout_s = timeout_s
         self._session: aiohttp.ClientSession | None = None
+        self._reviews_in_flight = 0
+        self._is_closed = False
 
     @classmethod
     def load(cls, path: Path, timeout_s: float = TIMEOUT_S) -> ReviewClient:
@@ -51,12 +53,26 @@ class ReviewClient:
         return cls(KubeConfig.load(path), timeout_s)
 
     async def close(self) -> None:
-        if self._session is not None:
-            await self._session.close()
+        """Close the connections as soon as no review needs them.
+
+        Requests that began before a reload still use the clients of the old configuration.
+        """
+        self._is_closed = True
+        if self._session is not None and not self._reviews_in_flight:
+            session, self._session = self._session, None
+            await session.close()
 
     async def ask(self, review: Object) -> Object:
         """Send a review to the webhook, with retries, and return it with its status. Raises ReviewFailed."""
-        body = orjson.dumps(review)
+        self._reviews_in_flight += 1
+        try:
+            return await self._ask_with_retries(orjson.dumps(review))
+        finally:
+            self._reviews_in_flight -= 1
+            if self._is_closed:
+                await self.close()
+
+    async def _ask_with_retries(self, body: bytes) -> Object:
         pause_s, why = FIRST_PAUSE_S, ""
         for attempt in range(ATTEMPTS):
             if attempt:
@@ -94,6 +110,11 @@ class ReviewClient:
             url, data=body, headers=headers, server_hostname=name, allow_redirects=False
         ) as response:
             return response.status, await read_up_to(response.content, MAX_ANSWER_SIZE_BYTES)
+
+
+def is_granted(verdict: object) -> bool:
+    """Tell whether a review's `allowed` or `authenticated` is true. A webhook may have put it in quotes."""
+    return str(verdict).lower() in ("true", "1")
 
 
 def _parse_review(answer: bytes) -> Object:

@@ -15,7 +15,7 @@ from control_plane.api.meta import Object
 from control_plane.apiserver.authn.audiences import common
 from control_plane.apiserver.authn.interface import TokenResult, Unauthenticated
 from control_plane.apiserver.authn.user import UserInfo
-from control_plane.apiserver.review_client import ReviewClient, ReviewFailed
+from control_plane.apiserver.review_client import ReviewClient, ReviewFailed, is_granted
 
 GROUP = "authentication.k8s.io"
 DEFAULT_TTL_S = 120.0
@@ -52,7 +52,7 @@ class WebhookAuthenticator:
         good_for = common(wanted, status.get("audiences") or self._audiences)
         if not good_for:
             return None
-        if not status.get("authenticated"):
+        if not is_granted(status.get("authenticated")):
             if status.get("error"):
                 raise Unauthenticated(str(status["error"]))
             return None

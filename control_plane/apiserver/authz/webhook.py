@@ -13,7 +13,7 @@ from component_base.program.memory import Memory
 from control_plane.api.meta import Object
 from control_plane.apiserver.authz.interface import Attributes, Decision
 from control_plane.apiserver.authz.selector_attributes import of_fields, of_labels
-from control_plane.apiserver.review_client import ReviewClient, ReviewFailed
+from control_plane.apiserver.review_client import ReviewClient, ReviewFailed, is_granted
 
 GROUP = "authorization.k8s.io"
 DEFAULT_ALLOWED_TTL_S, DEFAULT_REFUSED_TTL_S = 300.0, 30.0
@@ -78,7 +78,7 @@ class WebhookAuthorizer:
 
 def _decision_from_status(status: Object) -> tuple[Decision, str]:
     reason = str(status.get("reason") or "")
-    if status.get("allowed") and not status.get("denied"):
+    if is_granted(status.get("allowed")) and not status.get("denied"):
         return Decision.ALLOW, reason
     return (Decision.DENY if status.get("denied") else Decision.NO_OPINION), reason
 

@@ -7,6 +7,7 @@ import json
 from contextlib import closing
 from itertools import pairwise
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 import yaml
@@ -15,6 +16,10 @@ from aiohttp import web
 from certs.errors import Unreadable
 from certs.kubeconfig import KubeConfig
 from control_plane.api.meta import Object
+from control_plane.apiserver.authn.user import UserInfo
+from control_plane.apiserver.authn.webhook import WebhookAuthenticator
+from control_plane.apiserver.authz.interface import Attributes, Decision
+from control_plane.apiserver.authz.webhook import WebhookAuthorizer
 from control_plane.apiserver.review_client import ReviewClient, ReviewFailed
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.apiserver.webhook_server import WebhookServer
@@ -155,3 +160,29 @@ async def test_what_is_asked_again(answers, expected, monkeypatch: pytest.Monkey
         await client.close()
     pauses_s = [after - before for before, after in pairwise(times)]
     assert pauses_s == pytest.approx([0.275, 0.4125, 0.619][: len(answers) - 1], abs=0.001)
+
+
+@pytest.mark.usefixtures("virtual_time")
+async def test_reviews_finish_after_a_reload_has_closed_their_client() -> None:
+    async def close_and_answer(_: web.Request) -> web.Response:
+        await client.close()
+        return web.Response(body=GOOD)
+
+    server = await asyncio.get_running_loop().create_server(web.Server(close_and_answer), "127.0.0.1", 8000)
+    with closing(server):
+        client = ReviewClient(KubeConfig("http://127.0.0.1:8000", b""))
+        assert await client.ask({}) == {"status": {}}
+        # A request may reach the later webhooks of the old chain only after the reload.
+        assert await client.ask({}) == {"status": {}}
+
+
+@pytest.mark.parametrize(("verdict", "decision"), [("false", Decision.NO_OPINION), ("true", Decision.ALLOW)])
+async def test_an_authorization_verdict_in_quotes(verdict: str, decision: Decision) -> None:
+    client = AsyncMock(ask=AsyncMock(return_value={"status": {"allowed": verdict}}))
+    attributes = Attributes(UserInfo("ann"), "get", resource="pods")
+    assert await WebhookAuthorizer(client).authorize(attributes) == (decision, "")
+
+
+async def test_a_false_in_quotes_authenticates_nobody() -> None:
+    client = AsyncMock(ask=AsyncMock(return_value={"status": {"authenticated": "false"}}))
+    assert await WebhookAuthenticator(client, ["api"]).authenticate_token("token", ()) is None
