@@ -128,20 +128,20 @@ def build_policy(
 def aggregate(role: Object, cluster_roles: Sequence[Object]) -> list[Rule]:
     """Return a role's rules and those of the roles that its aggregation rule selects, each rule once."""
     rules = list(role.get("rules") or ())
-    wanted = (role.get("aggregationRule") or {}).get("clusterRoleSelectors") or ()
-    for selector in (selectors.from_label_selector(each) for each in wanted):
-        for other in cluster_roles:
-            if other is role or not selector.matches(meta.labels(other)):
-                continue
-            inner = other.get("aggregationRule")
-            theirs = aggregate(other, _without(cluster_roles, role)) if inner else other.get("rules") or ()
-            rules.extend(rule for rule in theirs if rule not in rules)
+    for part in _parts(role, cluster_roles, {id(role)}):
+        rules.extend(rule for rule in part.get("rules") or () if rule not in rules)
     return rules
 
 
-def _without(roles: Sequence[Object], role: Object) -> list[Object]:
-    """Return the roles without this one, so that the recursion ends for roles that select each other."""
-    return [other for other in roles if other is not role]
+def _parts(role: Object, cluster_roles: Sequence[Object], visited: set[int]) -> Iterator[Object]:
+    """Yield the roles that a role aggregates, directly or not. Each comes once, even if they select each other."""
+    wanted = (role.get("aggregationRule") or {}).get("clusterRoleSelectors") or ()
+    for selector in map(selectors.from_label_selector, wanted):
+        for other in cluster_roles:
+            if id(other) not in visited and selector.matches(meta.labels(other)):
+                visited.add(id(other))
+                yield other
+                yield from _parts(other, cluster_roles, visited)
 
 
 def _make_grant(rules: tuple[Rule, ...] | None, role: str, binding: str) -> Grant:

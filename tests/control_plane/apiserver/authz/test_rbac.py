@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from unittest.mock import patch
+
 import pytest
 
+from control_plane.api import selectors
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
 from control_plane.apiserver.authn.user import UserInfo
@@ -147,6 +150,13 @@ def test_roles_that_select_each_other_end() -> None:
     one, two = selecting("one", "x", y="true"), selecting("two", "y", x="true")
     two["rules"] = [rule("get", "pods")]
     assert aggregate(one, [one, two]) == [rule("get", "pods")]
+
+
+def test_roles_that_all_select_each_other_are_visited_once() -> None:
+    roles = [selecting(f"team-{number}", "shared", shared="true") for number in range(7)]
+    with patch.object(selectors, "from_label_selector", wraps=selectors.from_label_selector) as parse:
+        aggregate(roles[0], roles)
+    assert parse.call_count == len(roles)
 
 
 class TestEscalation:
