@@ -78,6 +78,8 @@ def volume_secrets(volume: Object) -> set[tuple[str, str]]:
     spec = volume.get("spec") or {}
     claim_namespace = (spec.get("claimRef") or {}).get("namespace", "")
     found: set[tuple[str, str]] = set()
+    if share := spec.get("azureFile"):
+        found.add((share.get("secretNamespace") or claim_namespace, share.get("secretName", "")))
     for source in spec.values():
         for key, reference in source.items() if isinstance(source, dict) else ():
             if key in _CSI_CONTROLLER_SECRETS:

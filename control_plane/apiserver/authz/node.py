@@ -190,21 +190,22 @@ class NodeAuthorizer:
         )
 
     def _is_volume_related(self, node: str, name: str) -> bool:
-        volume = self._reader.get("", "persistentvolumes", "", name)
-        if _belongs_to(volume or {}, node):
-            return True
-        claim = (volume or {}).get("spec", {}).get("claimRef") or {}
+        volume = self._reader.get("", "persistentvolumes", "", name) or {}
+        return _belongs_to(volume, node) or self._is_volume_used_on(node, volume)
+
+    def _is_volume_used_on(self, node: str, volume: Object) -> bool:
+        claim = volume.get("spec", {}).get("claimRef") or {}
         namespace = claim.get("namespace", "")
         return bool(namespace) and self._is_used_by_pod_on(
             node, namespace, "persistentvolumeclaims", claim.get("name", "")
         )
 
     def _secret_of_volume(self, node: str, namespace: str, name: str) -> bool:
-        """Tell whether a PersistentVolume that the node may read refers to this Secret, which may
+        """Tell whether a PersistentVolume of a pod on the node refers to this Secret, which may
         be in any namespace."""
         return any(
             (namespace, name) in pod_references.volume_secrets(volume)
-            and self._is_volume_related(node, volume["metadata"]["name"])
+            and self._is_volume_used_on(node, volume)
             for volume in self._reader.list("", "persistentvolumes")
         )
 

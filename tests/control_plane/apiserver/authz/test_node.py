@@ -179,3 +179,23 @@ async def test_requests_for_certificates_of_pods(
     asked = Attributes(NODE, verb, group, "v1", resource, subresource, "ns", name, field_selector=selector)
     decision, _ = await NodeAuthorizer(found, node_rules()).authorize(asked)
     assert (decision is Decision.ALLOW) == is_allowed
+
+
+async def test_an_unused_volume_on_the_node_does_not_reveal_its_secret() -> None:
+    here = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["n1"]}
+    spec = {
+        "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}},
+        "csi": {"nodeStageSecretRef": {"name": "stage", "namespace": "storage"}},
+    }
+    authorizer = NodeAuthorizer(FakeReader(persistentvolumes=[obj("pv", spec=spec)]), node_rules())
+    asked = Attributes(NODE, "get", resource="secrets", namespace="storage", name="stage")
+    assert await authorizer.authorize(asked) == (Decision.NO_OPINION, UNRELATED)
+
+
+@pytest.mark.parametrize(("source", "namespace"), [({}, "ns"), ({"secretNamespace": "storage"}, "storage")])
+async def test_a_node_reads_the_secret_of_an_azure_file_volume(source: dict, namespace: str) -> None:
+    spec = {"claimRef": {"namespace": "ns", "name": "claim"}, "azureFile": {"secretName": "key"} | source}
+    objects = reader()
+    objects.add("persistentvolumes", obj("share", spec=spec))
+    asked = Attributes(NODE, "get", resource="secrets", namespace=namespace, name="key")
+    assert await NodeAuthorizer(objects, node_rules()).authorize(asked) == (Decision.ALLOW, "")
