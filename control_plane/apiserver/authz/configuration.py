@@ -19,11 +19,13 @@ from control_plane import cel
 from control_plane.api import names
 from control_plane.api.meta import Object
 from control_plane.apiserver.authz.conditions import MatchConditions, compiled
+from control_plane.apiserver.authz.webhook import DEFAULT_ALLOWED_TTL_S, DEFAULT_REFUSED_TTL_S
 
 API_VERSIONS = tuple(f"apiserver.config.k8s.io/{version}" for version in ("v1", "v1beta1", "v1alpha1"))
 TYPES = ("AlwaysAllow", "AlwaysDeny", "Node", "RBAC", "Webhook")
 MAX_CONDITIONS = 64
 MAX_TIMEOUT_S = 30.0
+_DEFAULT_TTLS_S = {"authorizedTTL": DEFAULT_ALLOWED_TTL_S, "unauthorizedTTL": DEFAULT_REFUSED_TTL_S}
 
 
 class BadAuthorization(ValueError):
@@ -81,7 +83,7 @@ def _parse_authorizer(given: Object) -> Link:
             ("unauthorizedTTL", "cacheUnauthorizedRequests"),
         )
     }
-    ttls_s = {key: parse_duration(str(webhook[key])) if wanted else 0.0 for key, wanted in cached.items()}
+    ttls_s = {key: _ttl_s(webhook, key) if wanted else 0.0 for key, wanted in cached.items()}
     settings = WebhookSettings(
         Path(webhook["connectionInfo"]["kubeConfigFile"]),
         webhook["subjectAccessReviewVersion"],
@@ -92,6 +94,12 @@ def _parse_authorizer(given: Object) -> Link:
         MatchConditions([compiled(text) for text in texts]) if texts else None,
     )
     return Link(given["type"], given["name"], settings)
+
+
+def _ttl_s(webhook: Object, key: str) -> float:
+    """Return a webhook's cache lifetime, or its default if it is unset or zero. Raises ArgumentTypeError."""
+    given = webhook.get(key)
+    return parse_duration("0s" if given is None else str(given)) or _DEFAULT_TTLS_S[key]
 
 
 def _validate_authorizers(given: Sequence[Object]) -> Iterator[str]:
@@ -127,8 +135,11 @@ def _validate_authorizers(given: Sequence[Object]) -> Iterator[str]:
 
 def _bad_webhook(webhook: Object, path: str) -> Iterator[str]:
     yield from _bad_duration(webhook.get("timeout"), f"{path}.timeout", MAX_TIMEOUT_S)
-    for key in ("authorizedTTL", "unauthorizedTTL"):
-        yield from _bad_duration(webhook.get(key), f"{path}.{key}")
+    for key in _DEFAULT_TTLS_S:
+        try:
+            _ttl_s(webhook, key)
+        except argparse.ArgumentTypeError:
+            yield from _bad_duration(webhook[key], f"{path}.{key}")
     for key, accepted in (
         ("subjectAccessReviewVersion", ("v1", "v1beta1")),
         ("failurePolicy", ("NoOpinion", "Deny")),
@@ -151,9 +162,7 @@ def _bad_duration(given: Any, path: str, most_s: float = float("inf")) -> Iterat
         yield f"{path}: Invalid value: {error}"
         return
     if not 0 < duration_s <= most_s:
-        yield f"{path}: Invalid value: must be > 0s" + (
-            f" and <= {most_s:g}s" if most_s < float("inf") else ""
-        )
+        yield f"{path}: Invalid value: must be > 0s and <= {most_s:g}s"
 
 
 def _bad_connection(given: Any, path: str) -> Iterator[str]:

@@ -205,7 +205,7 @@ CASES = [
     (document(RBAC | {"webhook": {}}), ["may only be specified when type=Webhook"]),
     (document(webhook() | {"webhook": 1}), ["required when type=Webhook"]),
     *((document(webhook(timeout=each)), ["must be > 0s and <= 30s"]) for each in ("0s", "30001ms")),
-    (document(webhook(authorizedTTL="0s")), ["authorizedTTL: Invalid value: must be > 0s"]),
+    (document(webhook(authorizedTTL="0s")), []),
     (document(webhook(unauthorizedTTL="")), ["unauthorizedTTL: Required value"]),
     (document(webhook(failurePolicy="")), ["failurePolicy: Required value"]),
     (connection(type=""), ["type: Required value: supported values: KubeConfigFile"]),
@@ -238,6 +238,7 @@ def test_a_file_that_is_no_yaml() -> None:
     ("changes", "expected"),
     [
         ({}, (3600, 0.001, False)),
+        ({"authorizedTTL": None, "unauthorizedTTL": "0s"}, (300, 30, False)),
         ({"cacheAuthorizedRequests": 0}, (3600, 0.001, False)),
         ({"cacheAuthorizedRequests": False, "cacheUnauthorizedRequests": True}, (0, 0.001, False)),
         ({"cacheUnauthorizedRequests": False, "failurePolicy": "Deny"}, (3600, 0, True)),
