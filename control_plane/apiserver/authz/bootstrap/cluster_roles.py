@@ -38,7 +38,7 @@ NODE_RULES: tuple[str, ...] = (
     f"create {READ} | core | nodes",
     "patch update | core | nodes/status",
     "patch update | core | nodes",
-    "create patch update | core | events",
+    EVENTS,
     f"{READ} | core | pods",
     "create delete | core | pods",
     "patch update | core | pods/status",
@@ -68,6 +68,8 @@ CLUSTER_ROLES: dict[str, tuple[str, ...]] = {
     ),
     "system:monitoring": (
         "urls get | /healthz /healthz/* /livez /livez/* /metrics /metrics/slis /readyz /readyz/*",
+        "urls get | /flagz /statusz",
+        "get | core | nodes/metrics",
     ),
     "system:basic-user": (
         "create | authorization.k8s.io | selfsubjectaccessreviews selfsubjectrulesreviews",
@@ -96,6 +98,7 @@ CLUSTER_ROLES: dict[str, tuple[str, ...]] = {
         f"{WRITE} | networking.k8s.io | ingresses networkpolicies",
         f"{READ_WRITE} | coordination.k8s.io | leases",
         f"{WRITE} | resource.k8s.io | resourceclaims resourceclaimtemplates",
+        f"{WRITE} | events.k8s.io | events",
     ),
     "system:aggregate-to-view": (
         f"{READ} | core | configmaps endpoints persistentvolumeclaims persistentvolumeclaims/status pods "
@@ -115,6 +118,7 @@ CLUSTER_ROLES: dict[str, tuple[str, ...]] = {
         f"{READ} | policy | poddisruptionbudgets poddisruptionbudgets/status",
         f"{READ} | networking.k8s.io | ingresses ingresses/status networkpolicies",
         f"{READ} | resource.k8s.io | resourceclaims resourceclaims/status resourceclaimtemplates",
+        f"{READ} | events.k8s.io | events",
     ),
     "system:heapster": (
         f"{READ} | core | events namespaces nodes pods",
@@ -212,6 +216,7 @@ CLUSTER_ROLES: dict[str, tuple[str, ...]] = {
         f"{READ} | storage.k8s.io | volumeattachments",
         f"create delete {READ} patch update | resource.k8s.io | resourceclaims",
         "patch update | resource.k8s.io | resourceclaims/binding resourceclaims/driver resourceclaims/status",
+        "update | core | pods/finalizers",
         f"{READ} | resource.k8s.io | deviceclasses devicetaintrules resourceslices",
         f"{READ} | scheduling.k8s.io | podgroups priorityclasses workloads",
         "patch update | scheduling.k8s.io | podgroups/status",

@@ -207,6 +207,7 @@ CONTROLLER_ROLES: dict[str, tuple[str, ...]] = {
         f"{READ} | apps | statefulsets",
         "update | apps | statefulsets/status",
         "update | apps | statefulsets/finalizers",
+        "update | core | pods/finalizers",
         "create delete get patch update | core | pods",
         f"{ALL_VERBS_ON_OBJECTS} | apps | controllerrevisions",
         f"create {READ} | core | persistentvolumeclaims",

@@ -206,3 +206,20 @@ def test_rule_lines() -> None:
         "resourceNames": ["a", "b"],
     }
     assert policy.rule("urls get | /a /b/*") == {"nonResourceURLs": ["/a", "/b/*"], "verbs": ["get"]}
+
+
+@pytest.mark.parametrize(
+    ("name", "permission"),
+    [
+        ("view", "get list watch | events.k8s.io | events"),
+        ("edit", "create delete deletecollection patch update | events.k8s.io | events"),
+        ("system:node", "create patch update | events.k8s.io | events"),
+        ("system:monitoring", "get | core | nodes/metrics"),
+        ("system:monitoring", "urls get | /flagz /statusz"),
+        ("system:kube-scheduler", "update | core | pods/finalizers"),
+        ("system:controller:statefulset-controller", "update | core | pods/finalizers"),
+    ],
+)
+def test_a_default_role_grants_what_it_does_in_kubernetes(name: str, permission: str) -> None:
+    (role,) = (role for role in policy.cluster_roles() if role["metadata"]["name"] == name)
+    assert uncovered(role["rules"], [policy.rule(permission)]) == []
