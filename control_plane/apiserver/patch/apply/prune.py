@@ -55,7 +55,7 @@ async def _with_owned(
         if whole is None or rest is None:
             continue
         there, node = whole
-        kept = _all_field_paths(rest[0], node) | fields.with_containers(paths)
+        kept = _all_field_paths(rest[0], node) | _kept(paths)
         pruned = remove(there, _all_field_paths(there, node) - kept, node)
     return pruned
 

@@ -13,6 +13,7 @@ import pytest
 
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
+from control_plane.api.schema import from_openapi
 from control_plane.apiserver.patch.apply import Shown, apply, track, track_create
 from tests.control_plane.apiserver.patch.drive import drive
 
@@ -150,6 +151,17 @@ class TestApplies:
             ("ann", "x/v1", {"f:spec": {"f:more": {}}}),
             ("bob", "x/v2", {"f:spec": {"f:host": {}}}),
         ]
+
+    def test_a_list_item_is_dropped_although_a_field_of_it_is_owned_in_another_version(self) -> None:
+        keyed = {"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"]}
+        spec = {"type": "object", "properties": {"containers": keyed | {"items": {"type": "object"}}}}
+        node = from_openapi({"type": "object", "properties": {"spec": spec}})
+        kept_item, dropped_item = {"name": "a"}, {"name": "b"}
+        live = drive(apply(None, v1(containers=[kept_item, dropped_item]), node, "ann", False, T1))
+        edited = v2(containers=[kept_item, dropped_item | {"image": "new"}])
+        drive(track(converted(live, "x/v2"), edited, node, "bob", T2))
+        made = drive(apply(converted(edited, "x/v1"), v1(containers=[kept_item]), node, "ann", False, T2))
+        assert made["spec"]["containers"] == [kept_item]
 
     def test_conflicts_are_told_in_the_words_of_the_other(self) -> None:
         live = managed(v2(host="h", port="1"), entry("bob", "x/v1", OWNS_V1))
