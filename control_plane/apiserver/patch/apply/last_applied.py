@@ -11,7 +11,14 @@ import orjson
 from control_plane.api import meta
 from control_plane.api.meta import Object
 from control_plane.api.schema import Node
-from control_plane.apiserver.patch.apply.fields import NOTHING, Paths, flatten, flatten_differences
+from control_plane.apiserver.crd import numbers
+from control_plane.apiserver.patch.apply.fields import (
+    NOTHING,
+    Paths,
+    flatten,
+    flatten_differences,
+    undeclared_maps,
+)
 from control_plane.apiserver.patch.errors import MalformedPatch
 from control_plane.apiserver.patch.values import same
 
@@ -29,9 +36,11 @@ def applied_before(live: Object, manager: str, node: Node | None) -> Paths:
         config = orjson.loads(meta.annotations(live).get(ANNOTATION, ""))
         if not isinstance(config, dict):
             return NOTHING
+        numbers.shorten(config)  # 1.0 is stored as 1, which is not a change by somebody else.
         applied, current = flatten_differences(config, live, node)
         changed = {path for path, value in applied.items() if not same(value, current.get(path))}
-        return frozenset(flatten(config, node)) - changed
+        free_form_maps = frozenset(undeclared_maps(config, node)).intersection(undeclared_maps(live, node))
+        return (frozenset(flatten(config, node)) - changed) | free_form_maps
     except (orjson.JSONDecodeError, MalformedPatch):
         return NOTHING
 

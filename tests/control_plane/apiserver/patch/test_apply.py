@@ -205,6 +205,20 @@ class TestComingFromClientSideApply:
         with pytest.raises(StatusError, match=r"1 conflict: .*: \.data\.b"):
             ssa(self.live(b="x"), config_map({"a": "2", "b": "y"}), CONFIG_MAP, "kubectl")
 
+    def change_free_form_field(self, last_applied: Any, stored: Any) -> Object:
+        annotation = json.dumps(config_map({"a": last_applied}))
+        annotations = {"kubectl.kubernetes.io/last-applied-configuration": annotation}
+        live = config_map({"a": stored}, annotations=annotations)
+        return drive(apply(live, config_map({"a": 3}), None, "kubectl", False, T1))
+
+    @pytest.mark.parametrize(("last_applied", "stored"), [(1.0, 1), ({"b": 1}, {"b": 1})])
+    def test_kubectl_may_change_its_free_form_field(self, last_applied: Any, stored: Any) -> None:
+        assert self.change_free_form_field(last_applied, stored)["data"] == {"a": 3}
+
+    def test_a_free_form_map_that_was_replaced_since_is_a_conflict(self) -> None:
+        with pytest.raises(StatusError, match=r"1 conflict: .*: \.data\.a"):
+            self.change_free_form_field({"b": 1}, "edited")
+
     def test_a_field_that_was_changed_since_is_a_conflict(self) -> None:
         with pytest.raises(StatusError, match=r"1 conflict: .*: \.data\.a"):
             ssa(self.live(a="edited"), config_map({"a": "1"}), CONFIG_MAP, "kubectl")
