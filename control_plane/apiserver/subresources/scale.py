@@ -139,20 +139,25 @@ async def _plan_rescale(
     if managed is not None:
         new["metadata"]["managedFields"] = managed
     plan = await updating.plan(ctx, new, current, options)
-    if managed is None and not ctx.resource.custom:
-        _disown_untracked_replicas(plan.new, current.object)
+    if managed is None:
+        _disown_untracked_replicas(ctx.resource, plan.new, current.object)
     return plan
 
 
-def _disown_untracked_replicas(new: Object, old: Object) -> None:
-    """Leave a built-in workload's replicas without a manager if they were scaled to zero, or had none before.
+def _disown_untracked_replicas(resource: Resource, new: Object, old: Object) -> None:
+    """Leave a workload's replicas without a manager if they were scaled to zero, or had none before.
 
     Kubernetes tracks the write on the Scale, which omits a zero. A Scale without managers is not tracked.
     """
-    replicas = new["spec"].get("replicas")
-    was_managed = scaling.shown(old["metadata"].get("managedFields") or [], scaling.REPLICAS)
-    if replicas == old["spec"].get("replicas") or (replicas and was_managed):
+    old_entries = old["metadata"].get("managedFields") or []
+    if resource.custom and any(entry.get("apiVersion") != new["apiVersion"] for entry in old_entries):
+        return  # Another version may have its replicas at another path, so their manager is not known.
+    old = _with_replicas(resource, old)
+    field = _replicas_of(resource, old) if resource.custom else scaling.REPLICAS
+    replicas = to_scale(resource, _with_replicas(resource, new))["spec"].get("replicas")
+    was_managed = scaling.shown(old_entries, field)
+    if replicas == to_scale(resource, old)["spec"].get("replicas") or (replicas and was_managed):
         return
     entries = new["metadata"].pop("managedFields", [])
-    if remaining := scaling.carried_over(entries, [], scaling.REPLICAS, new["apiVersion"]):
+    if remaining := scaling.carried_over(entries, [], field, new["apiVersion"]):
         new["metadata"]["managedFields"] = remaining

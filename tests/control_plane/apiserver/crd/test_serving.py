@@ -169,6 +169,18 @@ def test_scale(api: Harness, crontabs: str, crd: dict[str, Any]) -> None:
     assert ".spec.replicas: Invalid value: -1: should be a non-negative integer" in negative["message"]
 
 
+@pytest.mark.parametrize(("spec", "is_tracked"), [({"replicas": 3}, True), ({}, False)])
+def test_scaling_is_tracked_only_if_the_replicas_had_a_manager(
+    api: Harness, crontabs: str, crd: dict[str, Any], spec: dict[str, Any], is_tracked: bool
+) -> None:
+    api.create(crontabs, cron_tab(crd, **spec))
+    api.request("PATCH", f"{crontabs}/a/scale?fieldManager=scaler", {"spec": {"replicas": 2}}, MERGE)
+    scaled = api.get(f"{crontabs}/a")
+    managers = {entry["manager"] for entry in scaled["metadata"]["managedFields"]}
+    assert scaled["spec"]["replicas"] == 2
+    assert ("scaler" in managers) is is_tracked
+
+
 def test_apply_merges_lists_by_their_keys(api: Harness, crontabs: str, crd: dict[str, Any]) -> None:
     one = cron_tab(crd, hosts=[{"name": "x", "weight": 5}])
     made = api.request("PATCH", f"{crontabs}/a?fieldManager=one", json.dumps(one), APPLY)
