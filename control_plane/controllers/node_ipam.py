@@ -67,6 +67,17 @@ class Ranges:
             self._next = next(self._later, None)
         return self._released[0][1] if self._released else self._next
 
+    def choose(self, reserved: list[Network]) -> Network | None:
+        """Return a node's reserved range if no other node has taken it too, or else the first free one."""
+        for network in reserved:
+            if network.prefixlen == self._mask_size:
+                holders = sum(
+                    self._taken[network.supernet(new_prefix=length)] for length in self._prefix_lengths
+                )
+                if holders == 1:
+                    return network
+        return self.first_free()
+
     def _restart_search(self) -> None:
         self._later = _subnets(self._cluster, self._mask_size)
         self._next = next(self._later, None)
@@ -114,7 +125,8 @@ class NodeIpamController(Controller):
         self._waiting.pop(key, None)
         if node is None or ranges_of(node) or meta.is_deleting(node):
             return None
-        chosen = self._held.get(key) or [free for each in self._ranges if (free := each.first_free())]
+        reserved = self._held.get(key, [])
+        chosen = [network for ranges in self._ranges if (network := ranges.choose(reserved))]
         if len(chosen) < len(self._ranges):
             self._record_status_event(node, "CIDRNotAvailable")
             self._waiting[key] = None

@@ -67,3 +67,13 @@ async def test_nodes_get_a_whole_grace_period_after_all_were_down() -> None:
         assert readiness(loop) == "False"
         await step_at(loop, 80)
         assert readiness(loop) == "Unknown"
+
+
+async def test_a_refused_range_is_not_written_again_once_another_node_has_it() -> None:
+    async with Stepper(NodeIpamController, allocate_node_cidrs=True, cluster_cidr="10.0.0.0/16") as loop:
+        loop.add(NODES, node("a"))
+        loop.refuse("PATCH", "nodes")
+        await loop.step("a")
+        loop.add(NODES, node("b", spec={"podCIDR": "10.0.0.0/24"}))
+        await loop.step("a")
+        assert loop.one(NODES, "a")["spec"]["podCIDR"] == "10.0.1.0/24"
