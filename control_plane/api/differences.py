@@ -19,3 +19,8 @@ def in_service(service: Object) -> Iterator[str]:
     publishes = meta.nested(service, "spec", "publishNotReadyAddresses")
     if meta.annotations(service).get(TOLERATE_UNREADY) == "true" and not publishes:
         yield f"Kubernetes ignores the annotation {TOLERATE_UNREADY}; set spec.publishNotReadyAddresses instead"
+    health_port = meta.nested(service, "spec", "healthCheckNodePort")
+    if health_port and any(
+        port.get("nodePort") == health_port for port in service["spec"].get("ports") or ()
+    ):
+        yield "Kubernetes refuses a spec.healthCheckNodePort that is also the nodePort of a port"

@@ -4,8 +4,6 @@ type does not have them.
 
 from __future__ import annotations
 
-from typing import Any
-
 from control_plane.api.meta import Object
 
 _WITH_CLUSTER_IP = ("ClusterIP", "NodePort", "LoadBalancer")
@@ -26,7 +24,7 @@ def prepare_update(new: Object, old: Object) -> None:
         for key in ("clusterIP", "clusterIPs"):
             if before.get(key) and not spec.get(key):
                 spec[key] = before[key]
-    if spec.get("type") in _WITH_NODE_PORTS and before.get("type") in _WITH_NODE_PORTS:
+    if _allocates_node_ports(spec) and _allocates_node_ports(before):
         _keep_node_ports(spec, before)
     if _needs_health_check(spec) and _needs_health_check(before) and not spec.get("healthCheckNodePort"):
         _copy_if_present(spec, before, "healthCheckNodePort")
@@ -54,7 +52,7 @@ def _drop_what_the_type_lost(spec: Object, before: Object) -> None:
             if spec.get(key) == before.get(key):
                 spec.pop(key, None)
     if before.get("type") in _WITH_NODE_PORTS and spec.get("type") not in _WITH_NODE_PORTS:
-        unchanged = _node_ports(spec) == _node_ports(before)
+        unchanged = _node_ports(spec) <= _node_ports(before)
         for port in spec.get("ports") or () if unchanged else ():
             port.pop("nodePort", None)
     is_same_policy = spec.get("externalTrafficPolicy") == before.get("externalTrafficPolicy")
@@ -70,16 +68,23 @@ def _drop_what_the_type_lost(spec: Object, before: Object) -> None:
 
 def _keep_node_ports(spec: Object, before: Object) -> None:
     had = {p.get("name"): p.get("nodePort") for p in before.get("ports") or ()}
-    used = {p.get("nodePort") for p in spec.get("ports") or () if p.get("nodePort")}
+    used = _node_ports(spec)
+    restored: set[tuple[int, str]] = set()
     for port in spec.get("ports") or ():
-        kept = had.get(port.get("name"))
-        if not port.get("nodePort") and kept and kept not in used:
+        kept, protocol = had.get(port.get("name")), port.get("protocol", "TCP")
+        if not port.get("nodePort") and kept and kept not in used and (kept, protocol) not in restored:
             port["nodePort"] = kept
-            used.add(kept)
+            restored.add((kept, protocol))
 
 
-def _node_ports(spec: Object) -> list[Any]:
-    return [port.get("nodePort") for port in spec.get("ports") or ()]
+def _node_ports(spec: Object) -> set[int]:
+    return {port["nodePort"] for port in spec.get("ports") or () if port.get("nodePort")}
+
+
+def _allocates_node_ports(spec: Object) -> bool:
+    if spec.get("type") == "LoadBalancer":
+        return spec.get("allocateLoadBalancerNodePorts") is not False
+    return spec.get("type") == "NodePort"
 
 
 def _has_cluster_ip(spec: Object) -> bool:

@@ -139,19 +139,17 @@ class ServiceAllocator:
 
     def _choose_ports(self, service: Object, held: set[int]) -> None:
         spec = service["spec"]
-        chosen: dict[tuple[int, str], int] = {}
+        chosen: set[int] = set()
         named = set(_held_ports(service))
         if needs_node_ports(spec):
             for index, port in enumerate(spec.get("ports") or []):
-                wanted = port.get("nodePort") or self._shared_port(port, chosen)
+                wanted = port.get("nodePort") or self._shared_port(port, spec["ports"])
                 if wanted:
-                    self._check_port(
-                        service, f"spec.ports[{index}].nodePort", wanted, held | set(chosen.values())
-                    )
+                    self._check_port(service, f"spec.ports[{index}].nodePort", wanted, held | chosen)
                 else:
-                    wanted = self._choose_port(held | named | set(chosen.values()))
+                    wanted = self._choose_port(held | named | chosen)
                 port["nodePort"] = wanted
-                chosen[(port.get("port", 0), port.get("protocol", "TCP"))] = wanted
+                chosen.add(wanted)
         else:
             for index, port in enumerate(spec.get("ports") or []):
                 if str(port.get("nodePort")) in self._ports:
@@ -160,20 +158,21 @@ class ServiceAllocator:
             wanted = spec.get("healthCheckNodePort") or 0
             if wanted:
                 self._check_port(service, "spec.healthCheckNodePort", wanted, held)
-            spec["healthCheckNodePort"] = wanted or self._choose_port(held | named | set(chosen.values()))
+            spec["healthCheckNodePort"] = wanted or self._choose_port(held | named | chosen)
 
-    def _shared_port(self, port: Object, chosen: dict[tuple[int, str], int]) -> int:
-        """Return the node port already chosen for the same port number with another protocol, or 0.
+    def _shared_port(self, port: Object, ports: Sequence[Object]) -> int:
+        """Return the node port that the same port number has with another protocol, or 0.
 
-        TCP and UDP share one.
+        TCP and UDP share one, unless another port of this protocol has it already.
         """
-        protocol = port.get("protocol", "TCP")
-        same = (
-            node
-            for (number, other), node in chosen.items()
-            if number == port.get("port") and other != protocol
-        )
-        return next(same, 0)
+        number, protocol = port.get("port"), port.get("protocol", "TCP")
+        shared: list[int] = [
+            other["nodePort"] for other in ports if other.get("port") == number and other.get("nodePort")
+        ]
+        if not shared:
+            return 0
+        taken = {other.get("nodePort") for other in ports if other.get("protocol", "TCP") == protocol}
+        return next((node_port for node_port in shared if node_port not in taken), 0)
 
     def _choose_port(self, also_taken: set[int]) -> int:
         try:

@@ -54,7 +54,11 @@ class KubernetesService:
         await self._reconcile(core)
 
     async def _ensure_service(self, core: Core) -> None:
-        await SystemStorage(core).ensure(service(first_address(core.services.networks[0]), self._port))
+        try:
+            await SystemStorage(core).ensure(service(first_address(core.services.networks[0]), self._port))
+        except StatusError as error:
+            # Another Service may have the address. The server must get ready, so that a user can free it.
+            log.warning("cannot create the kubernetes Service", reason=error)
 
     async def run(self, core: Core) -> None:
         """Keep this API server among the endpoints of the `kubernetes` Service, and repair Service

@@ -43,8 +43,8 @@ class Repair:
         changed_at = core.feed.cache("", "services").changed_at
         if changed_at != self._seen:
             await self._write(missing(core, self._seen))
-            await self._tell_others(core)
-            self._seen = changed_at
+            if await self._tell_others(core):
+                self._seen = changed_at
         changed_at = max(changed_at, core.feed.cache("networking.k8s.io", "ipaddresses").changed_at)
         if changed_at != self._settled and core.monotonic() >= self._search_at_s:
             await self._write(left_behind(core))
@@ -58,11 +58,11 @@ class Repair:
             if answer.succeeded:
                 log.info("brought an address or node port in line with the services")
 
-    async def _tell_others(self, core: Core) -> None:
+    async def _tell_others(self, core: Core) -> bool:
         """Mark the node ports that this server has allocated in the store's bitmap, from which a
         kube-apiserver allocates.
 
-        If it writes that meanwhile, the next pass tries again.
+        Return False if the bitmap has changed meanwhile, so that the next pass has to try again.
         """
         found = await self._client.range(OTHERS_PORTS)
         for kv in found.kvs:
@@ -71,7 +71,9 @@ class Repair:
             reported = with_ports(noted, ours)
             if reported != noted:
                 unchanged = Compare.mod_revision(kv.key, "=", kv.mod_revision)
-                await self._client.txn([unchanged], [Op.put(kv.key, codec.encode(reported))])
+                answer = await self._client.txn([unchanged], [Op.put(kv.key, codec.encode(reported))])
+                return answer.succeeded
+        return True
 
 
 def with_ports(allocation: Object, ports: Iterable[int]) -> Object:

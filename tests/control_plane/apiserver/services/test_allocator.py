@@ -12,6 +12,8 @@ from control_plane.api.meta import Object
 from control_plane.apiserver.services import repair
 from control_plane.apiserver.services.allocator import ALLOCATOR, MANAGED_BY, PORT_PREFIX
 from control_plane.apiserver.services.ranges import PortRange
+from control_plane.apiserver.storage import codec
+from store.client import StoreClient
 from store.client.types import prefix_end
 from tests.control_plane.apiserver.local import Local
 
@@ -113,3 +115,69 @@ def test_the_kubernetes_service_comes_back(api: Local) -> None:
     api.request("DELETE", f"{SERVICES}/kubernetes")
     api.wait(30)
     assert api.get(f"{SERVICES}/kubernetes")["spec"]["clusterIP"] == "10.96.0.1"
+
+
+def test_a_server_gets_ready_although_another_service_has_the_first_address(api: Local) -> None:
+    api.request("DELETE", f"{SERVICES}/kubernetes")
+    api.create(SERVICES, service("other", 0, clusterIP="10.96.0.1"))
+    api.restart()
+    api.request("DELETE", f"{SERVICES}/other")
+    api.until(lambda: api.request("GET", f"{SERVICES}/kubernetes").status == 200)
+
+
+def test_a_load_balancer_without_automatic_ports_gives_up_a_removed_port(api: Local) -> None:
+    api.create(SERVICES, service("web", 30000, 30001, type="LoadBalancer"))
+    api.patch(f"{SERVICES}/web", {"spec": {"allocateLoadBalancerNodePorts": False, "ports": ports(0, 30001)}})
+    assert reserved_ports(api) == [30001]
+
+
+@pytest.mark.parametrize("left", [(30000,), (30001, 30000), (30000, 30001, 0)])
+def test_a_service_changes_its_ports_while_it_becomes_internal(api: Local, left: tuple[int, ...]) -> None:
+    api.create(SERVICES, service("web", 30000, 30001))
+    api.patch(f"{SERVICES}/web", {"spec": {"type": "ClusterIP", "ports": ports(*left)}})
+    assert reserved_ports(api) == []
+
+
+def test_an_update_that_omits_a_shared_node_port_keeps_it_for_both_protocols(api: Local) -> None:
+    omitted = [{"name": "tcp", "port": 1}, {"name": "udp", "port": 2, "protocol": "UDP"}]
+    api.create(SERVICES, service("web", ports=[port | {"nodePort": 30000} for port in omitted]))
+    api.patch(f"{SERVICES}/web", {"spec": {"ports": omitted}})
+    assert reserved_ports(api) == [30000]
+
+
+def test_a_port_shares_the_node_port_that_a_later_protocol_names(api: Local) -> None:
+    both = [{"name": "tcp", "port": 53}, {"name": "udp", "port": 53, "protocol": "UDP", "nodePort": 30053}]
+    api.create(SERVICES, service("dns", ports=both))
+    assert reserved_ports(api) == [30053]
+
+
+def test_an_added_port_shares_no_node_port_that_its_protocol_uses_already(api: Local) -> None:
+    existing = [*ports(30000), {"name": "udp", "port": 2, "protocol": "UDP", "nodePort": 30000}]
+    api.create(SERVICES, service("web", ports=existing))
+    added = {"name": "added", "port": 1, "protocol": "UDP"}
+    changed = api.patch(f"{SERVICES}/web", {"spec": {"ports": [*existing, added]}})
+    assert changed["spec"]["ports"][2]["nodePort"] != 30000
+
+
+def test_a_health_check_on_a_node_port_of_the_service_gets_a_warning(api: Local) -> None:
+    local = {"type": "LoadBalancer", "externalTrafficPolicy": "Local", "healthCheckNodePort": 30000}
+    answer = api.request("POST", SERVICES, service("web", 30000, **local))
+    assert answer.status == 201
+    assert "Kubernetes refuses" in answer.headers.get("warning", "")
+
+
+def test_a_port_is_marked_for_kube_apiserver_although_that_wrote_meanwhile(api: Local, monkeypatch) -> None:
+    bitmap = {"apiVersion": "v1", "kind": "RangeAllocation", "metadata": {}, "range": "30000-32767"}
+    api.run(api.store.put(repair.OTHERS_PORTS, codec.encode(bitmap)))
+    competing, txn = [repair.with_ports(bitmap, [30001])], StoreClient.txn
+
+    async def txn_after_competitor(client, compares=(), *operations, **named):
+        if competing and any(compare.key == repair.OTHERS_PORTS for compare in compares):
+            await api.store.put(repair.OTHERS_PORTS, codec.encode(competing.pop()))
+        return await txn(client, compares, *operations, **named)
+
+    monkeypatch.setattr(StoreClient, "txn", txn_after_competitor)
+    api.create(SERVICES, service("web", 30000))
+    api.wait(30)
+    stored = codec.decode_stored(api.stored("ranges/servicenodeports"), 1)
+    assert stored["data"] == repair.with_ports(bitmap, [30000, 30001])["data"]
