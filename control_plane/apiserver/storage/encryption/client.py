@@ -16,6 +16,7 @@ from msgspec.structs import replace as with_fields
 from component_base.program import logs
 from component_base.program.ticks import tick
 from control_plane.apiserver.storage.encryption.errors import CannotDecrypt
+from control_plane.apiserver.storage.encryption.providers import ENCRYPTED
 from control_plane.apiserver.storage.encryption.transformer import Transformers
 from store.client import types as t
 from store.client.client import StoreClient
@@ -34,6 +35,8 @@ class Values:
     def __init__(self, transformers: Transformers) -> None:
         self.transformers = transformers
         self.unreadable: set[bytes] = set()
+        # This is set when a value is encrypted although the configuration does not name its resource.
+        self.has_unconfigured = False
 
     def check(self) -> str | None:
         """Return a health check failure if stored values cannot be decrypted, or else None."""
@@ -66,6 +69,8 @@ class Values:
     def decrypted(self, kv: t.KeyValue) -> t.KeyValue:
         transformer = self.transformers.of(kv.key)
         if transformer is None or not kv.value:
+            if kv.value.startswith(ENCRYPTED):
+                self.has_unconfigured = True
             return kv
         try:
             value, _ = transformer.decrypt(kv.value, kv.key)

@@ -6,12 +6,13 @@ import argparse
 import binascii
 from base64 import b64decode
 from collections.abc import Callable, Iterator, Sequence
-from itertools import pairwise, permutations
+from itertools import combinations, pairwise, permutations
 from typing import Any
 
 import yaml
 
 from component_base.encodings import yaml_text
+from component_base.program import logs
 from component_base.program.flags import parse_duration
 from control_plane.api.meta import Object
 from control_plane.apiserver.storage.encryption.errors import BadConfiguration
@@ -36,6 +37,8 @@ _KINDS: dict[str, tuple[Callable[[str, bytes], Provider], tuple[int, ...]]] = {
 }
 _NO_OBJECTS = ("apiserveripinfo", "serviceipallocations", "servicenodeportallocations")
 _PROVIDERS = "KMS, AESGCM, AESCBC, Secretbox, Identity"
+
+_log = logs.get("apiserver.encryption")
 
 
 def load(raw: bytes, known: Sequence[KmsProvider] = ()) -> Transformers:
@@ -66,6 +69,13 @@ def _build_transformers(document: Object, known: Sequence[KmsProvider]) -> Trans
         services += [each for each in made if isinstance(each, KmsProvider)]
         for name in entry["resources"]:
             providers.setdefault(name, []).extend(made)
+    for earlier, later in combinations(providers, 2):
+        if _wildcard_covers(Scope.parse(earlier), Scope.parse(later)):
+            _log.warning(
+                "an encryption rule is masked by an earlier one and has no effect; Kubernetes refuses this",
+                rule=later,
+                earlier=earlier,
+            )
     scopes = [(Scope.parse(name), Transformer(each)) for name, each in providers.items()]
     return Transformers(scopes, services)
 

@@ -6,8 +6,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from pathlib import Path
 
+from component_base.program import logs
 from control_plane.apiserver.reloading import RELOAD_INTERVAL_S, Reloading, ReloadMetrics
 from control_plane.apiserver.storage.encryption.client import Values
 from control_plane.apiserver.storage.encryption.configuration import load
@@ -15,6 +17,8 @@ from control_plane.apiserver.storage.encryption.errors import BadConfiguration
 from control_plane.apiserver.storage.encryption.kms import KmsProvider
 
 METRICS = ReloadMetrics("encryption")
+
+_log = logs.get("apiserver.encryption")
 
 
 class Encryption:
@@ -29,6 +33,9 @@ class Encryption:
             ) from error
         self.values = Values(load(raw))
         self._reloads = reloads
+        self._path = path
+        self._inspected = raw
+        self._new_services: list[KmsProvider] = []  # The file names these, but they are not in use yet.
         self._due_s: dict[KmsProvider, float] = {}
         self._reloading = Reloading(path, METRICS, self._load_config, BadConfiguration)
         self._reloading.start(raw)
@@ -42,8 +49,9 @@ class Encryption:
             await self._refresh()
             await asyncio.sleep(RELOAD_INTERVAL_S)
             recovered = [service for service in self.values.transformers.services if service.take_recovery()]
-            has_new_keys = self._reloads and self.check()
-            if recovered or (has_new_keys and self.values.unreadable):
+            has_new_keys = self._reloads and self._new_services_are_healthy() and self.check()
+            if recovered or (has_new_keys and (self.values.unreadable or self.values.has_unconfigured)):
+                self.values.has_unconfigured = False
                 self.values.unreadable.clear()
                 await refill()
 
@@ -57,14 +65,28 @@ class Encryption:
         failures = [why for each in self.values.transformers.services if (why := each.check())]
         return "; ".join(failures) or None
 
+    def _new_services_are_healthy(self) -> bool:
+        """Find the KMS providers that a changed file adds, and tell whether all of them have answered well."""
+        with suppress(OSError, BadConfiguration):  # The reload itself reports an invalid file.
+            if (raw := self._path.read_bytes()) != self._inspected:
+                self._inspected, self._new_services = raw, []
+                in_use = self.values.transformers.services
+                self._new_services = [
+                    service for service in load(raw, in_use).services if service not in in_use
+                ]
+        return not any(service.check() for service in self._new_services)
+
     async def _refresh(self) -> None:
         """Refresh the status of each KMS provider whose check is due."""
         now_s = asyncio.get_running_loop().time()
-        services = self.values.transformers.services
+        services = (*self.values.transformers.services, *self._new_services)
         self._due_s = {each: self._due_s.get(each, now_s) for each in services}
         for service, due_s in self._due_s.items():
             if due_s <= now_s:
                 self._due_s[service] = now_s + await service.refresh()
+                if service in self._new_services and (failure := service.check()):
+                    _log.warning("a new configuration waits for its key management service", reason=failure)
 
     def _load_config(self, raw: bytes) -> None:
-        self.values.transformers = load(raw, self.values.transformers.services)
+        self.values.transformers = load(raw, (*self.values.transformers.services, *self._new_services))
+        self._new_services = []

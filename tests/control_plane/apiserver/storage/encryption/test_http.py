@@ -13,6 +13,7 @@ import pytest
 import yaml
 
 from component_base.program.process import FatalError
+from control_plane.apiserver.storage.encryption.configuration import load
 from control_plane.apiserver.watch_cache.feed import Feed
 from tests.control_plane.apiserver.local import Local
 
@@ -199,3 +200,15 @@ def test_a_watch_goes_on_beside_an_unreadable_object_of_another_namespace(encryp
     encrypted.run(encrypted.store.put(b"/registry/secrets/kube-system/a", b"k8s:enc:lost"))
     created = encrypted.create(SECRETS, {"metadata": {"name": "b"}})
     assert encrypted.run(watching).body["object"] == created
+
+
+def test_a_resource_that_another_replica_encrypted_first_is_read_after_the_reload(encrypted: Local) -> None:
+    config_maps, store_key = "/api/v1/namespaces/default/configmaps", b"/registry/configmaps/default/a"
+    encrypted.create(config_maps, {"metadata": {"name": "a"}})
+    path = encrypted.directory / "encryption.yaml"
+    extended = path.read_bytes().replace(b"- secrets", b"- '*.'")
+    value = load(extended).of(store_key).encrypt(encrypted.stored("configmaps/default/a"), store_key)
+    encrypted.run(encrypted.store.put(store_key, value))
+    assert encrypted.request("GET", config_maps).status == 500
+    path.write_bytes(extended)
+    encrypted.until(lambda: encrypted.request("GET", config_maps).status == 200)

@@ -390,3 +390,24 @@ def test_a_watch_fetches_the_seed_of_a_previous_value(retiring) -> None:
             return (await anext(watch)).events[0].prev_kv.value
 
     assert b'"kind":"Secret"' in api.run(deleted_value())
+
+
+def test_a_reload_waits_until_its_new_service_is_healthy(tmp_path: Path, monkeypatch) -> None:
+    def configure(*providers: dict[str, Any]) -> None:
+        document = {"apiVersion": configuration.API_VERSION, "kind": configuration.KIND}
+        entry = {"resources": ["secrets"], "providers": [*providers, {"identity": {}}]}
+        path.write_text(yaml.safe_dump(document | {"resources": [entry]}))
+
+    path, service = tmp_path / "encryption.yaml", FakeService()
+    monkeypatch.setattr("control_plane.apiserver.storage.encryption.kms.GrpcService", lambda *_: service)
+    configure()
+    flags = (f"--encryption-provider-config={path}", "--encryption-provider-config-automatic-reload")
+    with Local(tmp_path, *flags) as api:
+        service.health = "down"
+        configure({"kms": {"apiVersion": "v2", "name": "k", "endpoint": f"unix://{tmp_path}/socket"}})
+        api.wait(2 * RETRY_S)
+        assert api.request("POST", SECRETS, {"metadata": {"name": "a"}}).status == 201
+        service.health = "ok"
+        api.wait(2 * RETRY_S)
+        api.create(SECRETS, {"metadata": {"name": "b"}})
+        assert api.stored("secrets/default/b").startswith(b"k8s:enc:kms:v2:k:")

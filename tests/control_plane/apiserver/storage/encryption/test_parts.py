@@ -310,3 +310,9 @@ def test_a_reload_keeps_only_the_services_that_are_unchanged() -> None:
 def test_a_service_that_has_not_answered_makes_the_server_unhealthy(tmp_path: Path) -> None:
     (path := tmp_path / "encryption.yaml").write_bytes(with_services({}))
     assert Encryption(path).healthy() == "kmsv2 provider k: it has not been asked yet"
+
+
+@pytest.mark.parametrize(("earlier", "is_masked"), [("*.*", True), ("*.", True), ("*.apps", False)])
+def test_a_rule_behind_a_wildcard_is_warned_of(earlier: str, is_masked: bool, caplog) -> None:
+    load(yaml.safe_dump(configuration(([earlier], [IDENTITY]), (["secrets"], [aesgcm()]))).encode())
+    assert ("masked" in caplog.text) is is_masked
