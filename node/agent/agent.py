@@ -123,8 +123,8 @@ class Agent:
         await self._server.start(sock, context)
         await self._network.start()
         await self._serve_inside(context, sock.getsockname()[:2])
-        self._networking.policies.start()
         await self._runtime.start()
+        self._networking.start_policies(await self._runtime.list_pod_sandboxes())
         await self._limits.apply()
         self._ready = True
         await self._networking.start_proxy()
@@ -148,7 +148,7 @@ class Agent:
         self._spawn(image_pulls.follow(self._runtime, self._client.clock, self._manager.workers))
         await asyncio.gather(
             self._services.wait_synced(), self._node.informer.wait_synced(), self._pods.wait_synced(),
-            self._networking.policies.wait_synced(),
+            self._networking.policies.wait_enforced(),
         )  # fmt: skip
         self._pods.add_handler(self._manager.adopt)
         if self._static is not None:

@@ -4,7 +4,7 @@ ports.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 from functools import partial
 from ipaddress import ip_network
@@ -32,6 +32,7 @@ from node.network.policy.surroundings import Surroundings
 from node.proxy import nftables
 from node.proxy.published import PublishedPorts
 from node.proxy.service_proxy import ServiceProxy
+from node.runtime.interface import SandboxConfig, SandboxStatus
 
 
 class Networking:
@@ -50,6 +51,10 @@ class Networking:
         self.dns = self._make_dns()
         self.policies = self._make_policies()
         self._proxy = self._make_proxy()
+
+    def start_policies(self, sandboxes: Iterable[SandboxStatus]) -> None:
+        """Start to enforce NetworkPolicies, also on the sandboxes that an earlier agent has left."""
+        self.policies.start({sandbox.id: _owner_of(sandbox.config) for sandbox in sandboxes})
 
     async def start_proxy(self) -> None:
         """Start the service proxy. A node without one removes the rules that an earlier proxy has left."""
@@ -151,3 +156,14 @@ class Networking:
         about = {**policy, "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy"}
         where = f"has no effect on {self._options.settings.name}"
         self._events.event(about, "Warning", "PolicyWithoutEffect", f"{where}: {why}")
+
+
+def _owner_of(config: SandboxConfig) -> Object:
+    """Build a minimal pod with the identity and the labels that a sandbox was created with."""
+    metadata = {
+        "namespace": config.namespace,
+        "name": config.name,
+        "uid": config.uid,
+        "labels": config.labels,
+    }
+    return {"metadata": metadata, "spec": {"containers": []}}

@@ -9,13 +9,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from ipaddress import IPv4Interface, IPv4Network
 
 from component_base.program import logs
-from control_plane.api.meta import Object
+from control_plane.api.meta import Object, uid_of
 from control_plane.client.gvr import NAMESPACES, PODS
+from control_plane.client.indexer import key_of
 from control_plane.client.informer import Informer, InformerFactory
 from node.network import ipv6
 from node.network.addresses import FABRIC_ADDRESS
@@ -49,9 +50,12 @@ class Enforcer:
         surroundings: Surroundings,
         changed: Callable[[], None],
         judges_led: Callable[[], bool] = lambda: False,
+        adopted: Mapping[str, Object] | None = None,
     ) -> None:
         """Set up the enforcement of NetworkPolicies for this node's pods. `judges_led` returns whether the
-        node's nftables do the DNAT for Services, and so must check those connections too."""
+        node's nftables do the DNAT for Services, and so must check those connections too. `adopted` has the
+        pods of an earlier agent, by sandbox ID."""
+        self._adopted = dict(adopted or {})
         self._filters_led = judges_led
         self._led: list[dict[Address, Openings]] = []  # the node's filters, by family
         self._network = network
@@ -69,7 +73,8 @@ class Enforcer:
         self._one_at_a_time = asyncio.Lock()
         self._wake = asyncio.Event()
         self.has_tables = asyncio.Event()  # until it is set, `admits` knows no policy
-        pods = informers.informer(PODS, transform=what_counts, optional=True)
+        self.has_tried = asyncio.Event()  # It is set after the first sync, even if that has failed.
+        self._pods = pods = informers.informer(PODS, transform=what_counts, optional=True)
         namespaces = informers.informer(NAMESPACES, optional=True)
         self._feed = Feed([each.table for each in self.families], policies, pods, namespaces, self.mark)
         self._task = asyncio.get_running_loop().create_task(self._run())
@@ -95,7 +100,15 @@ class Enforcer:
         for each in self.families:
             each.starts(pod, network.ips)
         await self._feed.wait_synced()
-        await self.sync()
+        try:
+            await self.sync()
+        except (FilterError, OSError):
+            self.mark()
+            # Only a pod that is isolated for egress relies on the node's filter besides its own.
+            wanted = tuple(family.isolation(network.ips) for family in self.families)
+            has_own_filter = self._built.get(sandbox_id, self._open) == wanted
+            if not has_own_filter or any(isolation.egress is not None for isolation in wanted):
+                raise
 
     # ---- from the API to the kernel
 
@@ -117,11 +130,31 @@ class Enforcer:
                 except Exception:
                     has_failed = True
                     log.exception("cannot enforce network policies")
+                self.has_tried.set()
+
+    def _identify_adopted(self, local: Mapping[str, PodNetwork]) -> None:
+        """Record whose addresses the adopted sandboxes have. The API's labels count if it still has the pod."""
+        while self._adopted:
+            sandbox_id, pod = self._adopted.popitem()
+            if sandbox_id not in local:
+                continue
+            current = self._pods.get(*key_of(pod))
+            if current is not None and uid_of(current) == uid_of(pod):
+                pod = current
+            for family in self.families:
+                family.starts(pod, local[sandbox_id].ips)
 
     async def sync(self) -> None:
+        try:
+            await self._update_tables_and_filters()
+        finally:
+            self._changed()  # The proxy asks the tables, which change even if the kernel refuses a filter.
+
+    async def _update_tables_and_filters(self) -> None:
         async with self._one_at_a_time:
             await self._feed.apply()
             local = await self._network.allocated()
+            self._identify_adopted(local)
             for family in self.families:
                 family.settle([pod.ips for pod in local.values()], self._surroundings.name_servers())
             self.has_tables.set()
@@ -137,7 +170,6 @@ class Enforcer:
                 raise
             await self._build(local, wanted)
             await self._spare_newcomers([pod.ips for pod in local.values()])
-        self._changed()
 
     async def _build(self, local: dict[str, PodNetwork], wanted: dict[str, tuple[Isolation, ...]]) -> None:
         """Install the NetworkPolicy packet filter in each local pod whose `wanted` rules have changed. A

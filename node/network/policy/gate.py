@@ -3,7 +3,7 @@ package is loaded with the first one."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
 from control_plane.api.meta import Object
@@ -27,12 +27,15 @@ class PolicyGate:
         self._enforcer: Enforcer | None = None
         self._listeners: list[Callable[[], None]] = []
         self._filters_led = False
+        self._adopted: Mapping[str, Object] | None = None
         self._policies = informers.informer(NETWORK_POLICIES, optional=True)
 
-    def start(self) -> None:
+    def start(self, adopted: Mapping[str, Object] | None = None) -> None:
         """Watch for policies, and resume enforcing if an earlier agent left filters. The network must
-        have started.
+        have started. `adopted` has the pod of each existing sandbox by its ID, because the API may not show
+        whose address that sandbox has.
         """
+        self._adopted = adopted
         self._policies.add_handler(self._on_policy_added, lambda _, new: self._on_policy_added(new))
         if self._network.name == "netns" and self._surroundings.marker.exists():
             self._ensure_enforcer().mark()
@@ -45,6 +48,14 @@ class PolicyGate:
         await self.wait_synced()
         if self._enforcer is not None:
             await self._enforcer.has_tables.wait()
+
+    async def wait_enforced(self) -> None:
+        """Wait for the first attempt to give the existing sandboxes their filters. An earlier agent may have
+        ended between creating a sandbox and filtering it.
+        """
+        await self.wait_synced()
+        if self._enforcer is not None:
+            await self._enforcer.has_tried.wait()
 
     @property
     def has_had_policies(self) -> bool:
@@ -95,6 +106,7 @@ class PolicyGate:
                 self._surroundings,
                 self._notify_listeners,
                 lambda: self._filters_led,
+                self._adopted,
             )
         return self._enforcer
 

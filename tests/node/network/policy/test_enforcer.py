@@ -8,18 +8,26 @@ from collections.abc import AsyncIterator
 from ipaddress import ip_network
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 
 from control_plane.client import gvr
 from control_plane.client.informer import InformerFactory
+from node.agent.agent import Agent, Options
+from node.agent.node_object import Settings
+from node.agent.server import KubeletServer
 from node.network import ipv6
+from node.network.errors import FilterError
 from node.network.fabric import Fabric
 from node.network.netfilter import connections
 from node.network.netns import NetnsNetwork
 from node.network.policy.gate import PolicyGate
 from node.network.policy.surroundings import Surroundings
+from node.runtime.interface import SandboxConfig, SandboxState, SandboxStatus
 from tests.control_plane.fakeapi.server import FakeApi
+from tests.node.agent.doubles import FakeRuntime
+from tests.node.agent.whole_agent import NEVER
 from tests.node.network.fake_netlink import Networks
 from tests.node.network.fake_nftables import ACK, RST, Packet
 from tests.node.proxy.test_packets import FOUR, SIX
@@ -288,3 +296,55 @@ async def test_a_failure_of_the_nodes_own_filter_spares_the_pods_and_is_retried(
     node.networks.refuses = lambda *_: 0
     await asyncio.sleep(10)
     assert node.send("own", "far:1", "forward", "node/a", wanted="service:1") == "reset"
+
+
+@pytest.mark.parametrize("history", ["filtered", "not filtered yet", "deleted", "relabelled"])
+async def test_a_new_agent_isolates_a_sandbox_whose_address_the_api_lacks(
+    node: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, history: str
+) -> None:
+    owner = node.api.create(gvr.PODS, pod("own2", has_addresses=False))
+    await node.isolate("ingress", app="own2")
+    network = await node.network.setup_pod("own2")
+    if history != "not filtered yet":
+        await node.gate.pod_starts(owner, "own2")
+        node.marker.rename(tmp_path / "network-policies")
+    await node.stop()
+    if history == "deleted":
+        node.api.delete(gvr.PODS, "own2", "x")
+
+    labels = {} if history == "relabelled" else {"app": "own2"}
+    config = SandboxConfig("x", "own2", owner["metadata"]["uid"], 0, "own2", "", labels)
+    runtime = FakeRuntime()
+    runtime.sandboxes["own2"] = SandboxStatus("own2", config, SandboxState.READY, 0, network.ips)
+    monkeypatch.setattr(KubeletServer, "start", AsyncMock())
+    monkeypatch.setattr(Agent, "_serve_inside", AsyncMock())
+    settings = Settings("a", FOUR["node"], node.network.pod_cidr, 0, runtime_version="fake://1")
+    service_cidr = ",".join(map(str, SERVICES))
+    options = Options(settings, tmp_path, proxy_mode="none", eviction=NEVER, service_cidr=service_cidr)
+    agent = Agent(options, node.api.client(), runtime, node.network)
+    try:
+        await agent.start(MagicMock(), MagicMock())
+        assert node.send("far", "own2:1", at="pod/a/own2") == "reset"
+        await asyncio.sleep(0.1)
+        assert node.send("far", "own2:1", at="pod/a/own2") == "reset"
+    finally:
+        await agent.stop()
+
+
+async def test_a_failure_of_the_nodes_filter_stops_only_the_new_pods_that_need_it(node: Node) -> None:
+    node.gate.filter_service_traffic()
+    node.networks.refuses = lambda _, body: errno.ENOMEM if "balsa-policy-led" in str(body) else 0
+    await node.isolate("egress")
+    await node.isolate("ingress", app="own2")
+    await node.network.setup_pod("own2")
+    await node.gate.pod_starts(pod("own2", has_addresses=False), "own2")
+    assert node.send("far", "own2:1", at="pod/a/own2") == "reset"
+    with pytest.raises(FilterError):
+        await node.gate.pod_starts(pod("own"), "own")
+
+
+async def test_the_proxy_hears_of_a_new_policy_although_the_nodes_filter_fails(node: Node) -> None:
+    node.gate.filter_service_traffic()
+    node.networks.refuses = lambda _, body: errno.ENOMEM if "balsa-policy-led" in str(body) else 0
+    await node.isolate("egress")
+    assert node.changes
