@@ -75,6 +75,7 @@ class IngressController:
         self._informers = informers
         self._passwords: Informer | None = None  # started when the first Ingress uses basic authentication
         self._status: list[Object] = []  # the status that was last written
+        self._leaving: dict[str, list[Object]] = {}  # the statuses that are still to be removed, by UID
         self._is_ready = False
         self.writes_status = True  # only one of several machines' controllers writes statuses
 
@@ -115,7 +116,7 @@ class IngressController:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(RETRY_S):
                     await self._wake.wait()
-            if not self._wake.is_set() and not await self._retry_listeners():
+            if not self._wake.is_set() and not await self._retry_listeners() and not self._has_stale_status():
                 continue
             await asyncio.sleep(DELAY_S)
             self._wake.clear()
@@ -128,6 +129,15 @@ class IngressController:
                 self._wake.set()
                 await asyncio.sleep(1.0)
                 self._is_ready = True
+
+    def _has_stale_status(self) -> bool:
+        """Return whether another writer has changed the status of a served Ingress. This is only checked
+        periodically, so that two controllers do not overwrite each other in a tight loop.
+        """
+        return self.writes_status and any(
+            meta.uid_of(ingress) in self._reported and load_balancers.ingress(ingress) != self._status
+            for ingress in self._ingresses.list()
+        )
 
     async def _retry_listeners(self) -> bool:
         """Retry the listening ports that could not be bound, and return whether any listener changed."""
@@ -244,15 +254,27 @@ class IngressController:
             for reason, text in events:
                 if (reason, text) not in self._reported.get(meta.uid_of(ingress), ()):
                     self._recorder.event(ingress, NORMAL if reason == "Serving" else WARNING, reason, text)
-        await self._withdraw(self._reported.keys() - reported.keys())
+        self._leaving |= dict.fromkeys(self._reported.keys() - reported.keys(), self._status)
         self._reported, self._status = reported, status
-        return refusal
+        return await self._withdraw() or refusal
 
-    async def _withdraw(self, uids: Collection[str]) -> None:
-        """Remove this controller's addresses from the status of these Ingresses, which now have another class."""
-        for ingress in self._ingresses.list() if uids else ():
-            if meta.uid_of(ingress) in uids and load_balancers.ingress(ingress) == self._status:
-                await self._write_status(ingress, [])
+    async def _withdraw(self) -> StatusError | None:
+        """Remove this controller's addresses from the Ingresses that now have another class. A refusal is
+        returned, and that Ingress is tried again in the next sync.
+        """
+        refusal, refused = None, []
+        for ingress in self._ingresses.list() if self._leaving else ():
+            uid = meta.uid_of(ingress)
+            if uid not in self._reported and load_balancers.ingress(ingress) == self._leaving.get(uid):
+                try:
+                    await self._write_status(ingress, [])
+                except StatusError as error:
+                    if error.code not in REFUSALS:
+                        raise
+                    refusal = error
+                    refused.append(uid)
+        self._leaving = {uid: self._leaving[uid] for uid in refused}
+        return refusal
 
     async def _write_status(self, ingress: Object, status: list[Object]) -> None:
         patch = {"status": {"loadBalancer": {"ingress": status or None}}}

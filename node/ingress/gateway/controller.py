@@ -172,7 +172,9 @@ class GatewayController:
             try:
                 await self._client.create(which, {**made, "spec": {"controllerName": CONTROLLER}})
             except StatusError as error:
-                if not is_already_exists(error):
+                if error.code in REFUSALS:
+                    self._refusal = error
+                elif not is_already_exists(error):
                     raise
         for each in self._classes().values():
             accepted = unsupported.of_class(each) or Condition("Accepted", "Accepted")

@@ -457,3 +457,38 @@ def test_requests_go_to_the_tcp_port_where_udp_has_the_same_number() -> None:
     web = service("web", "10.96.0.5", ports=[port(443, "quic", "UDP"), port(443, "https")])
     endpoints = slice_of("web", [port(9443, "quic", "UDP"), port(8443, "https")], endpoint("10.0.0.1"))
     assert backends.rule_of(web, [endpoints], 443).backends == (Backend("10.0.0.1", 8443),)
+
+
+async def test_an_overwritten_status_is_repaired(world: World) -> None:
+    await world.create(gvr.INGRESSES, ingress())
+    status = world.api.get(gvr.INGRESSES, "i", "shop")["status"]
+    patch = {"status": {"loadBalancer": {"ingress": None}}}
+    await world.api.client().patch(gvr.INGRESSES, "i", patch, "shop", subresource="status")
+    await asyncio.sleep(listeners.RETRY_S + 1)
+    assert world.api.get(gvr.INGRESSES, "i", "shop")["status"] == status
+
+
+async def test_a_refused_withdrawal_holds_up_no_gateway_and_is_retried(world: World) -> None:
+    await world.install()
+    await world.create(gvr.INGRESSES, ingress())
+    world.api.fail_next(
+        lambda _, target: "/i/status" in target, lambda: errors.StatusError(403, "Forbidden", "no"), 20
+    )
+    await world.api.client().patch(gvr.INGRESSES, "i", {"spec": {"ingressClassName": "other"}}, "shop")
+    await world.create(GATEWAYS, build.gateway(build.listener(port=7000)))
+    await asyncio.sleep(2)
+    assert world.api.get(GATEWAYS, "gateway", "apps").get("status")
+    await asyncio.sleep(60)
+    assert not world.api.get(gvr.INGRESSES, "i", "shop")["status"]["loadBalancer"].get("ingress")
+
+
+async def test_a_refused_default_class_holds_up_no_other_class(world: World) -> None:
+    world.api.fail_next(
+        lambda method, target: method == "POST" and "/gatewayclasses" in target,
+        lambda: errors.StatusError(403, "Forbidden", "no"),
+        20,
+    )
+    await world.install()
+    await world.create(GATEWAY_CLASSES, {"metadata": {"name": "own"}, "spec": {"controllerName": CONTROLLER}})
+    await asyncio.sleep(2)
+    assert world.api.get(GATEWAY_CLASSES, "own").get("status")
