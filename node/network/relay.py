@@ -121,7 +121,15 @@ class TcpRelay:
             made.close()
             client.abort()
             return
+        if self._is_forbidden(client.peer, server.peer):
+            server.abort()
+            client.abort()
+            return
         client.join(server)
+
+    def _is_forbidden(self, client: Address, server: Address) -> bool:
+        """Return whether a connection has lost its permission since `reach` chose its server."""
+        return False
 
 
 class _Side(asyncio.Protocol):

@@ -31,7 +31,11 @@ class TcpListener(TcpRelay):
         self._connect = connect
 
     def end_forbidden(self) -> None:
-        self.end(lambda client, server: not self.balancer.admits(client[0], Backend(*server)))
+        self.end(self._is_forbidden)
+
+    def _is_forbidden(self, client: Address, server: Address) -> bool:
+        # A server that has reset the connection already has no address.
+        return bool(server[0]) and not self.balancer.admits(client[0], Backend(*server))
 
     async def _reach_backend(self, client: Address, _: Address) -> socket.socket | None:
         failed: frozenset[Backend] = frozenset()

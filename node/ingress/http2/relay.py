@@ -229,6 +229,9 @@ class _Call:
                 failed |= {backend}
                 why = str(error) or "no answer in time"
                 continue
+            if not plan.balancer.admits(self._client.address, backend):  # A policy may have come meanwhile.
+                why = f"a NetworkPolicy closes it to {self._client.address}"
+                break
             self._connecting, self._backend = None, backend
             self._server = connection.open(_Answer(self), _headers(plan.head), end)
             for data, is_last in self._waiting:

@@ -277,7 +277,11 @@ class Exchange:
             self._find_server()
             return
         self._connecting = None
-        self._send(server)
+        if self._plan.balancer.admits(self._client.address, backend):  # A policy may have come meanwhile.
+            self._send(server)
+        else:
+            server.close()
+            self._no_server()
 
     def _no_server(self) -> None:
         self._stop_timer()

@@ -417,3 +417,16 @@ async def test_a_policy_ends_a_stream_to_a_server_of_http1(client: Peer, wires: 
     wires.proxy.end_forbidden()
     assert await client.send(b"") == [("reset", 1, 8)]
     assert wires.servers[0].state == "aborted"
+
+
+@pytest.mark.parametrize("http2", [False, True])
+async def test_a_policy_stops_a_request_whose_backend_is_still_connecting(
+    client: Peer, wires: Wires, http2: bool
+) -> None:
+    wires.lead_to(80, http2=http2)
+    wires.connect_s = 1
+    await client.send(call())
+    wires.is_allowed = False
+    wires.proxy.end_forbidden()
+    await asyncio.sleep(2)
+    assert [payload[":status"] for kind, _, payload, *_ in client.frames() if kind == "headers"] == ["503"]

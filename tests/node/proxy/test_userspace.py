@@ -281,3 +281,24 @@ async def test_udp_flows(monkeypatch: pytest.MonkeyPatch) -> None:
     one.close()
     two.close()
     await asyncio.sleep(0.01)
+
+
+async def test_a_policy_ends_a_connection_whose_backend_is_still_connecting() -> None:
+    async def forbid_and_connect(backend: Backend, kind: socket.SocketKind) -> socket.socket:
+        balancer.admits = lambda *_: False
+        listener.end_forbidden()
+        return await connect(backend, kind)
+
+    with socket.create_server((HERE, 0)) as server:
+        balancer = Balancer(Rule("web", (Backend(*server.getsockname()),)), lambda: 0.0)
+        listener = TcpListener(balancer, forbid_and_connect)
+        front = bound_socket(HERE, 0, socket.SOCK_STREAM)
+        await listener.start(front)
+        try:
+            with await connect(Backend(*front.getsockname()), socket.SOCK_STREAM) as client:
+                reading = asyncio.get_running_loop().sock_recv(client, 1)
+                with pytest.raises(ConnectionResetError):
+                    await asyncio.wait_for(reading, stretched(2))
+        finally:
+            await listener.close()
+            listener.abort()
