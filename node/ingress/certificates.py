@@ -206,6 +206,8 @@ def _context(pair: KeyPair, authorities: bytes = b"") -> ssl.SSLContext:
     """Build a server's TLS context, through in-memory files because OpenSSL reads only files. Without `authorities`
     it admits every client, even at a port that asks for certificates. Raises Unreadable for unusable input.
     """
+    if b"ENCRYPTED PRIVATE KEY" in pair.key_pem or b"DEK-Info:" in pair.key_pem:
+        raise Unreadable("the key is encrypted")  # OpenSSL would wait for a pass phrase on the terminal.
     files = [_file(each) for each in (pair.cert_pem, pair.key_pem, authorities or pair.cert_pem)]
     cert, key, trusted = (f"/proc/self/fd/{each}" for each in files)
     try:

@@ -10,11 +10,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from cryptography.hazmat.primitives import serialization
 
 from certs.ca import CertificateAuthority, KeyPair
 from certs.client_certificates import shown_by_client
 from control_plane.api.meta import Object
 from control_plane.client.gvr import CONFIGMAPS, CUSTOM_RESOURCE_DEFINITIONS, SECRETS
+from node.ingress.certificates import Certificates
 from tests.node.ingress.test_server import GATEWAYS, HTTP_ROUTES, World, definition
 from tests.waiting import eventually
 
@@ -175,3 +177,17 @@ async def test_a_listener_that_becomes_https_stops_serving_http(world: Gateways)
     assert "200 OK" in await world.ask("a", world.address, PORT)
     await world.gateway("g", {}, listener("a"))
     assert await world.get(world.client(None), "a") == "200"
+
+
+@pytest.mark.parametrize("key_format", ["PKCS8", "TraditionalOpenSSL"])
+def test_an_encrypted_key_is_refused_without_a_prompt(
+    monkeypatch: pytest.MonkeyPatch, key_format: str
+) -> None:
+    pair = OURS.issue_server("web", ["web"])
+    encrypted = serialization.load_pem_private_key(pair.key_pem, None).private_bytes(
+        serialization.Encoding.PEM,
+        getattr(serialization.PrivateFormat, key_format),
+        serialization.BestAvailableEncryption(b"test"),
+    )
+    monkeypatch.setattr(ssl.SSLContext, "load_cert_chain", lambda *_: pytest.fail("OpenSSL would prompt"))
+    assert not Certificates(None, bool).is_usable(KeyPair(pair.cert_pem, encrypted))
