@@ -52,15 +52,23 @@ def is_exhausted(job: Object, pod: Object) -> bool:
 
 
 def last_of(index: int, owned: Iterable[Object]) -> Object | None:
-    """Return the latest pod of a completion index, which is the one with the highest failure count."""
+    """Return the latest pod of a completion index, as `last_by_index` chooses it."""
     return last_by_index(pod for pod in owned if index_of(pod) == index).get(index)
 
 
 def last_by_index(owned: Iterable[Object]) -> dict[int, Object]:
     """Map each completion index to its latest pod, the one with the highest failure count. Pods that the Job
-    itself stopped are left out."""
+    itself stopped are left out.
+
+    A pod with the tracking finalizer is later than any without it, because the count starts again when an index is
+    scaled away and back.
+    """
+
+    def rank(pod: Object) -> tuple[bool, int, bool, str]:
+        return FINALIZER in meta.finalizers(pod), failures(pod), pods.is_active(pod), meta.name_of(pod)
+
     counting = (pod for pod in owned if FINALIZER in meta.finalizers(pod) or not meta.is_deleting(pod))
-    ordered = sorted(counting, key=lambda pod: (failures(pod), pods.is_active(pod), meta.name_of(pod)))
+    ordered = sorted(counting, key=rank)
     return {index: pod for pod in ordered if (index := index_of(pod)) is not None}
 
 
@@ -74,8 +82,8 @@ def next_annotations(job: Object, index: int, owned: Sequence[Object]) -> dict[s
     if limit(job) is None:
         return {}
     before = last_of(index, owned)
-    # An index that has succeeded runs again if the Job is scaled down and then up.
-    if before is None or meta.nested(before, "status", "phase") == "Succeeded":
+    # An index that has ended runs again if the Job is scaled down and then up.
+    if before is None or meta.nested(before, "status", "phase") == "Succeeded" or is_exhausted(job, before):
         return {FAILURES: "0"}
     ignored = failure_policy.action(job, before) == IGNORE
     counts = {

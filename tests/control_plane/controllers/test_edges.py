@@ -36,8 +36,8 @@ def test_the_failures_that_end_an_index(action: str, ending: list[int]) -> None:
 @pytest.mark.parametrize(
     ("action", "before", "after"),
     [
-        ("Count", (3, 0), ["4"]),
-        ("Count", (3, 5), ["4", "5"]),
+        ("Count", (2, 0), ["3"]),
+        ("Count", (2, 5), ["3", "5"]),
         ("Ignore", (3, 5), ["3", "6"]),
         ("Ignore", (0, 0), ["0", "1"]),
     ],

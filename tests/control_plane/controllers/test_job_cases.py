@@ -340,3 +340,22 @@ def test_an_index_that_is_scaled_away_and_back_does_not_count_its_success_as_a_f
     earlier = tracked("a", 1, phase="Succeeded", finalizers=[])
     new_pod = pod_for(job(backoffLimitPerIndex=1, **INDEXED), 1, [earlier])
     assert meta.annotations(new_pod)[per_index.FAILURES] == "0"
+
+
+@pytest.mark.parametrize("earlier_phase", ["Succeeded", "Failed"])
+async def test_an_index_that_is_scaled_away_and_back_gets_exactly_its_retries(earlier_phase: str) -> None:
+    async with Stepper(JobController) as loop:
+        loop.add(JOBS, job(backoffLimitPerIndex=1, **INDEXED))
+        annotations = {per_index.INDEX: "1", per_index.FAILURES: "1"}
+        loop.add(PODS, tracked("running", 0))
+        loop.add(PODS, tracked("earlier", phase=earlier_phase, finalizers=[], annotations=annotations))
+        failure_counts = []
+        for _ in range(4):
+            known_names = set(loop.names(PODS))
+            loop.elapsed_s += 600
+            await loop.step()
+            for name in set(loop.names(PODS)) - known_names:
+                failure_counts.append(per_index.failures(loop.one(PODS, name)))
+                loop.edit(PODS, name, status={"phase": "Failed"})
+        assert failure_counts == [0, 1]
+        assert loop.one(JOBS)["status"]["failedIndexes"] == "1"
