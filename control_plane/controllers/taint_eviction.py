@@ -24,6 +24,8 @@ from control_plane.controllers.eviction import evict
 from control_plane.controllers.node_lifecycle import NOT_READY, UNREACHABLE
 
 _REASON = "DeletionByTaintManager"
+_STALE_NODE_RECHECK_S = 10.0
+_OTHER_FAILURE = {NOT_READY: UNREACHABLE, UNREACHABLE: NOT_READY}
 
 Identity = tuple[str, str]
 
@@ -115,7 +117,9 @@ class TaintEvictionController(Controller):
         if wait_s is None or wait_s > 0:
             return wait_s
         wait_s = self._wait_s(pod, await self.client.get(NODES, meta.name_of(node)), now)
-        if wait_s is None or wait_s > 0:
+        if wait_s is None:  # If the taint returns before the informer lists again, no event will say so.
+            return _STALE_NODE_RECHECK_S
+        if wait_s > 0:
             return wait_s
         self.record(pod, NORMAL, "TaintManagerEviction", f"Marking for deletion Pod {meta.key_of(pod)}")
         await evict(self.client, pod, _REASON, "Taint manager: deleting due to NoExecute taint", now)
@@ -138,8 +142,24 @@ class TaintEvictionController(Controller):
         scheduled = (meta.condition(pod, "PodScheduled") or {}).get("lastTransitionTime")
         arrived = meta.parse_time(scheduled or meta.metadata(pod).get("creationTimestamp")) or 0.0
         seen = self._seen.get(meta.name_of(node))
-        at = evict_at(tolerations, taints, now, seen, arrived=arrived, first_decides=True)
-        return None if at is None else at - now
+        ready_changed = (
+            meta.parse_time((meta.condition(node, "Ready") or {}).get("lastTransitionTime")) or 0.0
+        )
+
+        def expiry(taint: Object, earliest_start: float = arrived) -> float:
+            at = evict_at(tolerations, [taint], now, seen, arrived=earliest_start, first_decides=True)
+            return math.inf if at is None else at
+
+        def deadline(taint: Object) -> float:
+            if taint["key"] not in _OTHER_FAILURE:
+                return expiry(taint)
+            # These two taints inherit each other's timeAdded. If the pod tolerated the earlier one for longer, it
+            # stays until that time is up, or until it has tolerated the present one in full.
+            earlier = expiry({**taint, "key": _OTHER_FAILURE[taint["key"]]})
+            return max(expiry(taint), min(earlier, expiry(taint, max(arrived, ready_changed))))
+
+        due = min(map(deadline, taints))
+        return None if due == math.inf else due - now
 
     def _pod_changed(self, old: Object, new: Object) -> None:
         moved = meta.nested(old, "spec", "nodeName") != meta.nested(new, "spec", "nodeName")

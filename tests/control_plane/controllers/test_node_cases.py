@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import pytest
+
 from control_plane.api import meta
 from control_plane.api.errors import StatusError
 from control_plane.client.gvr import NODES, PODS
-from control_plane.controllers import node_lifecycle, node_zones
+from control_plane.controllers import node_lifecycle, node_zones, pods
 from control_plane.controllers.node_lifecycle import NOT_READY, UNREACHABLE, NodeLifecycleController
 from control_plane.controllers.taint_eviction import TaintEvictionController
 from tests.control_plane.controllers.objects import NOW, node, pod
+from tests.control_plane.controllers.running import World
 from tests.control_plane.controllers.stepping import Stepper, at, changed, object_named
 from tests.control_plane.controllers.test_node_steps import TAINT, step_at, tolerant
 
@@ -125,3 +128,35 @@ async def test_the_pods_of_a_silent_node_become_unready_though_its_taints_are_re
             )
             assert await step_at(loop, elapsed_s) == "Forbidden"
         assert not meta.condition_is_true(loop.one(PODS), "Ready")
+
+
+@pytest.mark.parametrize(("before", "after"), [("Unknown", "False"), ("False", "Unknown")])
+@pytest.mark.parametrize(("first_toleration_s", "wait_s"), [(None, 300), (6000, 300), (350, 150), (300, 100)])
+async def test_a_node_that_fails_in_another_way_does_not_cut_a_toleration_short(
+    before: str, after: str, first_toleration_s: int | None, wait_s: int
+) -> None:
+    taint_keys = node_lifecycle.CONDITION_TAINTS["Ready"]
+    tolerations = [
+        changed({"key": taint_keys[ready], "operator": "Exists"}, tolerationSeconds=seconds)
+        for ready, seconds in ((before, first_toleration_s), (after, 300))
+    ]
+    failed = node("n1", taints=node_lifecycle.wanted_taints(node("n1", ready=before), NOW - 200))
+    failed["status"]["conditions"] = [{"type": "Ready", "status": after, "lastTransitionTime": at(0)}]
+    async with Stepper(TaintEvictionController) as loop:
+        loop.add(NODES, changed(failed, spec={"taints": node_lifecycle.wanted_taints(failed, NOW)}))
+        loop.add(PODS, pod("web", created_s=1000, spec={"tolerations": tolerations}))
+        assert await loop.step() == wait_s
+
+
+async def test_an_eviction_resumes_if_the_cache_never_sees_the_taint_go_and_return() -> None:
+    world = World()
+    world.create(NODES, node("n1", taints=[TAINT]))
+    world.create(PODS, tolerant(10))
+    async with world.running(TaintEvictionController):
+        world.hold(NODES)
+        world.update(NODES, node("n1"))
+        await world.clock.advance(15)
+        assert world.names(PODS) == ["web"]
+        world.update(NODES, node("n1", taints=[TAINT]))
+        await world.clock.advance(60)
+        assert not any(pods.is_active(remaining) for remaining in world.list(PODS))

@@ -157,7 +157,7 @@ async def test_a_toleration_counts_from_when_the_taint_was_added(
         assert loop.writes == (["PATCH pods web status", "DELETE pods web"] if is_evicted else [])
 
 
-@pytest.mark.parametrize(("taints", "wait_s"), [([], None), ([{**TAINT, "timeAdded": at(1)}], 1)])
+@pytest.mark.parametrize(("taints", "wait_s"), [([], 10), ([{**TAINT, "timeAdded": at(1)}], 1)])
 async def test_the_node_is_read_again_before_an_eviction(taints: list[Object], wait_s: int | None) -> None:
     async with Stepper(TaintEvictionController) as loop:
         loop.add(NODES, node("n1", taints=[TAINT]))
