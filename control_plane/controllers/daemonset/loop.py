@@ -99,7 +99,7 @@ class DaemonSetController(Controller):
         if meta.is_deleting(daemon_set):
             return None
         selector = of_label_selector(daemon_set)
-        digest = await self._revision(key, daemon_set, selector)
+        digest, surplus_revisions = await self._revision(key, daemon_set, selector)
         tally = self._current_tally(key, daemon_set, digest)
         orphans = ownership.orphans(self.pods, meta.namespace_of(daemon_set), selector)
         for pod in orphans:
@@ -116,6 +116,7 @@ class DaemonSetController(Controller):
             _close(tally, names, nodes, owned, planned, now)
             failure = await self._apply_plan(key, daemon_set, planned, digest)
         await self._write_status(daemon_set, status(daemon_set, nodes, owned, digest, now, quiet), fresh)
+        await self._delete_revisions(surplus_revisions)
         if failure is not None:
             raise failure
         if not fresh:
@@ -167,10 +168,12 @@ class DaemonSetController(Controller):
         uid = meta.uid_of(daemon_set)
         return [pod for node in nodes for pod in self.pods.by_index(_OF_DAEMON_SET, f"{uid}/{node}")]
 
-    async def _revision(self, key: str, daemon_set: Object, selector: selectors.LabelSelector) -> str:
-        """Ensure that a DaemonSet's template has a ControllerRevision, and return its hash.
+    async def _revision(
+        self, key: str, daemon_set: Object, selector: selectors.LabelSelector
+    ) -> tuple[str, list[Object]]:
+        """Ensure that a DaemonSet's template has a ControllerRevision, and delete its duplicates.
 
-        Duplicate revisions, and unused ones beyond the history limit, are deleted.
+        Return its hash, and the unused revisions beyond the history limit.
         """
 
         def entry(revision: Object) -> str:
@@ -191,11 +194,17 @@ class DaemonSetController(Controller):
             is_of_orphan = revisions.digest_of(revision) in of_orphans
             return is_of_orphan or self.pods.count_by_index(_OF_DAEMON_SET, entry(revision)) > 0
 
-        for each in (*duplicates, *history.beyond_limit(daemon_set, old, is_used)):
+        await self._delete_revisions(duplicates)
+        return digest, history.beyond_limit(daemon_set, old, is_used)
+
+    async def _delete_revisions(self, surplus: Sequence[Object]) -> None:
+        for revision in surplus:
             await self.client.delete(
-                CONTROLLER_REVISIONS, meta.name_of(each), meta.namespace_of(each), uid=meta.uid_of(each)
+                CONTROLLER_REVISIONS,
+                meta.name_of(revision),
+                meta.namespace_of(revision),
+                uid=meta.uid_of(revision),
             )
-        return digest
 
     async def _apply_plan(
         self, key: str, daemon_set: Object, planned: Plan, digest: str

@@ -259,3 +259,13 @@ async def test_a_surge_does_not_pile_up_pods_on_a_node_that_rejects_them() -> No
 def test_a_failed_pod_whose_ready_condition_is_stale_does_not_replace_the_old_one() -> None:
     owned = [daemon("a", "old"), daemon("b", "new", phase="Failed")]
     assert plan(web(updateStrategy=SURGE), [N1], owned, "new", NOW).delete == []
+
+
+async def test_an_old_revision_that_cannot_be_deleted_holds_up_no_pod() -> None:
+    async with Stepper(DaemonSetController) as loop:
+        loop.add(NODES, N1)
+        loop.add(CONTROLLER_REVISIONS, recorded("old", 1, "web:0"))
+        loop.add(DAEMON_SETS, web(revisionHistoryLimit=0))
+        loop.refuse("DELETE", "controllerrevisions")
+        assert await loop.step() == "Forbidden"
+        assert "POST pods" in loop.writes
