@@ -65,6 +65,8 @@ class DiskDriver:
         self._nodes = nodes
         self._faults = faults
         self._may_mount = may_mount
+        # A second server on a socket displaces the first, which can remove a live socket when it stops.
+        self._starting = asyncio.Lock()
         self._server: Any = None
         self._of_nodes: dict[str, list[Any]] = {}
         # The copies in progress, by new disk: the source and the task.
@@ -72,7 +74,9 @@ class DiskDriver:
 
     async def start(self) -> None:
         """Start the CSI identity and controller services, unless they run already. Raises ImportError, OSError."""
-        if self._server is None:
+        async with self._starting:
+            if self._server is not None:
+                return
             services = {"csi.v1.Identity": self._identity(), "csi.v1.Controller": self._controller_methods()}
             self._server = await server.serve(self.endpoint, CSI, services)
 
@@ -81,6 +85,10 @@ class DiskDriver:
 
         Raises ImportError or OSError.
         """
+        async with self._starting:
+            await self._start_node_servers(name)
+
+    async def _start_node_servers(self, name: str) -> None:
         kubelet = self._nodes / name / "kubelet"
         place = kubelet / "plugins_registry" / f"{NAME}-reg.sock"
         if not kubelet.is_dir() or (name in self._of_nodes and place.exists()):

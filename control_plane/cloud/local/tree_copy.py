@@ -9,6 +9,7 @@ from __future__ import annotations
 import ctypes
 import errno
 import os
+import secrets
 import shutil
 import stat
 import threading
@@ -20,6 +21,7 @@ from control_plane.cloud.provider import CloudError
 
 MAX_DEPTH = 200  # each level holds two descriptors
 CHUNK_BYTES = 16 << 20
+_MAX_DISCARDED_PATH = 400  # This keeps a tree within PATH_MAX and within the recursion limit of rmtree.
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY
 _GONE = (errno.ENOENT, errno.ELOOP, errno.ENOTDIR)  # removed or replaced since it was listed
 
@@ -59,10 +61,14 @@ def discard(directory: Path) -> None:
     if not directory.exists():
         return
     directory.chmod(0o700)
-    for folder, folders, _ in os.walk(directory):
-        for each in (Path(folder, name) for name in folders):
-            if not each.is_symlink():
-                each.chmod(0o700)
+    pending = [directory]
+    while pending:
+        with os.scandir(pending.pop()) as entries:
+            folders = [Path(entry) for entry in entries if entry.is_dir(follow_symlinks=False)]
+        for folder in folders:
+            folder.chmod(0o700)
+            is_too_deep = len(bytes(folder)) - len(bytes(directory)) > _MAX_DISCARDED_PATH
+            pending.append(folder.rename(directory / secrets.token_hex(16)) if is_too_deep else folder)
     shutil.rmtree(directory)
 
 

@@ -12,10 +12,12 @@ from control_plane.client.gvr import CSI_NODES, PERSISTENT_VOLUMES, VOLUME_ATTAC
 from control_plane.client.rpc import CallFailed
 from control_plane.client.workers import RequeueAfter
 from control_plane.cloud.volumes import plan
-from control_plane.cloud.volumes.driver import BUSY_RETRY_S, DriverClient
+from control_plane.cloud.volumes.driver import BUSY_RETRY_S, RETRY_S, DriverClient
 from control_plane.controllers.context import Context
 from control_plane.controllers.controller import Controller, named
 from control_plane.controllers.volumes import claims
+
+_SERVE_NODES = "@nodes"  # No object can have this queue key.
 
 
 class VolumeAttachmentController(Controller):
@@ -31,6 +33,8 @@ class VolumeAttachmentController(Controller):
         self.reconcile_each(self.attachments)
 
     async def reconcile(self, key: str) -> RequeueAfter:
+        if key == _SERVE_NODES:
+            return await self._serve_nodes()
         found = named(self.attachments, key)
         if found is None or found["spec"]["attacher"] != self._driver.name:
             return None
@@ -39,6 +43,7 @@ class VolumeAttachmentController(Controller):
             return None
         if not is_deleting and meta.nested(found, "status", "attached"):
             await self._driver.start()  # the node will call the driver
+            self.queue.add_after(_SERVE_NODES, BUSY_RETRY_S)
             return None
         try:
             await (self._detach(found) if is_deleting else self._attach(found))
@@ -47,6 +52,17 @@ class VolumeAttachmentController(Controller):
             await self._record_error(found, "detachError" if is_deleting else "attachError", reported)
             return BUSY_RETRY_S
         return None
+
+    async def _serve_nodes(self) -> RequeueAfter:
+        """Keep the driver on all nodes while it has attachments.
+
+        An attachment may be seen before its Node, and in a cluster that was opened from a file, before the node's
+        directory exists.
+        """
+        if all(found["spec"]["attacher"] != self._driver.name for found in self.attachments.list()):
+            return None
+        await self._driver.start()
+        return RETRY_S
 
     async def _attach(self, found: Object) -> None:
         node, volume = found["spec"]["nodeName"], self.volumes.get("", plan.volume_of(found))

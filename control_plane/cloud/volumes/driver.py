@@ -73,7 +73,7 @@ class DriverClient:
         try:
             if self._connection is None:
                 await self._driver.start()
-                self._connection = Connection(self._driver.endpoint, CSI)
+                self._connection = self._connection or Connection(self._driver.endpoint, CSI)
             for node in self._nodes():
                 await self._driver.serve_node(node)
         except (ImportError, OSError) as error:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import threading
 import time
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -23,13 +25,14 @@ from control_plane.client.gvr import (
     VOLUME_ATTACHMENTS,
 )
 from control_plane.client.rpc import CallFailed, Connection
+from control_plane.cloud.csi import server
 from control_plane.cloud.local import mounts
 from control_plane.cloud.local.disk_driver import NAME, DiskDriver
 from control_plane.cloud.local.disks import Disks, NoDisk
 from control_plane.cloud.local.state import Fault, Faults, State, StateFile, save
 from control_plane.cloud.volumes import plan
 from control_plane.cloud.volumes.attacher import VolumeAttachmentController
-from control_plane.cloud.volumes.driver import DriverClient
+from control_plane.cloud.volumes.driver import RETRY_S, DriverClient
 from control_plane.cloud.volumes.provisioner import VolumeController
 from control_plane.controllers.volumes import claims
 from tests.waiting import stretched
@@ -300,3 +303,54 @@ def test_the_size_that_a_driver_gives_counts() -> None:
         made = plan.volume(wanted, storage_class, "d", {"volume_id": "v", "capacity_bytes": size_bytes})
         assert made["spec"]["capacity"] == {"storage": shown}
         assert made["spec"]["csi"]["fsType"] == "xfs"
+
+
+async def test_concurrent_calls_start_one_server_for_each_socket(
+    machine: Machine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(server, "serve", serve := AsyncMock(wraps=server.serve))
+    client = DriverClient(machine.driver, lambda: ["node-1", "node-2"])
+    await asyncio.gather(*(client.start() for _ in range(5)))
+    await client.close()
+    sockets = [call.args[0] for call in serve.call_args_list]
+    assert sorted(sockets) == sorted(set(sockets))
+
+
+@pytest.mark.parametrize("late", ["node", "directory"])
+async def test_a_node_that_appears_after_its_attachment_is_served(
+    sky: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, late: str
+) -> None:
+    monkeypatch.setattr(server, "serve", serve := AsyncMock())
+    driver = DiskDriver(tmp_path, tmp_path, Faults(StateFile(None), sky.clock.monotonic), True)
+    kubelet, nodes = tmp_path / "node-1/kubelet", set()
+    if late == "node":
+        kubelet.mkdir(parents=True)
+    else:
+        nodes.add("node-1")
+    spec = {"attacher": NAME, "nodeName": "node-1"}
+    sky.api.create(
+        VOLUME_ATTACHMENTS, {"metadata": {"name": "a"}, "spec": spec, "status": {"attached": True}}
+    )
+    client = DriverClient(driver, lambda: nodes)
+    async with sky.running(lambda context: VolumeAttachmentController(context, client)):
+        await sky.passed(3 * RETRY_S)
+        kubelet.mkdir(parents=True, exist_ok=True)
+        nodes.add("node-1")
+        await sky.passed(2 * RETRY_S)
+    await client.close()
+    assert kubelet / "plugins" / NAME / "csi.sock" in [call.args[0] for call in serve.call_args_list]
+
+
+def test_a_disk_with_paths_beyond_the_systems_limit_is_deleted(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    disks = Disks(tmp_path)
+    disks.create("d", GIB)
+    monkeypatch.chdir(disks.data("d"))
+    folder = Path("x" * 100)
+    for _ in range(50):
+        folder.mkdir()
+        os.chdir(folder)
+    os.chdir(tmp_path)
+    disks.delete("d")
+    assert list(tmp_path.iterdir()) == []
