@@ -119,8 +119,6 @@ class CloudNodeController(Controller):
         instance = await self._instances.describe(node)
         if instance is None:
             return None
-        if self.nodes.get("", meta.name_of(node)) is not None:  # it may have gone meanwhile
-            self._asked_s[uid] = now_s
         wanted = initialized(node, instance)
         wanted = moved(wanted, instance)
         if wanted is not node:
@@ -129,6 +127,8 @@ class CloudNodeController(Controller):
         if (found := addresses(node, instance.addresses)) is not None:
             status = {**node["status"], "addresses": found}
             await self.client.update(NODES, {**node, "status": status}, "status")
+        if self.nodes.get("", meta.name_of(node)) is not None:  # it may have gone meanwhile
+            self._asked_s[uid] = now_s
         return self._update_period_s
 
     def _forget(self, node: Object) -> None:

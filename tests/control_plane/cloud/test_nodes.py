@@ -16,6 +16,7 @@ from control_plane.cloud.node import CloudNodeController, addresses, initialized
 from control_plane.cloud.node_lifecycle import CloudNodeLifecycleController
 from control_plane.cloud.provider import Instance
 from control_plane.controllers.context import Context
+from tests.control_plane.controllers.stepping import Stepper, object_named
 
 TAINT = {"key": UNINITIALIZED, "value": "true", "effect": "NoSchedule"}
 OTHER = {"key": "dedicated", "effect": "NoSchedule"}
@@ -182,3 +183,13 @@ async def test_a_damaged_file_deletes_nothing(sky: Any, instances: LocalInstance
     async with sky.running(lambda context: CloudNodeLifecycleController(context, instances)):
         await sky.passed(5)
         assert sky.node()
+
+
+async def test_a_change_of_zone_is_retried_after_a_conflict(instances: LocalInstances) -> None:
+    labels = {INSTANCE_TYPE: "balsa.process", ZONE: "local-a"}
+    async with Stepper(lambda context: CloudNodeController(context, instances)) as loop:
+        loop.add(NODES, object_named("n1", metadata={"labels": labels}, spec={"providerID": "balsa://n1"}))
+        loop.refuse("PUT", "nodes", "Conflict")
+        assert await loop.step("n1") == "Conflict"
+        await loop.step("n1")
+        assert loop.one(NODES, "n1")["metadata"]["labels"][ZONE] == "a"
