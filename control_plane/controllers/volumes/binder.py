@@ -70,6 +70,9 @@ class PersistentVolumeBinder(Controller):
             lambda each: [] if claims.BIND_COMPLETED in meta.annotations(each) else [claims.class_of(each)],
         )
         self.claims.add_index(_NAMES_VOLUME, lambda each: [each["spec"].get("volumeName") or ""])
+        # By the UID of a claim that the cache shows as unbound, the free volume that was last chosen for it.
+        self._chosen: dict[str, Object] = {}
+        self.claims.add_handler(on_delete=self._forget_choice)
         self.side = VolumeSide(self.client, self.record, context.now, self.claims)
         self.reconcile_each(self.claims)
         self.reconcile_each(self.volumes)
@@ -103,6 +106,7 @@ class PersistentVolumeBinder(Controller):
         if claim is None:
             return None
         if claims.BIND_COMPLETED in meta.annotations(claim):
+            self._forget_choice(claim)
             await self._check_bound(claim)
             return None
         return None if meta.is_deleting(claim) else await self._find_volume(claim)
@@ -119,6 +123,8 @@ class PersistentVolumeBinder(Controller):
         storage_class = self.classes.get("", claims.class_of(claim))
         volume = self._match(claim, storage_class)
         if volume is not None:
+            if not _is_reserved(volume):
+                volume = self._keep_choice(claim, volume)
             await self._bind(volume, claim)
             return None
         if claims.waits_for_consumer(claim, storage_class):
@@ -134,6 +140,20 @@ class PersistentVolumeBinder(Controller):
         self.record(claim, NORMAL, "FailedBinding", text)
         await self._write_claim_status(claim, "Pending")
         return RESYNC_S
+
+    def _keep_choice(self, claim: Object, best: Object) -> Object:
+        """Return the free volume that was chosen before if the cache shows no change of it, or else `best`.
+
+        The earlier one may be reserved already. A second one would then be released, which can delete its data.
+        """
+        earlier = self._chosen.get(meta.uid_of(claim))
+        if earlier is not None and earlier == self.volumes.get("", meta.name_of(earlier)):
+            return earlier
+        self._chosen[meta.uid_of(claim)] = best
+        return best
+
+    def _forget_choice(self, claim: Object) -> None:
+        self._chosen.pop(meta.uid_of(claim), None)
 
     def _say_who_is_awaited(self, claim: Object) -> None:
         users = self.pods.by_index(BY_CLAIM, meta.key_of(claim))

@@ -260,3 +260,26 @@ async def test_what_wakes_attach_detach() -> None:
         assert await loop.woken() == ["v"]
         loop.edit(CLAIMS, spec={"volumeName": "w"})
         assert (await loop.woken(), await loop.step("v"), loop.writes) == (["w"], None, [])
+
+
+async def test_a_claim_that_has_just_been_bound_reserves_no_second_volume() -> None:
+    """A provisioned volume that is reserved in vain would be released, and its data would be deleted."""
+    async with Stepper(PersistentVolumeBinder) as loop:
+        loop.add(CLAIMS, claim())
+        loop.add(VOLUMES, volume(capacity={"storage": "2Gi"}))
+        await loop.woken()
+        loop.hold(CLAIMS)
+        update = loop.controller.client.update
+
+        async def update_after_another_volume_appears(*arguments: object) -> Object:
+            loop.controller.client.update = update
+            loop.add(VOLUMES, changed(volume(), metadata={"name": "smaller", "uid": "uid-smaller"}))
+            await loop.woken()
+            loop.hold(VOLUMES)
+            return await update(*arguments)
+
+        loop.controller.client.update = update_after_another_volume_appears
+        await loop.step()
+        assert loop.one(CLAIMS)["spec"]["volumeName"] == "v"
+        await loop.step()
+        assert "claimRef" not in loop.one(VOLUMES, "smaller")["spec"]
