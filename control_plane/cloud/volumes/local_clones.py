@@ -51,6 +51,12 @@ class LocalCloneController(Controller):
         self.volumes = self.informer(PERSISTENT_VOLUMES)
         self.nodes = self.informer(NODES)
         self.claims.add_handler(self._enqueue_if_clone, lambda _, new: self._enqueue_if_clone(new))
+        self.volumes.add_handler(on_delete=self._volume_gone)
+
+    def _volume_gone(self, volume: Object) -> None:
+        """Enqueue a deleted volume's claim, which needs a new volume if it was not bound yet."""
+        if key := claims.holder_key(volume):
+            self.queue.add(key)
 
     def _enqueue_if_clone(self, claim: Object) -> None:
         if clones.source_name(claim):

@@ -62,6 +62,7 @@ class VolumeController(Controller):
         self.attachments.add_index(_BY_VOLUME, lambda each: [plan.volume_of(each)])
         self.reconcile_each(self.claims)
         self.reconcile_each(self.volumes)
+        self.volumes.add_handler(on_delete=self._volume_gone)
         self.attachments.add_handler(on_delete=lambda each: self.queue.add(plan.volume_of(each)))
         self.queue.add(DESCRIPTION)
 
@@ -81,7 +82,9 @@ class VolumeController(Controller):
             return None
         if claims.wants_more(claim):
             volume = self.volumes.get("", claim["spec"].get("volumeName", ""))
-            return await self._grow(claim, volume) if volume is not None and self._is_ours(volume) else None
+            if volume is None:
+                return RETRY_S  # The cache may show a bound claim before its volume.
+            return await self._grow(claim, volume) if self._is_ours(volume) else None
         if meta.annotations(claim).get(claims.STORAGE_PROVISIONER) != self._driver.name:
             return None
         storage_class = await self.client.find(STORAGE_CLASSES, claims.class_of(claim))
@@ -109,6 +112,11 @@ class VolumeController(Controller):
         """Look up the claim that this one is a clone of, and its volume."""
         source = self.claims.get(meta.namespace_of(claim), clones.source_name(claim))
         return source, self.volumes.get("", meta.nested(source or {}, "spec", "volumeName", default=""))
+
+    def _volume_gone(self, volume: Object) -> None:
+        """Enqueue a deleted volume's claim, which needs a new volume if it was not bound yet."""
+        if key := claims.holder_key(volume):
+            self.queue.add(key)
 
     def _is_ours(self, volume: Object) -> bool:
         return bool(meta.nested(volume, "spec", "csi", "driver") == self._driver.name)

@@ -84,6 +84,14 @@ def refers_to(volume: Object, claim: Object) -> bool:
     return same and reference.get("uid", "") in ("", meta.uid_of(claim))
 
 
+def holder_key(volume: Object) -> str:
+    """Return the key of the claim that has or awaits a volume, or "" if the volume is free or released."""
+    holder = volume["spec"].get("claimRef")
+    if not holder or meta.nested(volume, "status", "phase") in ("Released", "Failed"):
+        return ""
+    return f"{holder.get('namespace', '')}/{holder.get('name', '')}"
+
+
 def mismatch(volume: Object, claim: Object) -> str:
     """Return why a volume that the claim names cannot serve it, or "" if it can."""
     if meta.is_deleting(volume):

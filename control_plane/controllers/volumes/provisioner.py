@@ -17,6 +17,7 @@ from control_plane.controllers.volumes import claims, clones, local_path
 
 RESYNC_S = 15.0
 _BY_HOSTNAME, _BY_HELD, _DELETING = "hostname", "held-volume", "deleting"
+_BY_SELECTED_NODE = "selected node"
 
 
 class LocalPathProvisioner(Controller):
@@ -39,8 +40,12 @@ class LocalPathProvisioner(Controller):
         self.nodes.add_index(_BY_HOSTNAME, lambda each: [meta.labels(each).get(local_path.HOSTNAME, "")])
         self.nodes.add_index(_BY_HELD, local_path.held)
         self.volumes.add_index(_DELETING, lambda each: [_DELETING] if meta.is_deleting(each) else [])
+        self.claims.add_index(
+            _BY_SELECTED_NODE, lambda claim: [meta.annotations(claim).get(claims.SELECTED_NODE, "")]
+        )
         self.reconcile_each(self.claims)
         self.reconcile_each(self.volumes)
+        self.volumes.add_handler(on_add=self._enqueue_claim_of, on_delete=self._enqueue_claim_of)
         self.nodes.add_handler(on_update=self._node_changed, on_delete=self._node_gone)
         self.classes.add_handler(on_add=self._class_seen, on_update=lambda _, new: self._class_seen(new))
 
@@ -184,10 +189,17 @@ class LocalPathProvisioner(Controller):
             if claims.class_of(claim) == meta.name_of(storage_class):
                 self.enqueue(claim)
 
+    def _enqueue_claim_of(self, volume: Object) -> None:
+        """Enqueue a volume's claim, which may wait to resize a new volume, or need another for a deleted one."""
+        if key := claims.holder_key(volume):
+            self.queue.add(key)
+
     def _node_changed(self, old: Object, new: Object) -> None:
         for name in set(local_path.held(old)) ^ set(local_path.held(new)):
             self.queue.add(name)
 
-    def _node_gone(self, _: Object) -> None:
+    def _node_gone(self, node: Object) -> None:
+        for claim in self.claims.by_index(_BY_SELECTED_NODE, meta.name_of(node)):
+            self.enqueue(claim)
         for volume in self.volumes.by_index(_DELETING, _DELETING):
             self.enqueue(volume)

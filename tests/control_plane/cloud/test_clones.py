@@ -199,3 +199,11 @@ async def test_a_finished_copy_gets_its_volume_even_if_a_claim_is_deleted(
     for key in await loop.woken():
         await loop.step(key)
     assert "pvc-uid-web" in loop.names(VOLUMES)
+
+
+async def test_a_clone_whose_volume_is_deleted_before_the_binding_is_woken(loop: Stepper) -> None:
+    await loop.step()
+    loop.edit(VOLUMES, "pvc-uid-web", metadata={"finalizers": None})
+    await loop.woken()
+    loop.drop(VOLUMES, "pvc-uid-web")
+    assert await loop.woken() == ["default/web"]

@@ -211,3 +211,18 @@ async def test_a_disk_gets_its_volume_even_if_its_claim_is_deleted(failure, late
         for key in await loop.woken():
             assert await loop.step(key) is None
         assert loop.names(VOLUMES) == expected
+
+
+async def test_a_claim_whose_volume_is_deleted_before_the_binding_is_woken() -> None:
+    async with stepper(Driver()) as loop:
+        loop.add(CLAIMS, claim())
+        loop.add(VOLUMES, volume(metadata={"finalizers": None}, spec={"claimRef": claims.reference(claim())}))
+        await loop.woken()
+        loop.drop(VOLUMES, "v")
+        assert "default/web" in await loop.woken()
+
+
+async def test_a_resize_is_retried_while_the_cache_lacks_the_volume() -> None:
+    async with stepper(Driver()) as loop:
+        loop.add(CLAIMS, claim(spec={"volumeName": "v"}, status={"phase": "Bound"}))
+        assert await loop.step() == 5

@@ -202,3 +202,34 @@ def test_the_hostname_is_found_among_other_requirements() -> None:
 @pytest.mark.parametrize(("text", "names"), [("", []), ("a,b", ["a", "b"])])
 def test_a_node_lists_the_volumes_that_it_holds(text: str, names: list[str]) -> None:
     assert local_path.held(node(held=text)) == names
+
+
+async def test_a_waiting_clone_gives_up_a_node_that_is_deleted() -> None:
+    clone = claim(dataSource={"kind": "PersistentVolumeClaim", "name": "seed"})
+    async with provisioner() as loop:
+        loop.add(CLAIMS, claims.annotated(clone, claims.SELECTED_NODE, "n1"))
+        assert await loop.step() is None
+        await loop.woken()
+        loop.drop(NODES, "n1")
+        for key in await loop.woken():
+            await loop.step(key)
+        assert claims.SELECTED_NODE not in meta.annotations(loop.one(CLAIMS))
+
+
+async def test_a_volume_that_is_deleted_before_the_binding_is_made_again() -> None:
+    async with provisioner() as loop:
+        loop.add(CLAIMS, claim())
+        loop.add(VOLUMES, volume("Available", metadata={"finalizers": None}))
+        await loop.woken()
+        loop.drop(VOLUMES, NAME)
+        for key in await loop.woken():
+            await loop.step(key)
+        assert loop.names(VOLUMES) == [NAME]
+
+
+async def test_a_resize_continues_once_the_cache_shows_the_volume() -> None:
+    async with provisioner() as loop:
+        loop.add(CLAIMS, changed(claim(volumeName=NAME), status={"phase": "Bound"}))
+        await loop.woken()
+        loop.add(VOLUMES, volume("Bound"))
+        assert "default/web" in await loop.woken()
