@@ -190,7 +190,28 @@ class _Search:
             self._deallocate_last(claim, wanted, *candidates[at])
             if outcome is _Outcome.TOO_MANY:
                 return outcome
+            if not everything and not self._has_candidates(claim, wanted, at + 1, wanted.count - number):
+                break
         return _Outcome.NOTHING
+
+    def _has_candidates(self, claim: int, wanted: _Wanted, start: int, needed: int) -> bool:
+        """Tell whether at least `needed` devices from `start` on are free and suit a request.
+
+        Without this check, the search would try every subset of the devices on a node that has too few.
+        """
+        alternative = wanted.alternative
+        for _, device in self.devices[start:]:
+            if (
+                not self._in_use(claim, alternative, device)
+                and self._matches_cached(self.claims[claim], wanted, device)
+                and self._consumption(alternative, device) is not None
+                and not untolerated(device.taints, alternative.tolerations, (NO_SCHEDULE, NO_EXECUTE))
+            ):
+                needed -= 1
+                if not needed:
+                    return True
+        self.steps += len(self.devices) - start  # The search would have spent these steps on the rest.
+        return False
 
     def _take(self, claim: int, wanted: _Wanted, pool: Pool, device: Device, must: bool) -> bool:
         """Allocate a device to a claim's request if it is free and suitable, and return whether it was.

@@ -41,6 +41,7 @@ from control_plane.scheduler.dynamic_resources.claims import (
 from control_plane.scheduler.dynamic_resources.errors import ClaimError, NodeError, RequestError
 from control_plane.scheduler.dynamic_resources.requests import requests_of
 from control_plane.scheduler.dynamic_resources.writer import ClaimWriter
+from control_plane.scheduler.framework.annotations import Group, group_of
 from control_plane.scheduler.framework.events import Action, ClusterEvent, Interest, Kind
 from control_plane.scheduler.framework.interface import (
     CycleState,
@@ -79,6 +80,7 @@ class _State:
     claims: list[Object]
     new: list[Object]  # the claims without an allocation
     where: list[tuple[NodeTerm, ...]]  # the node terms of allocated claims that restrict the nodes
+    borrowed: set[str]  # These are the UIDs of the claims that another member of the pod's gang allocates.
     found: dict[str, list[Object]] = field(default_factory=dict)  # by node: the allocations for `new`
     unsure: set[str] = field(default_factory=set)  # uids of claims that may have been written or not
     extended: dict[str, _Extended] = field(default_factory=dict)  # by node
@@ -108,6 +110,8 @@ class DynamicResources(
     def __init__(self, handle: Handle, args: Mapping[str, Any]) -> None:
         super().__init__(handle, args)
         self._writer = ClaimWriter(handle)
+        # A gang writes nothing until all members have a node, so they share pending allocations, by claim UID.
+        self._gang_allocations: dict[str, tuple[Group, Object]] = {}
         try:
             self._timeout_s = parse_duration(str(args.get("bindingTimeout") or DEFAULT_TIMEOUT))
         except ArgumentTypeError as failure:
@@ -135,6 +139,8 @@ class DynamicResources(
                 for each in claims
             ):
                 return unresolvable("resourceclaim in use")
+            borrowed = self._allocated_by_siblings(pod, claims)
+            claims = [borrowed.get(meta.uid_of(claim), claim) for claim in claims]
             new = [claim for claim in claims if allocation_of(claim) is None]
             for claim in new:
                 if self.handle.devices.is_pending(meta.uid_of(claim)):
@@ -145,7 +151,9 @@ class DynamicResources(
         except (ClaimError, RequestError) as failure:
             return unresolvable(str(failure))
         selectors = [(allocation_of(claim) or {}).get("nodeSelector") for claim in claims]
-        state[self.name] = _State(claims, new, [node_terms(each) for each in selectors if each])
+        state[self.name] = _State(
+            claims, new, [node_terms(each) for each in selectors if each], set(borrowed)
+        )
         return None
 
     def filter(self, state: CycleState, pod: PodInfo, node: NodeInfo) -> Status | None:
@@ -182,7 +190,11 @@ class DynamicResources(
         for claim in mine.claims if mine is not None else ():
             users = reserved_for(claim)
             is_free = not users or (len(users) == 1 and is_reserved_for(claim, pod.uid))
-            if is_free and _keeps_from_any(claim, nodes):
+            if (
+                is_free
+                and not self.handle.devices.is_pending(meta.uid_of(claim))
+                and _keeps_from_any(claim, nodes)
+            ):
                 self._writer.release_later(claim, pod.uid, deallocate=True)
                 return None, unschedulable("deallocation of ResourceClaim completed")
         return None, unschedulable(NOTHING_TO_GIVE_BACK if mine is None else "still not schedulable")
@@ -207,6 +219,8 @@ class DynamicResources(
         if mine is not None:
             for claim, allocation in mine.allocations(node_name):
                 self.handle.devices.pend(claim, allocation)
+                if (group := group_of(pod.pod)) is not None and not extended.is_stand_in(claim):
+                    self._gang_allocations[meta.uid_of(claim)] = (group, allocation)
         return None
 
     def unreserve(self, state: CycleState, pod: PodInfo, node_name: str) -> None:
@@ -216,9 +230,12 @@ class DynamicResources(
         devices = self.handle.devices
         if node_name in mine.found:
             for claim in mine.new:
+                if meta.uid_of(claim) in mine.settled:
+                    continue
+                self._gang_allocations.pop(meta.uid_of(claim), None)
                 if meta.uid_of(claim) in mine.unsure:
                     devices.later(self._writer.find_out(claim, pod.uid))
-                elif meta.uid_of(claim) not in mine.settled:
+                else:
                     devices.settle(meta.uid_of(claim))
         if (more := mine.extended.get(node_name)) is not None:
             if mine.making:
@@ -242,8 +259,12 @@ class DynamicResources(
         try:
             for claim in mine.claims:
                 uid = meta.uid_of(claim)
-                written = await self._writer.reserve(claim, allocations.get(uid), pod.pod, mine.unsure)
+                latest = await self._until_allocated(claim) if uid in mine.borrowed else claim
+                written = await self._writer.reserve(latest, allocations.get(uid), pod.pod, mine.unsure)
                 mine.unsure.discard(uid)
+                if uid not in allocations and self.handle.devices.is_pending(uid):
+                    continue  # Another pod is allocating the claim by now, and its devices stay promised.
+                self._gang_allocations.pop(uid, None)
                 mine.settled.add(uid)
                 self.handle.devices.settle(uid, written)
             if (more := mine.extended.get(node_name)) is not None:
@@ -277,6 +298,35 @@ class DynamicResources(
         if not pod.pod["spec"].get("resourceClaims"):
             return []
         return claims_of(pod.pod, self.handle.devices.claim)
+
+    def _allocated_by_siblings(self, pod: PodInfo, claims: Sequence[Object]) -> dict[str, Object]:
+        """Return, by UID, the claims that other members of the pod's gang will allocate, as they will be then."""
+        own = group_of(pod.pod)
+        borrowed: dict[str, Object] = {}
+        for claim in claims:
+            group, allocation = self._gang_allocations.get(meta.uid_of(claim), (None, None))
+            if own is not None and group is not None and own.name == group.name:
+                borrowed[meta.uid_of(claim)] = {**claim, "status": {"allocation": allocation}}
+        return borrowed
+
+    async def _until_allocated(self, expected: Object) -> Object:
+        """Wait until another member of the gang has allocated a claim, and return the claim.
+
+        Raises ClaimError if that member gave up, or if the claim is now tied to other nodes.
+        """
+        uid, where = meta.uid_of(expected), ("status", "allocation", "nodeSelector")
+        promise = self._gang_allocations.get(uid)
+        while promise is not None and self._gang_allocations.get(uid) is promise:
+            await self.handle.clock.sleep(RECHECK_S)
+        claim = self.handle.devices.claim(meta.namespace_of(expected), meta.name_of(expected))
+        if (
+            claim is None
+            or meta.uid_of(claim) != uid
+            or allocation_of(claim) is None
+            or meta.nested(claim, *where) != meta.nested(expected, *where)
+        ):
+            raise ClaimError(f"claim {meta.key_of(expected)} was not allocated as the group had planned")
+        return claim
 
     def _backed(self, pod: PodInfo) -> list[str]:
         """Return the pod's extended resources that are supplied by devices of a DeviceClass."""

@@ -10,7 +10,8 @@ No pod of the group is tried until min-member pods exist. Each that finds a plac
 (Permit); the last one needed lets all of them go on. When a pod begins to wait, the other members are tried at
 once: a place is held no longer than it takes to find out whether they have one as well. When one gives its place
 back, cannot find one, or the time is up, all of those that wait give theirs back, so that half a group never blocks
-the cluster.
+the cluster. A group that did not fit then pauses for a few seconds, because the places that it gives back would
+otherwise start its next attempt at once.
 """
 
 from __future__ import annotations
@@ -33,9 +34,11 @@ from control_plane.scheduler.framework.interface import (
 )
 from control_plane.scheduler.framework.pod_info import PodInfo
 from control_plane.scheduler.framework.status import Code, Status, unschedulable
+from control_plane.scheduler.preemption import is_preempted
 
 Key = tuple[str, str]  # namespace and group
 MAX_GROUPS = 1024  # beyond this, groups without a pod are forgotten
+_PAUSE_S = 2.5  # A pause is up to twice as long, at random, so that competing groups get separate turns.
 
 
 class GangScheduling(PreEnqueuePlugin, PostFilterPlugin, ReservePlugin, PermitPlugin):
@@ -44,6 +47,7 @@ class GangScheduling(PreEnqueuePlugin, PostFilterPlugin, ReservePlugin, PermitPl
     def __init__(self, handle: Handle, args: Mapping[str, Any]) -> None:
         super().__init__(handle, args)
         self._placed: dict[Key, set[str]] = {}  # the UIDs of reserved pods, until they are seen bound
+        self._paused: dict[Key, str] = {}  # This holds the reason for each pause, until its timer ends it.
 
     def pre_enqueue(self, pod: PodInfo) -> Status | None:
         group = group_of(pod.pod)
@@ -60,8 +64,15 @@ class GangScheduling(PreEnqueuePlugin, PostFilterPlugin, ReservePlugin, PermitPl
     ) -> tuple[PostFilterResult | None, Status]:
         """Reject the waiting members of a gang if it cannot be complete without this pod, which fits on no node."""
         group = group_of(pod.pod)
-        if group is not None and len(self._live_members(group)) - 1 < group.min_member:
-            self._give_up(group, f"pod {pod.name} of group {group.name} fits on no node")
+        if (
+            group is not None
+            and len(self._live_members(group)) - 1 < group.min_member
+            and not self._awaits_victims(pod)
+        ):
+            why = f"pod {pod.name} of group {group.name} fits on no node"
+            if self._placed.get(_group_key(group)):
+                self._pause(group, why)
+            self._give_up(group, why)
         return None, Status(Code.UNSCHEDULABLE)
 
     def reserve(self, state: CycleState, pod: PodInfo, node_name: str) -> Status | None:
@@ -88,6 +99,8 @@ class GangScheduling(PreEnqueuePlugin, PostFilterPlugin, ReservePlugin, PermitPl
         placed = self._placed[_group_key(group)]
         placed &= {pod.uid, *map(meta.uid_of, members)} - bound  # an earlier group may have had this name
         if len(placed | bound) < group.min_member:
+            if why := self._paused.get(_group_key(group)):
+                return unschedulable(why), 0.0
             there = placed | bound
             self.handle.activate([uid for uid in map(meta.uid_of, members) if uid not in there])
             return Status(Code.WAIT), group.timeout_s
@@ -107,6 +120,25 @@ class GangScheduling(PreEnqueuePlugin, PostFilterPlugin, ReservePlugin, PermitPl
                 )
             ),
         )
+
+    def _awaits_victims(self, pod: PodInfo) -> bool:
+        """Tell whether preemption is making room for the pod, which other pods would take during a pause."""
+        node = self.handle.nodes.get(self.handle.nominator.node_of(pod.uid))
+        if node is None:
+            return False
+        return self.handle.awaits_preemption(pod) or any(map(is_preempted, node.pods.values()))
+
+    def _pause(self, group: Group, why: str) -> None:
+        """Keep a group from holding places for a while, and then try its members again."""
+        key = _group_key(group)
+
+        def resume() -> None:
+            del self._paused[key]
+            self.handle.activate([meta.uid_of(member) for member in self._live_members(group)])
+
+        if key not in self._paused:
+            self._paused[key] = why
+            self.handle.clock.call_later(_PAUSE_S * (1 + self.handle.random()), resume)
 
     def _forget_finished(self) -> None:
         self._placed = {key: uids for key, uids in self._placed.items() if self.handle.group(*key)}

@@ -382,3 +382,46 @@ async def test_a_pod_is_not_bound_with_devices_that_are_being_given_back(
     await settle()
     assert cluster.node_of("p") == "n1"
     assert "allocation" in status(cluster, "c")
+
+
+async def test_a_node_that_is_one_device_short_does_not_keep_a_pod_from_another(cluster: Cluster) -> None:
+    devices_on(cluster, "n1", *(f"d{number}" for number in range(15)))
+    devices_on(cluster, "n2", *(f"d{number}" for number in range(16)))
+    create(cluster, claim(ask(count=16)))
+    cluster.add(with_claims("p", "c"))
+    await settle()
+    assert cluster.node_of("p") == "n2"
+
+
+async def test_a_late_answer_to_a_reservation_does_not_free_the_next_allocation(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    update = cluster.scheduler.client.update
+    may_answer, may_allocate = asyncio.Event(), asyncio.Event()
+
+    async def delayed_update(gvr: Any, changed: Object, *subresource: str) -> Object:
+        if not subresource:
+            await may_allocate.wait()
+        written = await update(gvr, changed, *subresource)
+        await may_answer.wait()
+        return written
+
+    monkeypatch.setattr(cluster.scheduler.client, "update", delayed_update)
+    devices_on(cluster, "n2", "d1")
+    create(cluster, {**claim(ask()), "status": {"allocation": taken("d1")}})
+    cluster.add(with_claims("late", "c"))
+    await settle()
+    (reserved,) = cluster.api.list(RESOURCE_CLAIMS)
+    cluster.api.update(RESOURCE_CLAIMS, {**reserved, "status": {}})
+    create(cluster, claim(ask(), name="rival"))
+    await settle()
+    cluster.add(with_claims("p", "c"))
+    await settle()
+    may_answer.set()
+    await settle()
+    cluster.add(with_claims("rival", "rival"))
+    await settle()
+    may_allocate.set()
+    await settle()
+    assert cluster.node_of("p") == "n2"
+    assert "allocation" not in status(cluster, "rival")

@@ -7,8 +7,9 @@ from collections.abc import AsyncIterator
 import pytest
 
 from control_plane.api.meta import Object
-from control_plane.client.gvr import PODS
+from control_plane.client.gvr import DEVICE_CLASSES, PODS, RESOURCE_CLAIMS, RESOURCE_SLICES
 from tests.control_plane.scheduler.build import node, pod
+from tests.control_plane.scheduler.devices import CLASSES, ask, claim, device, slice_of
 from tests.control_plane.scheduler.test_scheduler import Cluster
 from tests.control_plane.virtual_clock import settle
 
@@ -118,3 +119,50 @@ async def test_an_unreadable_group_size_does_not_stop_scheduling(cluster: Cluste
     cluster.add(node("n1"), invalid, pod("other"))
     await settle()
     assert placed(cluster) == {"invalid", "other"}
+
+
+@pytest.mark.parametrize(("groups", "size"), [("g", 3), ("gh", 3), ("g", 20)])
+async def test_groups_that_do_not_fit_pause_between_attempts(
+    cluster: Cluster, groups: str, size: int
+) -> None:
+    cluster.add(node("n1", cpu="2"))
+    cluster.add(
+        *(member(f"{group}{number}", group=group, least=size) for group in groups for number in range(size))
+    )
+    await cluster.clock.advance(0.5)
+    writes = len(cluster.api.requests("PATCH", "/pods/"))
+    await cluster.clock.advance(0.5)
+    assert len(cluster.api.requests("PATCH", "/pods/")) == writes
+
+
+async def test_a_group_keeps_its_places_while_its_victims_terminate(cluster: Cluster) -> None:
+    held = {"finalizers": ["example.com/hold"]}
+    cluster.add(
+        node("n1", cpu="3"), pod("victim", "n1", cpu="1", priority=-1, metadata=held), pod("idle", "n1")
+    )
+    cluster.add(*(member(name) for name in "abc"))
+    await settle()
+    cluster.api.delete(PODS, "idle", "default")  # This has the last member tried again.
+    await settle()
+    cluster.add(pod("replacement", cpu="1", priority=-1))
+    await settle()
+    victim = cluster.pod("victim")
+    cluster.api.update(PODS, {**victim, "status": {"phase": "Failed"}})
+    await settle()
+    assert placed(cluster) - {"victim"} == set("abc")
+
+
+async def test_a_group_can_share_a_claim_that_is_not_allocated_yet(cluster: Cluster) -> None:
+    cluster.api.create(DEVICE_CLASSES, CLASSES["a"])
+    cluster.api.create(RESOURCE_SLICES, slice_of(device("d1")))
+    cluster.api.create(RESOURCE_CLAIMS, claim(ask()))
+    cluster.add(node("n1"), node("n2"))
+    await settle()
+    for name in "abc":
+        sharer = member(name)
+        sharer["spec"]["resourceClaims"] = [{"name": "shared", "resourceClaimName": "c"}]
+        cluster.add(sharer)
+    await cluster.clock.advance(2)
+    assert [cluster.node_of(name) for name in "abc"] == ["n1"] * 3
+    (shared,) = cluster.api.list(RESOURCE_CLAIMS)
+    assert {user["name"] for user in shared["status"]["reservedFor"]} == set("abc")
