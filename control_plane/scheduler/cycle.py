@@ -122,6 +122,18 @@ class Scheduling:
         chosen = nodes[search.found[best]]
         return Placement(chosen.name, state, search.evaluated, len(search.found), score)
 
+    def diagnose(self, profile: Profile, pod: PodInfo) -> Diagnosis:
+        """Return the reasons of all nodes that the plugins reject for a pod. Raises PluginError."""
+        count = len(self._cache.all())
+        state: CycleState = {}
+        diagnosis = Diagnosis()
+        with suppress(FitError):
+            self._pre_filter(profile, state, pod, diagnosis, count)
+            self._explain(
+                profile, state, pod, profile.tables.table(pod, self._cache), range(count), diagnosis
+            )
+        return diagnosis
+
     def nominated_node(self, pod: PodInfo) -> str:
         """Return the name of the node that is tried first for a pod, or ""."""
         return self._nominator.node_of(pod.uid) or pod.nominated_node
@@ -286,14 +298,14 @@ class Scheduling:
         positions: Sequence[int],
         diagnosis: Diagnosis,
     ) -> None:
-        """Record in the diagnosis why each node was rejected, after no feasible node was found."""
+        """Record in the diagnosis why the filters reject each of these nodes, if they do."""
         others = [plugin for plugin in profile.other_filters if plugin.name not in state[SKIPPED]]
         nodes = self._cache.all()
         for position in positions:
             status = table.fill(position, pod, nodes[position], state).status
             status = status or self._evaluate(profile, others, state, pod, position)
-            assert status is not None, "it was found unfit a moment ago"
-            diagnosis.add(nodes[position].name, status)
+            if status is not None:
+                diagnosis.add(nodes[position].name, status)
 
     def _with_promised(
         self, profile: Profile, state: CycleState, pod: PodInfo, node: NodeInfo

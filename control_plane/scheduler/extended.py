@@ -57,7 +57,11 @@ class Consultation:
             return Consulted(frozenset(advice.names), advice.scores)
         if is_only_nominated:
             return await self.about(profile, pod, prefer_nominated=False)
-        refusal = FitError(len(nodes), _diagnosis_from(advice))
+        # Preemption may help on the nodes that the plugins rejected, which the extenders were not offered.
+        diagnosis = self.algorithm.diagnose(profile, pod)
+        if not diagnosis.pre_filter_message:
+            _add_refusals(diagnosis, advice)
+        refusal = FitError(len(self.cache.all()), diagnosis)
         return Consulted(refusal=refusal, reviewed=await self._review_preemption(profile, pod, refusal))
 
     async def _review_preemption(self, profile: Profile, pod: PodInfo, failure: FitError) -> Reviewed | None:
@@ -74,10 +78,8 @@ class Consultation:
         return reviewed
 
 
-def _diagnosis_from(advice: Advice) -> Diagnosis:
-    diagnosis = Diagnosis()
+def _add_refusals(diagnosis: Diagnosis, advice: Advice) -> None:
     for name, reason in advice.failed.items():
         diagnosis.add(name, unschedulable(reason).by(EXTENDERS))
     for name, reason in advice.unresolvable.items():
         diagnosis.add(name, unresolvable(reason).by(EXTENDERS))
-    return diagnosis

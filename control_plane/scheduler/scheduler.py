@@ -306,7 +306,14 @@ class Scheduler:
         try:
             placement = self._algorithm.place(profile, pod, among, bonus)
         except FitError as failure:
-            self._failures.no_fit(profile, queued, failure)
+            if among is None:
+                self._failures.no_fit(profile, queued, failure)
+            else:
+                # The nodes changed while the extenders were asked. Nobody is preempted until they are asked again.
+                self._failures.no_fit(
+                    profile, queued, failure, {plugin.name: [] for plugin in profile.post_filters}
+                )
+                self.queue.back_off(pod.uid)
             return None
         except Exception as failure:
             self._failures.broken(profile, queued, failure)

@@ -346,3 +346,24 @@ async def test_a_claim_that_is_deleted_while_it_is_asked_does_not_stop_schedulin
         made.add(low("a", "n1"), pod("vip", priority=10, volumes=volumes))
         await settled(lambda: made.events("Scheduled"))
         assert made.node_of("next") == "n2"
+
+
+async def test_a_pod_preempts_on_a_full_node_if_it_refuses_the_free_ones() -> None:
+    async with Server({"filter": only("n1")}).running() as server, cluster(server, **FILTER) as made:
+        made.add(low("victim", "n1"), pod("vip", cpu="4", priority=10))
+        await settled(lambda: made.events("FailedScheduling"))
+        assert len(made.api.requests("DELETE", "/pods/victim")) == 1
+
+
+async def test_it_reviews_the_victims_on_a_node_that_filled_up_while_it_was_asked() -> None:
+    def fill_node(body: Object) -> Object:
+        made.add(low("protected", "n1"))
+        return {"NodeNames": ["n1"]}
+
+    server = Server({"filter": fill_node, "preempt": lambda _: {}})
+    async with server.running(), cluster(server, preemptVerb="preempt", **FILTER) as made:
+        made.add(low("b", "n2"), low("c", "n3"), pod("vip", cpu="4", priority=10))
+        await settled(lambda: made.events("FailedScheduling"))
+        assert made.api.requests("DELETE", "/pods") == []
+        await made.clock.advance(2)
+        await settled(lambda: "preempt" in dict(server.asked))
