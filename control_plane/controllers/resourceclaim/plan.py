@@ -21,6 +21,7 @@ FINALIZER = "resource.kubernetes.io/delete-protection"
 MAX_RESERVED = 256  # as the API allows
 MAX_PREFIX = 58  # the API server cuts a longer generateName
 SUFFIX = 5
+_LONG_SUFFIX = 16
 
 Lookup = Callable[[str, str], Object | None]  # namespace, name
 
@@ -37,6 +38,9 @@ def entries(pod: Object) -> list[Object]:
 def claim_name(pod: Object, entry: Object) -> str:
     digest = hashlib.sha256(f"{meta.uid_of(pod)}/{entry['name']}".encode()).hexdigest()
     prefix = f"{meta.name_of(pod)}-{entry['name']}-"
+    if len(meta.name_of(pod)) >= MAX_PREFIX:
+        # The prefix would not tell similar pods apart, and a short suffix collides among thousands.
+        return prefix[: MAX_PREFIX + SUFFIX - _LONG_SUFFIX] + digest[:_LONG_SUFFIX]
     return prefix[:MAX_PREFIX] + digest[:SUFFIX]
 
 

@@ -21,6 +21,7 @@ MARK = "resource.kubernetes.io/extended-resource-claim"
 STAND_IN = "extended/"  # with a pod's UID appended, the UID of its claim that is not made yet
 MAX_PREFIX = 58  # the API server cuts a longer generateName
 SUFFIX = 5
+_LONG_SUFFIX = 16
 
 Backing = Mapping[str, str]  # resource: the class that backs it
 
@@ -42,7 +43,11 @@ def claim_name(pod: Object) -> str:
     It is deterministic, so that the claim is made once.
     """
     prefix = f"{meta.name_of(pod)}-extended-resources-"
-    return prefix[:MAX_PREFIX] + hashlib.sha256(meta.uid_of(pod).encode()).hexdigest()[:SUFFIX]
+    digest = hashlib.sha256(meta.uid_of(pod).encode()).hexdigest()
+    if len(meta.name_of(pod)) >= MAX_PREFIX:
+        # The prefix would not tell similar pods apart, and a short suffix collides among thousands.
+        return prefix[: MAX_PREFIX + SUFFIX - _LONG_SUFFIX] + digest[:_LONG_SUFFIX]
+    return prefix[:MAX_PREFIX] + digest[:SUFFIX]
 
 
 def is_for(claim: Object, pod: Object) -> bool:

@@ -103,6 +103,10 @@ class ClaimWriter:
         while (found := await self._until_known(claim)) is not None and extended.is_for(found, pod):
             if not extended.is_stand_in(claim) and meta.uid_of(found) != meta.uid_of(claim):
                 break
+            if meta.is_deleting(found) and FINALIZER not in meta.finalizers(found):
+                # Another finalizer holds the claim. Its devices count as taken until the watch shows it gone.
+                self._handle.devices.settle(meta.uid_of(found), found)
+                break
             try:
                 if FINALIZER in meta.finalizers(found):
                     found = await self._handle.client.update(RESOURCE_CLAIMS, _with_finalizer(found, False))

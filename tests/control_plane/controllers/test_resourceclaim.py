@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from control_plane.api import errors, meta
+from control_plane.api import errors, meta, names
 from control_plane.api.meta import Object
 from control_plane.client.errors import ConnectionFailed
 from control_plane.client.gvr import EVENTS, PODS, RESOURCE_CLAIM_TEMPLATES, RESOURCE_CLAIMS
@@ -366,3 +366,14 @@ async def test_a_pod_keeps_its_claim_while_the_cache_shows_its_predecessor(world
     is_lagging = False
     await world.turn(60)
     assert world.status("c") == {"allocation": ALLOCATION, "reservedFor": [user(uid="successor")]}
+
+
+def test_pods_whose_long_names_begin_alike_get_different_claims() -> None:
+    pods = [pod(f"{'p' * 58}{number}") for number in range(3000)]
+    assert len({plan.claim_name(owner, FROM_TEMPLATE) for owner in pods}) == len(pods)
+
+
+def test_the_generate_name_is_valid_wherever_the_name_of_the_pod_has_a_dot() -> None:
+    for position in range(1, 64):
+        generated = plan.claim_for(pod("p" * position + ".example"), FROM_TEMPLATE, TEMPLATE)
+        assert not list(names.dns_subdomain(names.as_prefix(generated["metadata"]["generateName"])))

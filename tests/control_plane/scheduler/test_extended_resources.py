@@ -210,3 +210,22 @@ async def test_a_deleted_class_is_noticed_by_a_profile_that_does_not_score() -> 
     await settle()
     await cluster.stop()
     assert cluster.node_of("after") == ""
+
+
+async def test_a_leftover_claim_with_a_foreign_finalizer_is_not_polled(cluster: Cluster) -> None:
+    with_devices(cluster)
+    waiting = wants("p")
+    leftover = claim_for(waiting, [])
+    leftover["metadata"].update(uid="left", finalizers=["example.com/hold"])
+    cluster.api.create(RESOURCE_CLAIMS, leftover)
+    await settle()
+    cluster.add(waiting)
+    await settle()
+    requests = len(cluster.api.requests("", "/resourceclaims/"))
+    await settle()
+    assert len(cluster.api.requests("", "/resourceclaims/")) == requests
+
+
+def test_pods_whose_long_names_begin_alike_get_different_claims() -> None:
+    pods = [pod(f"{'p' * 58}{number}", metadata={"uid": str(number)}) for number in range(3000)]
+    assert len({meta.name_of(claim_for(owner, [])) for owner in pods}) == len(pods)
