@@ -10,6 +10,7 @@ Pure; an invalid value counts as absent.
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
 
 from component_base.encodings import durations
@@ -47,9 +48,11 @@ def amounts(obj: Object, key: str) -> dict[str, float]:
     for part in words(obj, key):
         name, _, number = part.partition("=")
         try:
-            found[name] = float(number) if number else 1.0
+            amount = float(number) if number else 1.0
         except ValueError:
             continue
+        if 0 <= amount < math.inf:
+            found[name] = amount
     return found
 
 

@@ -173,3 +173,9 @@ async def test_interference_follows_the_annotations_of_a_bound_pod(cluster: Clus
     cluster.api.update(PODS, saying(cluster.pod("first")))
     await cluster.clock.advance(1)
     assert cluster.node_of("p") == "n1"
+
+
+@pytest.mark.parametrize("size", ["nan", "inf", "-1"])
+def test_an_invalid_size_of_data_counts_as_absent(size: str) -> None:
+    world = World([saying(node("invalid"), data=f"genome={size}"), saying(node("valid"), data="genome")])
+    assert world.scores("DataLocality", saying(pod("p"), data="genome")) == {"invalid": 0, "valid": 100}
