@@ -68,6 +68,8 @@ def message_file(pod_directory: Path, container_name: str, attempt: int) -> Path
 def prepare_message(pod_directory: Path, container: Object, attempt: int) -> Mount:
     """Create an empty file for the container's termination message, and return its mount."""
     path = message_file(pod_directory, container["name"], attempt)
+    # A container that the runtime has lost may have left files under the same attempt number.
+    shutil.rmtree(path.parent, ignore_errors=True)
     path.parent.mkdir(parents=True, exist_ok=True)
     path.touch(mode=0o666)
     path.chmod(0o666)

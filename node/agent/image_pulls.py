@@ -22,7 +22,7 @@ from node.agent.pod_spec import namespace, uid
 from node.agent.references import Ref
 from node.images import credentials
 from node.images.interface import PullRequest
-from node.runtime.interface import ImageError, ImageStatus, Runtime
+from node.runtime.interface import ImageError, ImageStatus, Runtime, RuntimeError_
 
 ALWAYS, NEVER = "Always", "Never"
 POLL_INTERVAL_S = POLL_S
@@ -190,7 +190,7 @@ async def follow(runtime: Runtime, clock: Clock, workers: Callable[[], Iterable[
 async def _is_here(runtime: Runtime, wanted: Wanted) -> bool:
     try:
         found = await _image_status(runtime, wanted)
-    except ImageError:
+    except (RuntimeError_, OSError):
         return False
     return found is not None and is_enough(found, wanted.policy) and not found.pulled_with
 

@@ -105,6 +105,8 @@ class PodManager:
 
     def updated(self, _old: Object, pod: Object) -> None:
         worker = self._workers.get(uid(pod))
+        if worker is not None and _was_restored(worker.pod, pod):
+            worker.remove()
         if worker is None or worker.gone:
             self.added(pod)
         elif _has_safe_names(pod):
@@ -236,6 +238,14 @@ class PodManager:
         async for event in self._parts.runtime.events():
             if worker := self._workers.get(event.pod_uid):
                 worker.wake()
+
+
+def _was_restored(known: Object, pod: Object) -> bool:
+    """Return whether `balsa restore` has deleted the pod and created it again under the same UID. After a gap in
+    the watch, that arrives as one update."""
+    if is_deleting(known) and not is_deleting(pod):
+        return True
+    return is_terminal(known) and not is_terminal(pod) and not (pod.get("status") or {}).get("startTime")
 
 
 def _has_safe_names(pod: Object) -> bool:

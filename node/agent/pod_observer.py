@@ -25,6 +25,7 @@ class PodObserver:
     def __init__(self, parts: Parts, sandbox_ids: tuple[str, ...]) -> None:
         self._parts = parts
         self._sandbox_ids = list(sandbox_ids)
+        self._stopped_ids: set[str] = set()  # The replaced sandboxes that have been stopped.
         # By container ID: exit code, reason and termination message.
         self._ended: dict[str, tuple[int, str, str]] = {}
         self._sandboxes: tuple[SandboxStatus, ...] = ()
@@ -113,7 +114,12 @@ class PodObserver:
             if old.id not in used and old.state is SandboxState.NOT_READY:
                 await self._parts.runtime.remove_pod_sandbox(old.id)
                 self._sandbox_ids.remove(old.id)
+            elif old.state is SandboxState.NOT_READY and old.id not in self._stopped_ids:
+                # A sandbox that has died keeps its address until it is stopped.
+                await self._parts.runtime.stop_pod_sandbox(old.id)
+                self._stopped_ids.add(old.id)
         left = set(self._sandbox_ids)
+        self._stopped_ids &= left
         self._sandboxes = tuple(each for each in self._sandboxes if each.id in left)
 
     async def remove_all(self) -> None:

@@ -10,14 +10,16 @@ from collections.abc import Sequence
 
 from control_plane.api.meta import Object
 from node.agent import outcome
-from node.agent.pod_spec import init_containers, is_deleting, is_sidecar, main_containers
-from node.agent.view import View
+from node.agent.pod_spec import init_containers, is_deleting, is_sidecar, is_terminal, main_containers
+from node.agent.view import View, is_alive
 
 
 def make(view: View, main: Sequence[Object], init: Sequence[Object]) -> str:
-    """Compute the phase of a pod."""
+    """Compute the phase of a pod. A terminal phase in the API stays, whoever has set it."""
+    if is_terminal(view.pod):
+        return str(view.pod["status"]["phase"])
     decided = outcome.decide(view)
-    stopped = not view.running and not view.starting and not view.stopping
+    stopped = not any(map(is_alive, view.containers)) and not view.starting and not view.stopping
     if decided is not None and (stopped or not (view.containers or view.starting)):
         return decided.phase
     if stopped and (is_deleting(view.pod) or view.gone):

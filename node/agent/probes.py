@@ -12,6 +12,7 @@ import asyncio
 import random
 from collections import Counter
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Protocol
 
@@ -66,6 +67,7 @@ class PodProbes:
         self._on_warning = on_warning
         self._on_error = on_error
         self._tasks: dict[tuple[str, Kind], asyncio.Task[None]] = {}
+        self._hurried: dict[str, asyncio.Event] = {}  # By container ID; each ends a readiness probe's pause.
         self.results: dict[str, Probes] = {}
         self.tallies: dict[tuple[str, Kind], Tally] = {}  # by the container's name
 
@@ -97,10 +99,10 @@ class PodProbes:
         self._forget_gone_containers(view)
 
     def hurry_readiness(self) -> None:
-        """Have the next `sync` probe each unready container at once, as a kubelet does when its pod is edited."""
-        for container_id, kind in list(self._tasks):
-            if kind is Kind.READINESS and not self.results.get(container_id, Probes()).readiness:
-                self._tasks.pop((container_id, kind)).cancel()
+        """Probe each unready container at once, as a kubelet does when its pod is edited."""
+        for container_id, hurried in self._hurried.items():
+            if not self.results.get(container_id, Probes()).readiness:
+                hurried.set()
 
     def _probes_to_run(
         self, view: View, container: Object, status: ContainerStatus, stopping: bool
@@ -120,6 +122,8 @@ class PodProbes:
         known = {each.id for each in view.containers}
         for container_id in [each for each in self.results if each not in known]:
             del self.results[container_id]
+        for container_id in self._hurried.keys() - known:
+            del self._hurried[container_id]
 
     async def _probe(self, kind: Kind, status: ContainerStatus, target: Target) -> None:
         probe = probe_state.expanded(target.container[kind.field], target.container)
@@ -136,7 +140,10 @@ class PodProbes:
                 state = self._count(kind, target, timing, state, result, early_s)
                 next_s = early_s + timing.period_s
         while not probe_state.is_final(kind, state):
-            await self._clock.sleep(max(0.0, next_s - self._clock.monotonic()))
+            if kind is Kind.READINESS:
+                await self._wait_unless_hurried(status.id, early_s, next_s)
+            else:
+                await self._clock.sleep(max(0.0, next_s - self._clock.monotonic()))
             began_s = self._clock.monotonic()
             result = await self._run(probe, target, timing)
             if result.is_error:
@@ -144,6 +151,15 @@ class PodProbes:
             else:
                 state = self._count(kind, target, timing, state, result, began_s)
             next_s = began_s + timing.period_s + random.uniform(0, 0.01)  # noqa: S311
+
+    async def _wait_unless_hurried(self, container_id: str, earliest_s: float, due_s: float) -> None:
+        """Wait until a readiness probe is due. `hurry_readiness` ends the wait, but not before `earliest_s`."""
+        await self._clock.sleep(max(0.0, earliest_s - self._clock.monotonic()))
+        hurried = self._hurried.setdefault(container_id, asyncio.Event())
+        with suppress(TimeoutError):
+            async with asyncio.timeout(due_s - self._clock.monotonic()):
+                await hurried.wait()
+        hurried.clear()
 
     async def _run(self, probe: Object, target: Target, timing: Timing) -> Result:
         for _ in range(_MAX_TRIES):

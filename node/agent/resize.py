@@ -13,7 +13,7 @@ is what the containers have, and what is still desired is checked again. Reasons
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -195,13 +195,16 @@ def is_due(pod: Object, container: Object, status: ContainerStatus) -> bool:
     return not same(now, container.get("resources") or {}) or not same(whole, pod_level(pod))
 
 
-def is_done(pod: Object, latest: Callable[[str], ContainerStatus | None]) -> bool:
+def is_done(
+    pod: Object, latest: Callable[[str], ContainerStatus | None], ended: Collection[str] = ()
+) -> bool:
     """Return whether an in-place resize is complete: all containers run with their allocated resources. While
-    an init container runs, those that follow it do not count, since they will start with theirs."""
+    an init container runs, those that follow it do not count, since they will start with theirs. Neither do
+    those named in `ended`, which will not run again."""
     found = [
         (role, each, latest(each["name"]))
         for role, each in containers_by_role(pod)
-        if role is not Role.EPHEMERAL
+        if role is not Role.EPHEMERAL and each["name"] not in ended
     ]
     running = [
         (role, each, status)

@@ -7,9 +7,9 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from control_plane.api.meta import Object
-from node.agent import qos, resize
+from node.agent import outcome, qos, resize
 from node.agent.parts import Parts
-from node.agent.pod_spec import find_container
+from node.agent.pod_spec import find_container, main_containers
 from node.agent.resize import Allocation, Resizing, Trouble
 from node.agent.view import View
 from node.runtime.interface import ContainerStatus, RuntimeError_
@@ -58,7 +58,10 @@ class Resizer:
     def look(self, view: View) -> None:
         """Record the ResizeCompleted event, once, when all of the pod's containers run with their allocated
         resources."""
-        if self.state.begun and resize.is_done(view.pod, view.latest):
+        if not self.state.begun:
+            return
+        ended = {spec["name"] for spec in main_containers(view.pod) if outcome.has_ended(view, spec)}
+        if resize.is_done(view.pod, view.latest, ended):
             self.state = replace(self.state, begun=False, trouble=None)
             self._parts.tell(view.pod, "ResizeCompleted", resize.event_text("completed", view.pod))
 

@@ -23,7 +23,7 @@ from control_plane.client.errors import ClientError
 from node.agent import status_patch
 from node.agent.pod_conditions import OWNED
 from node.agent.pod_deletion import delete_terminated, is_gone
-from node.agent.pod_spec import full_name, name, namespace, uid, version
+from node.agent.pod_spec import TERMINAL_PHASES, full_name, is_static, name, namespace, uid, version
 
 CONCURRENT_WRITES = 8
 SETTLE_S = 0.1  # how long a status that only says "being created" may wait for a better one
@@ -166,6 +166,9 @@ class StatusManager:
             stored = await self._client.get(gvr.PODS, name(pod), namespace(pod))
             self._take_stored(entry, stored)
         for _ in range(_MAX_PATCHES_PER_STATUS):
+            phase = entry.written.get("phase")
+            if phase in TERMINAL_PHASES and phase != wanted.get("phase") and not is_static(entry.pod):
+                break  # Another component has ended the pod, which its worker will learn from the watch.
             if (patch := status_patch.make(uid(pod), entry.written, wanted)) is None:
                 break
             # The cause is the version that others wrote after our last write; without one, it is the containers.

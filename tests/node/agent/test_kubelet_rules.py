@@ -11,7 +11,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from node.agent import container_files, pod_ground
+from node.agent import container_files, image_pulls, pod_ground
 from node.agent.errors import VolumeError, VolumeErrors
 from node.agent.handlers import Handlers
 from node.agent.manager import PodManager
@@ -23,6 +23,7 @@ from node.network.errors import FilterError
 from node.runtime.cri import requests
 from node.runtime.interface import (
     ContainerConfig,
+    ContainerState,
     ExecResult,
     ExecTimeout,
     ImageError,
@@ -748,3 +749,82 @@ async def test_a_crashed_worker_is_replaced_once_the_runtime_answers(life, manag
     manager.added(pod)
     await asyncio.sleep(100)
     assert life.status.finished == ["uid-web"]
+
+
+async def test_a_pod_that_the_api_shows_as_failed_stays_failed_while_it_stops(life):
+    life.runtime.stubborn = True
+    await life.start()
+    life.status.history.clear()
+    await life.edit(lambda pod: pod.update(status={"phase": "Failed", "reason": "Lost"}), 60)
+    assert {(status["phase"], status.get("reason")) for status in life.status.history} == {("Failed", "Lost")}
+
+
+async def test_a_pod_has_not_ended_while_the_state_of_a_container_is_unknown(life):
+    life.runtime.stubborn = True
+    await life.start()
+    container = life.runtime.running("main")
+    life.runtime.containers[container.id] = replace(container, state=ContainerState.UNKNOWN)
+    await life.edit(deleted(30))
+    assert "Failed" not in {status["phase"] for status in life.status.history}
+
+
+@pytest.mark.parametrize("probe", [run("true", successThreshold=3), run("sleep", "3", timeoutSeconds=5)])
+async def test_a_pod_that_is_edited_often_becomes_ready(life, probe):
+    await life.start(containers=main(readinessProbe=probe))
+    for _ in range(30):
+        await life.edit(lambda pod: pod["metadata"].update(annotations={"beat": str(life.now())}), 2)
+    assert life.shown()["ready"]
+
+
+@pytest.mark.parametrize(
+    "end", [deleted(30), lambda pod: pod.update(status={"phase": "Failed"})], ids=["terminating", "failed"]
+)
+async def test_a_restored_pod_runs_again_if_the_watch_has_missed_its_deletion(life, manager, end):
+    await manager.start()
+    manager.added(pod := make_pod())
+    await asyncio.sleep(1)
+    end(ended := make_pod())
+    manager.updated(pod, ended)
+    await asyncio.sleep(1)
+    manager.updated(ended, pod)
+    await asyncio.sleep(100)
+    assert life.runtime.running("main")
+
+
+async def test_a_resize_completes_beside_a_container_that_has_finished(life):
+    containers = [*main(resources={"requests": {"cpu": "1"}}), {"name": "done", "image": "exit:0"}]
+    await life.start(containers=containers, restartPolicy="OnFailure")
+    await life.edit(lambda pod: pod["spec"]["containers"][0].update(resources={"requests": {"cpu": "2"}}))
+    life.worker.resize({}, [])
+    await asyncio.sleep(100)
+    assert len(life.messages("ResizeCompleted")) == 1
+
+
+async def test_a_container_inherits_no_files_from_one_that_the_runtime_has_lost(life):
+    await life.start(restartPolicy="OnFailure")
+    lost, directory = life.runtime.running("main"), life.volumes.pod_directory("uid-web")
+    container_files.mark_taken_down(directory, lost)
+    container_files.message_file(directory, "main", 0).write_text("interrupted")
+    await life.runtime.remove_pod_sandbox(lost.sandbox_id)
+    await asyncio.sleep(100)
+    await life.end("main", 0)
+    assert life.phase(life.pod) == "Succeeded"
+    assert "message" not in life.shown()["state"]["terminated"]
+
+
+async def test_a_replaced_sandbox_is_stopped_so_that_its_address_is_released(life):
+    await life.start()
+    lost = life.runtime.running("main").sandbox_id
+    life.runtime.kill_sandbox()
+    await asyncio.sleep(100)
+    assert life.runtime.calls.count(("stop_sandbox", lost)) == 1
+
+
+async def test_the_wait_for_an_image_survives_an_error_of_the_runtime(life):
+    life.runtime.bad_images["busybox"] = "ErrImagePull"
+    await life.start()
+    life.runtime.image_status = AsyncMock(side_effect=RuntimeError_("down"))
+    following = asyncio.create_task(image_pulls.follow(life.runtime, life.parts.clock, lambda: [life.worker]))
+    life.tasks.append(following)
+    await asyncio.sleep(60)
+    assert not following.done()

@@ -185,3 +185,13 @@ async def test_a_condition_that_its_owner_has_just_changed_is_not_reverted(api: 
     api.manager.set(seen, {"phase": "Running", "conditions": [old]})
     await api.manager.close()
     assert (api.stored() or {})["status"]["conditions"] == [new]
+
+
+async def test_a_terminal_phase_that_the_watch_has_not_brought_yet_is_kept(api: Api) -> None:
+    api.manager.set(api.pod, RUNNING)
+    await eventually(lambda: api.phase() == "Running")
+    failed = {"status": {"phase": "Failed"}}
+    await api.client.patch(gvr.PODS, "web", failed, "default", "strategic", subresource="status")
+    api.manager.set(api.pod, {**RUNNING, "podIP": "10.244.1.7"})
+    await api.manager.close()
+    assert api.phase() == "Failed"
