@@ -10,7 +10,7 @@ from component_base.program import logs
 from control_plane.client.clock import Clock
 from node.agent.node_object import Disk
 from node.images.interface import HeldImage
-from node.runtime.interface import ContainerStatus, Runtime
+from node.runtime.interface import ContainerStatus, Runtime, RuntimeError_
 
 LIST_INTERVAL_S = 30.0
 COLLECT_INTERVAL_S = 300.0
@@ -41,10 +41,13 @@ class ImageKeeper:
     async def run(self) -> None:
         next_s = self.clock.monotonic() + COLLECT_INTERVAL_S
         while True:
-            await self.look()
-            if self.clock.monotonic() >= next_s:
-                await self.collect()
-                next_s = self.clock.monotonic() + COLLECT_INTERVAL_S
+            try:
+                await self.look()
+                if self.clock.monotonic() >= next_s:
+                    await self.collect()
+                    next_s = self.clock.monotonic() + COLLECT_INTERVAL_S
+            except (RuntimeError_, OSError) as error:
+                log.warning("cannot list or remove images", reason=str(error))
             await self.clock.sleep(LIST_INTERVAL_S)
 
     async def look(self) -> None:

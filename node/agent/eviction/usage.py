@@ -142,11 +142,11 @@ def _mounts(pid: int) -> Iterator[tuple[str, str, str, bool]]:
     it shows the whole filesystem. One that was made for the container does; a file of the host does not.
     """
     try:
-        text = Path(f"/proc/{pid}/mountinfo").read_text()
+        text = os.fsdecode(Path(f"/proc/{pid}/mountinfo").read_bytes())
     except OSError:
         return
-    for line in text.splitlines():
-        fields = line.split()
+    for line in filter(None, text.split("\n")):  # The kernel escapes no other line break in a path.
+        fields = line.split(" ")
         yield fields[4], fields[fields.index("-") + 1], fields[2], fields[3] == "/"
 
 

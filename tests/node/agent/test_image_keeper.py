@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -15,7 +16,7 @@ from node.agent.image_keeper import (
 )
 from node.agent.node_object import Disk
 from node.images.interface import HeldImage
-from node.runtime.interface import ContainerConfig, SandboxConfig
+from node.runtime.interface import ContainerConfig, RuntimeError_, SandboxConfig
 from tests.control_plane.virtual_clock import VirtualClock
 from tests.node.agent.doubles import FakeRuntime
 
@@ -83,3 +84,15 @@ async def test_a_disk_that_is_full_of_other_things_is_told_once() -> None:
     for _ in range(2):
         await machine.keeper.collect()
     assert machine.reported == ["FreeDiskSpaceFailed"]
+
+
+async def test_images_are_listed_again_after_an_error_of_the_runtime(monkeypatch: pytest.MonkeyPatch) -> None:
+    machine = Machine()
+    machine.add("app")
+    answers = [RuntimeError_("down"), machine.runtime.held]
+    monkeypatch.setattr(machine.runtime, "list_images", AsyncMock(side_effect=answers))
+    task = asyncio.create_task(machine.keeper.run())
+    await machine.clock.advance(45)
+    task.cancel()
+    await asyncio.gather(task, return_exceptions=True)
+    assert machine.keeper.images == machine.runtime.held

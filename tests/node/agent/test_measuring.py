@@ -156,3 +156,11 @@ def test_a_command_of_exec_counts_for_its_container(of_container: int, expected:
         pid: stats.Process(parent, 1, 0, pid, mounts) for pid, (parent, mounts) in parent_and_mounts.items()
     }
     assert stats.container_pids(10, processes, stats.children_of(processes)) == expected
+
+
+@pytest.mark.parametrize("point", [b"/data\r", b"/caf\xe9"], ids=["carriage return", "not UTF-8"])
+def test_a_mount_point_may_have_any_name(tmp_path, monkeypatch, point: bytes) -> None:
+    table = tmp_path / "mountinfo"
+    table.write_bytes(b"1 0 0:9 / %b rw - tmpfs x rw\n" % point)
+    monkeypatch.setattr(usage, "Path", lambda _: table)
+    assert list(usage._mounts(10)) == [(os.fsdecode(point), "tmpfs", "0:9", True)]
