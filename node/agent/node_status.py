@@ -176,6 +176,11 @@ class NodeStatus:
         self._reported_in_use &= in_use
         before = self.node
         patch = {"status": {**wanted, **_with_removals(old, wanted)}}
+        # Extended resources that others have added are copied from `old`, and may have changed since.
+        known = old.get("capacity") or {}
+        patch["status"]["capacity"] = {
+            name: amount for name, amount in wanted["capacity"].items() if known.get(name) != amount
+        }
         if self._lacks_port():
             patch["metadata"] = {"annotations": self._settings.port_annotation}
         try:

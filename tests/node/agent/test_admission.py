@@ -107,8 +107,10 @@ GPU = {"resources": {"requests": {"example.com/gpu": "1"}}}
 
 def test_a_resource_that_devices_stand_for_needs_no_capacity() -> None:
     pod = make_pod(containers=[{"name": "main", **GPU}])
+    exhausted = node()
+    exhausted["status"]["allocatable"]["example.com/gpu"] = "0"
     with pytest.raises(Rejected, match=r"example\.com/gpu"):
-        admission.admit(pod, node(), [])
+        admission.admit(pod, exhausted, [])
     mapping = {
         "containerName": "main",
         "resourceName": "example.com/gpu",
@@ -116,7 +118,7 @@ def test_a_resource_that_devices_stand_for_needs_no_capacity() -> None:
     }
     names = {"resourceClaimName": "web-extended-resources-x", "requestMappings": [mapping]}
     pod["status"] = {**pod.get("status", {}), "extendedResourceClaimStatus": names}
-    admission.admit(pod, node(), [])
+    admission.admit(pod, exhausted, [])
     (use,) = dynamic_resources.of_container(dynamic_resources.uses(pod), pod["spec"]["containers"][0])
     assert (use.claim, use.request) == ("web-extended-resources-x", "container-0-request-0")
 
@@ -128,3 +130,7 @@ def test_an_init_container_holds_no_host_port() -> None:
 def test_a_sidecar_holds_its_host_port() -> None:
     with pytest.raises(Rejected, match="NodePorts"):
         admission.admit(asking(**port(80)), node(), [make_pod(init=[sidecar("proxy", **port(80))])])
+
+
+def test_an_extended_resource_that_the_node_does_not_list_is_left_to_the_scheduler() -> None:
+    admission.admit(make_pod(containers=[{"name": "main", **GPU}]), node(), [])

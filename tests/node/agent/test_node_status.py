@@ -184,3 +184,12 @@ async def test_a_volume_is_reported_again_after_a_write_that_may_have_released_i
     await reported.clock.advance(1)
     assert reported.writes() == writes + 1
     assert reported.status.mountable_volumes() == {"disk"}
+
+
+@pytest.mark.parametrize("amount", ["2", None])
+async def test_a_change_of_an_extended_resource_is_not_undone(reported: Reported, amount: str | None) -> None:
+    await reported.others_say(capacity={"example.com/dongle": "4"})
+    unseen = {"status": {"capacity": {"example.com/dongle": amount}}}
+    await reported.client.patch(gvr.NODES, "node-1", unseen, subresource="status")
+    await reported.clock.advance(3 * PERIOD_S)
+    assert reported.node["status"]["allocatable"].get("example.com/dongle") == amount
