@@ -26,6 +26,13 @@ class Inventory:
         found = await self._list("ListPodSandbox", "items", wait)
         return {each["id"]: (each["id"], each.get("state", 0)) for each in found}
 
+    def labels_of_pod(self, pod_uid: str) -> dict[str, str]:
+        return {**self.labels, "io.kubernetes.pod.uid": pod_uid}
+
+    async def sandboxes_of_pod(self, pod_uid: str) -> set[str]:
+        found = await self._list("ListPodSandbox", "items", wait=False, labels=self.labels_of_pod(pod_uid))
+        return {sandbox["id"] for sandbox in found}
+
     async def containers(self, wait: bool = True) -> States:
         found = await self._list("ListContainers", "containers", wait)
         return {each["id"]: (each["pod_sandbox_id"], each.get("state", 0)) for each in found}
@@ -36,7 +43,9 @@ class Inventory:
         """
         return {**await self.sandboxes(wait=False), **await self.containers(wait=False)}
 
-    async def _list(self, method: str, field: str, wait: bool) -> list[dict[str, Any]]:
-        request = {"filter": {"label_selector": self.labels}}
+    async def _list(
+        self, method: str, field: str, wait: bool, labels: dict[str, str] | None = None
+    ) -> list[dict[str, Any]]:
+        request = {"filter": {"label_selector": labels or self.labels}}
         answer = await self._service.call(method, request, timeout_s=ANSWER_TIMEOUT_S, wait=wait)
         return answer.get(field) or []

@@ -159,7 +159,8 @@ class CriRuntime:
             raise CreateError(f"can't set spec.hostUsers: false, {why}")
         of_node = self._is_of_node(config)
         Path(config.log_directory).mkdir(parents=True, exist_ok=True)
-        request = requests.sandbox(config, self._inventory.labels, self._cgroup_of(config), of_node)
+        labels = self._inventory.labels_of_pod(config.uid)
+        request = requests.sandbox(config, labels, self._cgroup_of(config), of_node)
         try:
             if config.memory_volumes:
                 await surroundings.mount_memory(self._endpoint, config.memory_volumes)
@@ -169,6 +170,7 @@ class CriRuntime:
             if of_node and not config.host_network:
                 await self._network.setup_pod(made["pod_sandbox_id"])
         except (OSError, RuntimeError_) as error:
+            await self._remove_unrecorded_sandboxes(config.uid)
             await surroundings.unmount_memory(self._endpoint, config.memory_volumes)
             where = (
                 "" if isinstance(error, Refused) else f"failed to set up the sandbox of pod {config.name!r}: "
@@ -176,6 +178,15 @@ class CriRuntime:
             raise CreateError(f"{where}{error}") from error
         self._records.save_sandbox(made["pod_sandbox_id"], config)
         return str(made["pod_sandbox_id"])
+
+    async def _remove_unrecorded_sandboxes(self, pod_uid: str) -> None:
+        """Remove a pod's sandbox whose creation seemed to fail, because the runtime refuses another of its name. If
+        this fails too, the next refusal repeats it."""
+        with contextlib.suppress(RuntimeError_):
+            for sandbox_id in (
+                await self._inventory.sandboxes_of_pod(pod_uid) - self._records.sandboxes.keys()
+            ):
+                await self._remove_sandbox(sandbox_id)
 
     def _is_of_node(self, config: SandboxConfig) -> bool:
         """Return whether the pod has no network namespace of its own."""
@@ -271,10 +282,18 @@ class CriRuntime:
             await surroundings.show(self._endpoint, self._node, sources)
             made = await self._service.call("CreateContainer", request)
         except (OSError, Refused) as error:
+            await self._remove_unrecorded_containers(sandbox_id)
             raise CreateError(str(error)) from error
         self._records.save_container(made["container_id"], Container(sandbox_id, config))
         self._publish_change(sandbox_id)
         return str(made["container_id"])
+
+    async def _remove_unrecorded_containers(self, sandbox_id: str) -> None:
+        """Free the name of a container whose creation seemed to fail. The agent creates those of a pod in turn."""
+        with contextlib.suppress(RuntimeError_):
+            for container_id, (owner_id, _) in (await self._inventory.containers(wait=False)).items():
+                if owner_id == sandbox_id and container_id not in self._records.containers:
+                    await self._service.call("RemoveContainer", {"container_id": container_id})
 
     def node_limiter(self, cpu_quota_us: int) -> Limiter:
         """Return the limiter of the cgroup that holds all pods, and keep containers within its CPU quota."""

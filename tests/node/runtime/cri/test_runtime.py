@@ -429,3 +429,26 @@ async def test_an_old_sandbox_leaves_the_memory_volumes_of_its_successor(
     unmount.assert_not_called()
     await node.runtime.stop_pod_sandbox(new)
     unmount.assert_called_once()
+
+
+async def test_a_sandbox_whose_answer_was_lost_does_not_keep_its_name_reserved(node: Node) -> None:
+    known = await node.pod()
+    sandboxes = node.containerd.sandboxes
+    sandboxes["lost"] = sandboxes[known] | {"id": "lost"}
+    labels = sandboxes[known]["labels"] | {"io.kubernetes.pod.uid": "other"}
+    sandboxes["being created"] = {"id": "being created", "labels": labels}
+    node.containerd.scripted["RunPodSandbox"] = [Failure("UNKNOWN", "name is reserved")]
+    with pytest.raises(interface.CreateError, match="name is reserved"):
+        await node.pod()
+    assert sandboxes.keys() == {known, "being created"}
+
+
+async def test_a_container_whose_answer_was_lost_does_not_keep_its_name_reserved(node: Node) -> None:
+    known = await node.container(sandbox := await node.pod())
+    containers = node.containerd.containers
+    containers["lost"] = containers[known] | {"id": "lost"}
+    containers["being created"] = containers[known] | {"id": "being created", "pod_sandbox_id": "other"}
+    node.containerd.scripted["CreateContainer"] = [Failure("UNKNOWN", "name is reserved")]
+    with pytest.raises(interface.CreateError, match="name is reserved"):
+        await node.container(sandbox)
+    assert containers.keys() == {known, "being created"}
