@@ -9,6 +9,7 @@ gRPC is loaded at the first connection only, since few need it.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -95,11 +96,13 @@ class Connection:
 
         self._error: type[Exception] = grpc.RpcError
         self._messages = messages
+        self._is_closed = False
         self._address = ExitStack()
         target = f"unix://{self._address.enter_context(short_address(path))}"
         self._channel: Any = grpc.aio.insecure_channel(target, options=channel_options())
 
     async def close(self) -> None:
+        self._is_closed = True
         await self._channel.close()
         self._address.close()
 
@@ -110,10 +113,17 @@ class Connection:
 
         If `wait`, wait for a server that is not up yet. Raises CallFailed.
         """
+        if self._is_closed:
+            raise CallFailed("UNAVAILABLE", "the connection is closed")
         call = self._channel.unary_unary(f"/{method}")
         try:
             data = await call(self._messages.encode(*request), timeout=timeout_s, wait_for_ready=wait)
             return self._messages.decode(answer, data)
+        except asyncio.CancelledError:
+            # gRPC cancels the calls of a channel that is closed, which must not end the tasks that made them.
+            if self._is_closed and (task := asyncio.current_task()) and not task.cancelling():
+                raise CallFailed("UNAVAILABLE", "the connection was closed during the call") from None
+            raise
         except self._error as error:
             raise failure(error) from error
         except ValueError as error:
