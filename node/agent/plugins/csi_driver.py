@@ -70,7 +70,19 @@ class CsiDriver:
             await asyncio.to_thread(mounts.release, place)
         except OSError as error:
             raise VolumeError(f"cannot unmount {place}: {error.strerror}") from error
-        await self._call(method, {"volume_id": volume_id, field: self.view(place)})
+        try:
+            await self._call(method, {"volume_id": volume_id, field: self.view(place)})
+        except VolumeError as error:
+            # A volume whose set-up has failed is torn down too, and the driver may never have known it.
+            is_unknown = isinstance(error.__cause__, CallFailed) and error.__cause__.code == "NOT_FOUND"
+            if not is_unknown or await asyncio.to_thread(self._may_have_mounted, place):
+                raise
+
+    def _may_have_mounted(self, place: Path) -> bool:
+        try:
+            return mounts.is_mounted(self.view(place), owner_of(self._socket))
+        except OSError:
+            return True
 
     async def expand(self, request: Fields) -> int:
         """Expand a volume and return its new size in bytes, or 0 if the driver does not say. Raises VolumeError."""

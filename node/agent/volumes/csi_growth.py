@@ -86,6 +86,8 @@ class Growth:
         try:
             request["secrets"] = await csi.expand_secrets(self._services, volume)
             async with driver.lock(source.handle):
+                if not mounted.exists():  # The record is written before the volume is attached and published.
+                    return
                 await driver.expand(request)
         except VolumeError as error:
             text = f'NodeExpandVolume.NodeExpandVolume failed for volume "{source.name}" : {error}'

@@ -17,7 +17,9 @@ Method = tuple[str, str, Callable[[Fields], Fields]]  # message of the request, 
 
 
 class Refusal(Exception):
-    """What a driver answers with INTERNAL."""
+    """An error with which a driver answers."""
+
+    code = grpc.StatusCode.INTERNAL
 
 
 def serve(
@@ -46,7 +48,7 @@ def _handler(messages: Messages, asked: str, answered: str, work: Callable[[Fiel
         try:
             return messages.encode(answered, work(messages.decode(asked, data)))
         except Refusal as refusal:
-            await context.abort(grpc.StatusCode.INTERNAL, str(refusal))
+            await context.abort(refusal.code, str(refusal))
             raise
 
     return grpc.unary_unary_rpc_method_handler(handle)

@@ -2,21 +2,26 @@
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 import json
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
+import grpc
 import pytest
 
 from control_plane.api.meta import Object
 from control_plane.client import gvr
 from node.agent import agent
+from node.agent.errors import VolumeError
+from node.agent.plugins import mounts
+from node.agent.plugins.csi_driver import CsiDriver
 from node.agent.plugins.places import Places
 from node.agent.volumes import csi, pod_files
 from node.runtime.interface import Device
-from tests.node.agent.plugins.driver import Registrar
+from tests.node.agent.plugins.driver import Refusal, Registrar
 from tests.node.agent.plugins.storage_driver import NAME, StorageDriver
 from tests.node.agent.whole_agent import Node, wanted
 from tests.waiting import eventually
@@ -306,3 +311,62 @@ async def test_an_expansion_clears_the_claims_resize_status(node: Node, driver: 
     node.api.create(gvr.PODS, wanted("web", **spec))
     await eventually(lambda: claim()["status"]["capacity"]["storage"] == "2Gi")
     assert not claim()["status"].get("allocatedResourceStatuses")
+
+
+@pytest.fixture
+async def connected(node: Node, driver: StorageDriver) -> AsyncIterator[CsiDriver]:
+    places = Places(node.root)
+    yield (made := CsiDriver(NAME, str(places.kubelet / "plugins" / NAME / "csi.sock"), places))
+    await made.close()
+
+
+async def test_calls_fail_when_their_driver_is_deregistered(connected: CsiDriver, tmp_path: Path) -> None:
+    under_way = asyncio.create_task(connected.usage("disk-1", tmp_path))
+    await asyncio.sleep(0)
+    await connected.close()
+    errors = await asyncio.gather(under_way, connected.usage("disk-1", tmp_path), return_exceptions=True)
+    assert [type(error) for error in errors] == [VolumeError, VolumeError]
+
+
+async def test_a_cancelled_call_to_a_driver_stays_cancelled(connected: CsiDriver, tmp_path: Path) -> None:
+    under_way = asyncio.create_task(connected.usage("disk-1", tmp_path))
+    await asyncio.sleep(0)
+    under_way.cancel()
+    await connected.close()
+    await asyncio.wait([under_way])
+    assert under_way.cancelled()
+
+
+async def test_a_pod_whose_disk_does_not_exist_can_be_deleted(
+    node: Node, driver: StorageDriver, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(*_: object) -> None:
+        raise Refusal("no such disk")
+
+    monkeypatch.setattr(Refusal, "code", grpc.StatusCode.NOT_FOUND)
+    monkeypatch.setattr(driver, "_note", refuse)
+    node.api.create(gvr.CSI_DRIVERS, described())
+    await driver.registrar.statuses.get()
+    node.api.create(gvr.PODS, wanted("web", **claimed(node)))
+    await eventually(lambda: "no such disk" in str(node.api.list(gvr.EVENTS)))
+    node.api.delete(gvr.PODS, "web", "default")
+    await eventually(lambda: not list(Places(node.root).pods.iterdir()))
+
+
+async def test_a_disk_that_its_driver_has_mounted_but_does_not_know_is_not_released(
+    connected: CsiDriver, driver: StorageDriver, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Refusal, "code", grpc.StatusCode.NOT_FOUND)
+    monkeypatch.setattr(mounts, "is_mounted", lambda _, pid="self": pid != "self")
+    driver.refuses = "NodeUnpublishVolume"
+    with pytest.raises(VolumeError, match="NotFound"):
+        await connected.unmount("NodeUnpublishVolume", "disk-1", "target_path", tmp_path / "mount")
+
+
+async def test_a_volume_is_not_expanded_before_it_is_published(node: Node, driver: StorageDriver) -> None:
+    node.api.create(gvr.CSI_DRIVERS, described(attachRequired=True))
+    await driver.registrar.statuses.get()
+    node.api.create(gvr.PODS, wanted("web", **claimed(node, capacity={"storage": "2Gi"})))
+    await eventually(lambda: csi.in_use(Places(node.root).pods))
+    await node.agent._storage.growth.look()
+    assert not driver.of("NodeExpandVolume")
