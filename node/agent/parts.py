@@ -75,9 +75,10 @@ class Devices(Protocol):
         fails.
         """
 
-    async def edits(self, pod: Object, container: Object) -> Edits:
+    async def edits(self, pod: Object, container: Object, is_restart: bool = False) -> Edits:
         """Return the variables, mounts and device nodes that a starting container gets for its devices.
-        Raises ConfigError if they cannot be prepared."""
+        `is_restart` means that it had them before in the same sandbox. Raises ConfigError if they cannot be
+        prepared."""
 
     def health(self, pod: Object) -> dict[str, list[Object]]:
         """Return the health of the pod's devices, as `allocatedResourcesStatus` by container name."""
@@ -89,7 +90,7 @@ class Devices(Protocol):
 class NoDevices:
     async def allocate(self, pod: Object) -> None: ...
 
-    async def edits(self, pod: Object, container: Object) -> Edits:
+    async def edits(self, pod: Object, container: Object, is_restart: bool = False) -> Edits:
         return Edits()
 
     def health(self, pod: Object) -> dict[str, list[Object]]:

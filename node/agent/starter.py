@@ -80,7 +80,8 @@ class Starter:
     ) -> Problem | None:
         """Create and start a container, and run its postStart hook. Return what went wrong, or None on success."""
         try:
-            edits = await self._prepare_devices(pod, spec)
+            is_restart = old is not None and old.sandbox_id == sandbox.id
+            edits = await self._prepare_devices(pod, spec, is_restart)
             image = await self._pull(pod, spec, sandbox.config.handler)
             config = edits.apply(await self._container_config(pod, spec, action, sandbox, image))
             if old is not None and old.state is ContainerState.CREATED:
@@ -100,9 +101,9 @@ class Starter:
             return self._problem(spec["name"], Failed("CreateContainerError", repr(error)), before)
         return None
 
-    async def _prepare_devices(self, pod: Object, spec: Object) -> Edits:
+    async def _prepare_devices(self, pod: Object, spec: Object, is_restart: bool) -> Edits:
         try:
-            return await self.parts.devices.edits(pod, spec)
+            return await self.parts.devices.edits(pod, spec, is_restart)
         except ClaimError as error:
             reason = "FailedPrepareDynamicResources"
             self._warn(pod, spec, reason, f"Failed to prepare dynamic resources: {error}")

@@ -60,9 +60,11 @@ def _specs(directories: Iterable[Path]) -> Iterable[Spec]:
     """
     for directory in directories:
         for path in sorted(directory.glob("*")) if directory.is_dir() else ():
-            if path.suffix not in (".json", ".yaml") or path.stat().st_size > MAX_FILE_BYTES:
+            if path.suffix not in (".json", ".yaml"):
                 continue
             try:
+                if path.stat().st_size > MAX_FILE_BYTES:
+                    continue
                 text = path.read_text()
                 spec = json.loads(text) if path.suffix == ".json" else yaml_text.load(text)
             except (OSError, ValueError, yaml.YAMLError):

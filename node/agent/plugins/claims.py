@@ -3,6 +3,7 @@ take them back when no pod of this node uses the claim any more.
 
 What is prepared lies in `dra_manager_state`, as the driver answered: a restarted agent knows it, and whom to tell.
 It prepares a claim again before it starts a container with it, because a reboot may have reset the devices.
+A container that restarts within its sandbox needs neither the driver nor the API.
 """
 
 from __future__ import annotations
@@ -99,16 +100,17 @@ class Claims:
 
     # ---- pods
 
-    async def edits(self, pod: Object, container: Object) -> Edits:
+    async def edits(self, pod: Object, container: Object, is_restart: bool = False) -> Edits:
         """Prepare the pod's ResourceClaims that are not prepared yet, and return the CDI edits for this container's
         devices. Raises ClaimError.
         """
         uses = dynamic_resources.uses(pod)
         if not uses:
             return Edits()
-        async with self._lock:
-            for name in dict.fromkeys(each.claim for each in uses):
-                await self._prepare_claim(pod, name)
+        if not (is_restart and uid(pod) in self.pods()):
+            async with self._lock:
+                for name in dict.fromkeys(each.claim for each in uses):
+                    await self._prepare_claim(pod, name)
         names = [
             name
             for use in dynamic_resources.of_container(uses, container)

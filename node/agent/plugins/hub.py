@@ -78,8 +78,10 @@ class Plugins:
     async def allocate(self, pod: Object) -> None:
         await self.devices.allocate(pod)
 
-    async def edits(self, pod: Object, container: Object) -> Edits:
-        return together([await self.devices.edits(pod, container), await self._claims.edits(pod, container)])
+    async def edits(self, pod: Object, container: Object, is_restart: bool = False) -> Edits:
+        return together(
+            [await self.devices.edits(pod, container), await self._claims.edits(pod, container, is_restart)]
+        )
 
     def health(self, pod: Object) -> dict[str, list[Object]]:
         return {

@@ -166,3 +166,24 @@ async def test_a_pod_without_claims_is_released_while_a_driver_hangs(
     await called.wait()
     node.api.delete(gvr.PODS, "plain", "default")
     await eventually(lambda: not directory.exists())
+
+
+async def test_a_container_restarts_with_its_devices_while_the_driver_is_away(
+    node: Node, driver: ClaimDriver
+) -> None:
+    await driver.registrar.statuses.get()
+    node.api.create(gvr.PODS, using_claim(node, "web"))
+    first = await eventually(lambda: node.runtime.running("main"))
+    await node.stop()
+    driver.registrar.path.unlink()
+    await node.start()
+    node.runtime.exit(first.id, 1)
+    second = await eventually(lambda: node.runtime.running("main"))
+    assert second.config.devices == first.config.devices
+
+
+async def test_a_dangling_cdi_link_hides_no_other_device(node: Node, driver: ClaimDriver) -> None:
+    await driver.registrar.statuses.get()
+    (Places(node.root).cdi / "other.json").symlink_to("removed")
+    node.api.create(gvr.PODS, using_claim(node, "web"))
+    await eventually(lambda: node.runtime.running("main"))
