@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from control_plane.api.meta import Object
 from control_plane.api.quantity import parse
+from node.agent import dynamic_resources
 from node.agent.errors import ConfigError, Rejected
 from node.agent.plugins.allocations import Allocation, Allocations
 from node.agent.plugins.edits import Edits, together
@@ -194,9 +195,10 @@ class Devices:
     def _wanted(self, pod: Object) -> Iterator[tuple[Object, str, int]]:
         """Yield (container, resource, count) for each request for a device plugin's resource, in the order in
         which the containers start."""
+        of_plugins = self._allocations.resources - dynamic_resources.stand_for(pod)
         for _, container in containers_by_role(pod):
             for name, amount in ((container.get("resources") or {}).get("limits") or {}).items():
-                if name in self._allocations.resources and (count := parse(amount).value()):
+                if name in of_plugins and (count := parse(amount).value()):
                     yield container, name, count
 
 

@@ -384,3 +384,12 @@ async def test_a_driver_that_returns_with_another_topology_replaces_its_entry(mo
         await CsiNode(client, "n").add("d", NodeInfo("id", 0, topology))
     (entry,) = api.get(gvr.CSI_NODES, "n")["spec"]["drivers"]
     assert entry["topologyKeys"] == ["zone"]
+
+
+async def test_a_resource_that_comes_through_a_claim_needs_no_device_plugin(devices: Any) -> None:
+    devices.plugin.devices.clear()
+    pod = make_pod(containers=[container := wanting(1, "main")])
+    mapping = {"containerName": "main", "resourceName": GPU, "requestName": "gpu"}
+    pod["status"] = {"extendedResourceClaimStatus": {"resourceClaimName": "c", "requestMappings": [mapping]}}
+    await devices.allocate(pod)
+    assert await devices.edits(pod, container) == Edits()
