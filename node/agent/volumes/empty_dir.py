@@ -7,6 +7,7 @@ then gone with the sandbox, and nobody on the host sees them. The agent reaches 
 
 from __future__ import annotations
 
+import asyncio
 from pathlib import Path
 
 from control_plane.api.meta import Object
@@ -40,7 +41,7 @@ class EmptyDirVolume:
         return Volume(request.directory)
 
     async def tear_down(self, directory: Path, services: Services) -> None:
-        cleanup.remove(directory)
+        await asyncio.to_thread(cleanup.remove, directory)
 
 
 PLUGIN = EmptyDirVolume()

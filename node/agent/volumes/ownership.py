@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 import stat
+from collections.abc import Iterator
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
@@ -73,9 +74,20 @@ def apply(pod: Object, directory: Path) -> None:
     group = group_of(pod)
     if group is None:
         return
-    for path in [directory.resolve(), *directory.rglob("*")]:
+    for path in _walk(directory.resolve()):
         with suppress(OSError):
             mode = path.lstat().st_mode  # read first, because chown clears the setuid bit
             os.lchown(path, -1, group)
             if not stat.S_ISLNK(mode):
                 path.chmod(stat.S_IMODE(mode) | (OF_DIRECTORY if stat.S_ISDIR(mode) else OF_FILE))
+
+
+def _walk(root: Path) -> Iterator[Path]:
+    """Yield all paths of a tree without following links. `rglob` runs out of stack in a deep tree."""
+    pending = [(root, True)]
+    while pending:
+        path, is_directory = pending.pop()
+        yield path
+        if is_directory:
+            with suppress(OSError), os.scandir(path) as entries:
+                pending += [(path / entry.name, entry.is_dir(follow_symlinks=False)) for entry in entries]

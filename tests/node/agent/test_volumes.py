@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import stat
 from pathlib import Path
@@ -16,7 +17,7 @@ from node.agent.downward import NodeFacts
 from node.agent.errors import VolumeError
 from node.agent.references import Ref
 from node.agent.tokens import Token
-from node.agent.volumes import atomic_writer, subpath
+from node.agent.volumes import atomic_writer, cleanup, ownership, subpath
 from node.agent.volumes.interface import Services
 from node.agent.volumes.manager import VolumeManager
 from node.agent.volumes.payload import File
@@ -427,3 +428,30 @@ async def test_a_volume_that_cannot_be_torn_down_holds_up_no_other(cluster: Clus
         await cluster.manager.tear_down("uid-web")
     assert not secret.exists()
     assert data.exists()
+
+
+@as_root
+def test_the_group_reaches_the_end_of_a_deep_tree_and_follows_no_link(tmp_path: Path) -> None:
+    (outside := tmp_path / "outside/inner").mkdir(parents=True)
+    (deepest := tmp_path / "volume").mkdir()
+    for _ in range(1100):
+        (deepest := deepest / "d").mkdir()
+    (deepest / "link").symlink_to(outside.parent)
+    try:
+        ownership.apply(make_pod(securityContext={"fsGroup": 2000}), tmp_path / "volume")
+        assert deepest.stat().st_gid == 2000
+        assert outside.stat().st_gid != 2000
+    finally:
+        cleanup.remove(tmp_path / "volume")
+
+
+async def test_the_agent_goes_on_while_an_empty_dir_is_removed(cluster: Cluster) -> None:
+    def unlink_once_the_loop_has_run(name: str, dir_fd: int) -> None:
+        asyncio.run_coroutine_threadsafe(asyncio.sleep(0), loop).result(timeout=5)
+        os.remove(name, dir_fd=dir_fd)
+
+    loop, volume = asyncio.get_running_loop(), await cluster.mount({"emptyDir": {}})
+    (volume / "file").touch()
+    with mock.patch.object(os, "unlink", unlink_once_the_loop_has_run):
+        await cluster.manager.tear_down("uid-web")
+    assert not volume.exists()
