@@ -57,7 +57,9 @@ async def _project_source(request: Request, source: dict[str, dict[str, object]]
         return await sources.secret(request, source["secret"], mode)
     if "downwardAPI" in source:
         return sources.downward_api(request, source["downwardAPI"], mode)
-    raise VolumeError(f"unsupported source of a projected volume: {', '.join(source) or 'none'}")
+    if not source:  # This is valid, and is what remains of a source whose feature gate is off.
+        return {}
+    raise VolumeError(f"unsupported source of a projected volume: {', '.join(source)}")
 
 
 async def _project_token(request: Request, source: dict[str, object], mode: int) -> tuple[Payload, Token]:

@@ -57,3 +57,8 @@ async def test_a_token_is_private_when_its_readers_are_known(
     monkeypatch.setattr(atomic_writer, "write", lambda _place, files, _group: written.update(files))
     await set_up(tmp_path, [token(1), token(2)], **security)
     assert written == dict.fromkeys(("token-1", "token-2"), projected.File(b"vault", *expected))
+
+
+async def test_an_empty_source_is_skipped(tmp_path: Path) -> None:
+    await set_up(tmp_path, [{}, token(1)])
+    assert (tmp_path / "token-1").read_text() == "vault"
