@@ -14,7 +14,7 @@ from pathlib import Path
 from component_base.program import logs
 from control_plane.api.meta import Object
 from node.agent import admission, path_names, resize, sysctls, unsupported
-from node.agent.errors import Rejected
+from node.agent.errors import Rejected, VolumeError
 from node.agent.parts import Parts
 from node.agent.pod_spec import (
     full_name,
@@ -140,7 +140,10 @@ class PodManager:
         self.retry_resizes()
         for directory in self._pods_directory.iterdir() if self._pods_directory.is_dir() else ():
             if directory.name not in self._workers:
-                pod_files.remove(directory)
+                try:
+                    pod_files.remove(directory)
+                except (VolumeError, OSError) as error:
+                    log.warning("files of a pod that is gone stay", pod=directory.name, reason=error)
 
     def _track_mirror_pod(self, mirror: Object) -> None:
         key = namespace(mirror), name(mirror)

@@ -14,6 +14,7 @@ from control_plane.api import skipped_time
 from control_plane.api.meta import Object
 from control_plane.client import gvr
 from node.agent import restart
+from node.agent.volumes import cleanup
 from node.runtime.interface import ContainerState
 from tests.node.agent.whole_agent import Node, wanted
 from tests.waiting import eventually
@@ -251,3 +252,17 @@ async def test_a_pod_that_was_deleted_during_a_gap_in_the_watch_makes_room(node:
     node.api.compact()
     await eventually(lambda: node.phase("new") in ("Running", "Failed"))
     assert node.phase("new") == "Running"
+
+
+async def test_the_agent_starts_although_files_of_a_gone_pod_cannot_be_removed(
+    node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(_path: Path) -> None:
+        raise PermissionError
+
+    await node.stop()
+    (node.root / "pods/gone").mkdir(parents=True)
+    monkeypatch.setattr(cleanup, "_remove_tree", refuse)
+    await node.start()
+    node.api.create(gvr.PODS, wanted())
+    await eventually(lambda: node.phase("web") == "Running")
