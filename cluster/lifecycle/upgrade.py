@@ -19,7 +19,7 @@ from cluster.lifecycle import crash_loop, rollout
 from cluster.lifecycle.progress import Progress
 from cluster.role import Role
 from cluster.state import pki, spec_file
-from cluster.supervisor import main, record, rolling, titles
+from cluster.supervisor import main, record, rolling, store_members, titles
 from component_base.program import logs, shortage
 
 _BOOT = """\
@@ -49,6 +49,9 @@ def upgrade(home: Home, began: float, progress: Progress, check: Callable[[], ob
         )
     spec = None if home.role() is Role.WORKER else spec_file.load(home)
     if "code" not in status:
+        running = [row["name"] for row in status["processes"] if row["component"] == "store" and row["pid"]]
+        if spec is not None and (loss := store_members.loss(home, spec, running=running)):
+            raise ClusterError(f"the cluster cannot be upgraded now: {loss}")
         progress.say(
             "the cluster runs an earlier release of Balsa; restarting it, and its pods, with this one"
         )

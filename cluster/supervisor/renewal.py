@@ -108,6 +108,8 @@ class RenewingSupervisor(ReplaceableSupervisor):
         for child in previous:
             child.is_outdated = True
         for child in (each for each in first if self._renewal.has_invalid(each, now)):
+            if self.objection(child.process):  # A store member may have the only data in its memory.
+                continue
             log.info("restarting for new certificates", process=child.process.name)
             child.successor, child.kill_at = child.process, time.monotonic() + STOP_GRACE_S
             with suppress(ProcessLookupError):
@@ -119,7 +121,9 @@ class RenewingSupervisor(ReplaceableSupervisor):
         restarts them one at a time. Waiting for each here would block the supervisor."""
 
         def start(lifeline: int) -> int:
-            run = partial(rolling.replace_outdated, self.home, self._follows)
+            is_renewal = any(map(self._renewal.has_previous, self.children.values()))
+            is_upgrade = not (self._follows or is_renewal)
+            run = partial(rolling.replace_outdated, self.home, self._follows, is_upgrade)
             output = self.home.log_of(control.SUPERVISOR)
             return fork.start_function(run, output, [lifeline], title=_ROLLOUT, lifeline=lifeline)
 
@@ -127,6 +131,9 @@ class RenewingSupervisor(ReplaceableSupervisor):
         self._follows = self._follows and bool(self._pending())
         if (is_due or self._follows) and not any(each.process.name == _ROLLOUT for each in self.helpers):
             self._start_helper(_ROLLOUT, start)
+
+    def _state(self) -> object:
+        return super()._state(), self._follows
 
     def _renew_or_log(self) -> None:
         try:

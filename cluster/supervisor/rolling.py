@@ -40,17 +40,23 @@ class Crashed(StartFailed):
         self.process = process
 
 
-def replace_pending(client: ClusterClient, waiting: Waiting, only_outdated: bool = False) -> Iterator[str]:
+def replace_pending(
+    client: ClusterClient, waiting: Waiting, only_outdated: bool = False, resumes_upgrade: bool = False
+) -> Iterator[str]:
     """Do a rolling update: start, restart or end the processes that have a pending change one at a time, and yield
     "NAME started" or "NAME ended" for each. Raises ClusterError, and the other changes stay pending.
+
+    With `resumes_upgrade`, nothing is restarted unless all processes that have the new code are ready.
     """
     with turn(client.home, waiting):
         names = control.call(client.home, {"op": "pending"})["processes"]
         rows = {row["name"]: row for row in health.processes(client.home)}
         if only_outdated:
             names = [name for name in names if name in rows and _may_renew(rows[name], rows.values())]
+        if resumes_upgrade and names:
+            _require_upgraded_ready(client, rows.values())
         for name in sorted(names, key=lambda name: name not in rows or not health.absence(rows[name])):
-            with _cluster_wide_restart_lock(client, rows.get(name), waiting):
+            with _cluster_wide_restart_lock(client, name, waiting):
                 _await_replicas(client, name, waiting)
                 _require_data_on_disk(client, name, rows.values())
                 control.call(client.home, {"op": "change", "process": name})
@@ -58,13 +64,13 @@ def replace_pending(client: ClusterClient, waiting: Waiting, only_outdated: bool
             yield f"{name} {outcome}"
 
 
-def replace_outdated(home: Home, all_pending: bool = False) -> int:
+def replace_outdated(home: Home, all_pending: bool = False, resumes_upgrade: bool = False) -> int:
     """Restart the outdated processes, and with `all_pending` also those whose settings have changed. Return an exit
     status. The output goes to the supervisor's log."""
     try:
         while (spec := spec_file.load(home)) is not None:
             done = list(
-                replace_pending(ClusterClient(home, spec), lambda _: None, only_outdated=not all_pending)
+                replace_pending(ClusterClient(home, spec), lambda _: None, not all_pending, resumes_upgrade)
             )
             if not (done and all_pending):  # otherwise repeat, since more may have changed meanwhile
                 break
@@ -100,7 +106,7 @@ def is_under_way(home: Home) -> bool:
 def wait(client: ClusterClient, name: str, waiting: Waiting) -> str:
     """Wait until a process is ready or gone, and return "started" or "ended". Raises StartFailed."""
     deadline = Deadline(TIMEOUT_S)
-    while row := next((each for each in health.processes(client.home) if each["name"] == name), None):
+    while row := _current_row(client.home, name):
         if row["state"] != "stopping":
             if health.has_crashed(row):
                 raise Crashed(name)
@@ -113,6 +119,19 @@ def wait(client: ClusterClient, name: str, waiting: Waiting) -> str:
         waiting(name)
         time.sleep(POLL_INTERVAL_S)
     return "ended"
+
+
+def _current_row(home: Home, name: str) -> Row | None:
+    return next((row for row in health.processes(home) if row["name"] == name), None)
+
+
+def _require_upgraded_ready(client: ClusterClient, rows: Iterable[Row]) -> None:
+    """Raise ClusterError if a process that has the new code is not ready, since that code may be broken."""
+    for row in rows:
+        if row["outdated"] or row["state"] == "stopped" or row.get("draining"):
+            continue
+        if why := health.absence(row) or not_back(client, row["name"], row["component"]):
+            raise ClusterError(f"{row['name']} is not ready with the new code: {why}")
 
 
 def _require_data_on_disk(client: ClusterClient, name: str, rows: Iterable[Row]) -> None:
@@ -132,14 +151,10 @@ def _lasting_shortage(home: Home) -> str:
 
 
 def _cluster_wide_restart_lock(
-    client: ClusterClient, row: Row | None, waiting: Waiting
+    client: ClusterClient, name: str, waiting: Waiting
 ) -> AbstractContextManager[None]:
-    if (
-        row is None
-        or row["component"] not in _REPLICATED
-        or health.absence(row)
-        or not client.spec.other_servers()
-    ):
+    row = _current_row(client.home, name) if client.spec.other_servers() else None
+    if row is None or row["component"] not in _REPLICATED or health.absence(row):
         return nullcontext()
     from cluster.supervisor import restart_lock  # most clusters have one machine
 

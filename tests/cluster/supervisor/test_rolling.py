@@ -2,6 +2,7 @@
 
 import dataclasses
 import types
+from contextlib import nullcontext
 
 import pytest
 
@@ -10,7 +11,7 @@ from cluster.cluster_spec import ClusterSpec
 from cluster.components import COMPONENTS
 from cluster.errors import ClusterError
 from cluster.home import Home
-from cluster.supervisor import rolling
+from cluster.supervisor import restart_lock, rolling
 
 NAMES = ("store-1", "store-2", "apiserver-1", "apiserver-2", "node-1", "node-2")
 LOOKS_TO_START = 3
@@ -100,3 +101,16 @@ def test_not_beside_a_replica_that_answers_despite_a_fault(cluster, monkeypatch,
 def test_a_replica_that_was_held_down_is_no_obstacle_once_it_is_replaced(cluster):
     cluster.rows["store-2"] |= {"state": "restarting", "pid": 0, "faults": ["kill"]}
     assert sorted(cluster.roll()) == sorted(NAMES)
+
+
+def test_a_process_that_has_come_back_meanwhile_needs_the_lock_of_all_machines(cluster, monkeypatch):
+    locked = []
+    monkeypatch.setattr(ClusterSpec, "other_servers", lambda _: ["m2"])
+    monkeypatch.setattr(restart_lock, "held", lambda _, name, __: nullcontext(locked.append(name)))
+    for name in ("store-1", "apiserver-1"):
+        cluster.rows[name] |= {"state": "restarting", "pid": 0}
+    rollout = rolling.replace_pending(cluster.client, lambda _: None)
+    next(rollout)
+    cluster.rows["apiserver-1"] |= {"state": "running", "pid": 2**30}
+    next(rollout)
+    assert locked == ["apiserver-1"]

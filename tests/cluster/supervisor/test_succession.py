@@ -154,3 +154,11 @@ def test_each_kind_of_request_has_a_story():
     declared = {op for each in get_args(control.Request) for op in get_args(get_type_hints(each)["op"])}
     in_stories = {request["op"] for each in STORIES.values() for request in each}
     assert declared == in_stories | set(" ".join(WITHOUT_STORY).split())
+
+
+def test_the_standby_knows_of_a_change_that_comes_during_another_rollout(cluster, monkeypatch):
+    cluster.supervisor.children[NODE].is_outdated = True
+    cluster.clock.sleep(30)
+    witness = Witness(cluster, monkeypatch)
+    cluster.ask("follow")
+    assert witness.unknown == set()

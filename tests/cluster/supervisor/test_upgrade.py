@@ -12,7 +12,7 @@ from cluster.components.plan import Process
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.state import spec_file
-from cluster.supervisor import record
+from cluster.supervisor import fork, record
 from cluster.supervisor.loop import Supervisor
 from tests.cluster.simulated.cluster import SMALL
 
@@ -101,3 +101,34 @@ def test_an_upgrade_does_not_stop_a_member_that_has_the_only_data_in_its_memory(
     output = sim.balsa("up")
     assert sim.row("store-1")["pid"] == pid
     assert "--cluster-reset" in output
+
+
+def run_automatic_rollout(sim, monkeypatch):
+    """Run the rollout that the supervisor's housekeeping would fork."""
+    rollouts = []
+    with monkeypatch.context() as patch:
+        patch.setattr(sim.supervisor, "_start_helper", lambda _, start: start(-1))
+        patch.setattr(fork, "start_function", lambda run, *_, **__: rollouts.append(run))
+        sim.supervisor.housekeeping()
+    rollouts[0]()
+
+
+@pytest.mark.parametrize("has_recovered", [False, True])
+def test_a_failed_upgrade_goes_on_by_itself_only_once_the_new_code_runs(sim, monkeypatch, has_recovered):
+    sim.up(f"{SMALL} --nodes 1 --schedulers 1")
+    sim.code = "2"
+    sim.processes.crashing["node"] = "the new code is broken"
+    assert "node-1 cannot start" in sim.balsa("up")
+    if has_recovered:
+        sim.processes.crashing.clear()
+    sim.clock.sleep(5)
+    run_automatic_rollout(sim, monkeypatch)
+    assert sim.row("scheduler-1")["outdated"] is not has_recovered
+
+
+def test_a_cluster_of_the_first_release_is_not_stopped_with_the_only_data_in_its_memory(sim):
+    sim.up(f"{SMALL} --nodes 0")
+    del sim.supervisor.facts["code"]
+    shutil.rmtree(sim.home.stores / "store-1")
+    sim.balsa("up")
+    assert "store-1" in sim.processes.names()
