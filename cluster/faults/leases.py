@@ -292,8 +292,15 @@ class Leases:
             child.due, child.delay_s = child.down_until, 0.0
             if KINDS[lease.fault.kind].pauses and child.pid:
                 reboots = KINDS[lease.fault.kind].reboots and not _takes_requests(child.process)
-                self._signal(name, "SIGKILL" if reboots else "SIGCONT")
+                if reboots or not self._has_pausing_lease(child.process):
+                    self._signal(name, "SIGKILL" if reboots else "SIGCONT")
         log.info("fault ends", id=lease.id, fault=str(lease.fault), processes=",".join(lease.processes))
+
+    def _has_pausing_lease(self, process: Process) -> bool:
+        kinds = (KINDS[lease.fault.kind] for lease in self._leases_on(process.name))
+        return any(
+            kind.pauses and not (kind.component == MACHINE and _takes_requests(process)) for kind in kinds
+        )
 
     def _try_heal_process(self, name: str) -> None:
         try:

@@ -119,7 +119,7 @@ class Numbers:
         number = advice(followed.samples, followed.number, self._bounds[component])
         if number == followed.number:
             return False
-        followed.number, followed.samples = number, []
+        followed.number, followed.samples, followed.cpu_s = number, [], {}
         return True
 
     def shown(self) -> list[control.Scaling]:

@@ -150,9 +150,13 @@ class Supervisor(HandingOverSupervisor):
                 child.successor = child.successor and planned[name]
                 if child.pid:
                     kill(child, signal.SIGKILL)
+            elif child.is_draining and child.pid:
+                kill(child, signal.SIGKILL)
 
     def _should_respond(self, child: Child) -> bool:
-        has_fault = self.leases is not None and self.leases.of(child.process.name)
+        faults = self.leases.of(child.process.name) if self.leases is not None else []
+        # A timed kill or pause does not hold a process that runs, such as the successor of a paused one.
+        has_fault = any(fault not in ("kill", "pause") for fault in faults)
         return child.state is State.RUNNING and not (child.kill_at or has_fault or self._freezers)
 
     def _rotate_logs_and_clean_up(self) -> None:

@@ -84,7 +84,11 @@ class ClusterNetwork:
     def repair(self) -> bool:
         """Recreate the cluster's network if the process that holds its namespaces has been killed, and return
         whether that was needed. Raises ClusterError."""
-        if self.fabric is None or not repair(self.home, self.fabric):
+        if self.fabric is None:
+            return False
+        if repair(self.home, self.fabric):
+            self.api_socket = None  # If the new listener cannot be opened, the next call tries again.
+        if self.api_socket is not None:
             return False
         try:
             self.api_socket = run_in(self.fabric.path, partial(_shared_listener, self.fabric.address))

@@ -84,6 +84,8 @@ class ReplacingSupervisor(RestartingSupervisor):
             alike = [each for each in self.children.values() if each.process.component == component]
             children = [each for each in alike if not each.is_draining]
             settled = all(_is_settled(each, now) for each in children)
+            if self.leases is not None:  # A server that is cut off cannot take the clients of another.
+                settled &= not any(self.leases.is_cut_off(child.process.name) for child in children)
             if self.numbers.look(component, now, [each.pid for each in children] if settled else []):
                 self._change_number(component)
 

@@ -105,3 +105,13 @@ def test_a_process_that_was_replaced_counts_from_its_own_start() -> None:
         "most": 4,
         "processors_used": pytest.approx(1.9),
     }
+
+
+def test_sampling_goes_on_if_new_bounds_cancel_a_change() -> None:
+    machine = Machine()
+    machine.numbers.applied(spec_file.create(apiservers=BOUNDS))
+    machine.used = 1.9
+    machine.run(SHORT, lambda: [1, 2])
+    machine.numbers.applied(spec_file.create(apiservers=Bounds(1, 2)))
+    machine.run(2, lambda: [1, 2])
+    assert machine.numbers.shown()[0]["processors_used"] == pytest.approx(1.9)

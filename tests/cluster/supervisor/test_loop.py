@@ -12,7 +12,7 @@ import pytest
 from cluster import control
 from cluster.errors import ClusterError, NoSuchProcess
 from cluster.state import pki, spec_file
-from cluster.supervisor import log_rotation, owner, process_table, renewal
+from cluster.supervisor import log_rotation, network, owner, process_table, renewal
 from node import linux
 from tests.cluster.simulated.cluster import SMALL, names_in
 from tests.tables import outcome, text
@@ -497,3 +497,51 @@ def test_processes_move_to_a_new_network_once_the_specification_can_be_read(clus
     cluster.home.spec.write_bytes(intact)
     cluster.clock.sleep(5)
     assert cluster.row("node-1")["restarts"] == 1
+
+
+def test_a_network_repair_is_finished_after_its_listener_has_failed(cluster, monkeypatch):
+    def fail(*_):
+        raise OSError("too many open files")
+
+    shutil.rmtree(cluster.home.network)
+    with monkeypatch.context() as shortage:
+        shortage.setattr(network, "run_in", fail)
+        cluster.clock.sleep(3)
+    cluster.clock.sleep(5)
+    assert cluster.row("node-1")["restarts"] == 1
+
+
+def test_a_draining_server_does_not_stay_in_a_lost_network(draining):
+    shutil.rmtree(draining.home.network)
+    draining.clock.sleep(5)
+    assert draining.processes.names() == ["apiserver-1", "store-1"]
+
+
+def test_expired_certificates_do_not_stop_a_member_that_has_the_only_data(cluster, monkeypatch):
+    shutil.rmtree(cluster.home.stores / "store-1")
+    days_later(monkeypatch, 8)
+    cluster.ask("renew")
+    assert signals_to(cluster, "store-1") == []
+
+
+def test_a_process_stays_paused_until_its_last_fault_ends(cluster):
+    cluster.balsa("pause node-1 --for 2s")
+    cluster.ask("inject", fault={"kind": "machine-loss"}, processes=[], for_s=60)
+    cluster.clock.sleep(5)
+    assert cluster.row("node-1")["state"] == "paused"
+
+
+def test_the_successor_of_a_paused_process_is_watched_for_hangs(cluster):
+    cluster.balsa("pause node-1 --for 1h")
+    cluster.balsa("kill node-1")
+    cluster.processes.hanging.add("node")
+    cluster.clock.sleep(40)
+    assert cluster.row("node-1")["last_exit"] == "hung"
+
+
+def test_the_only_server_that_reaches_the_store_is_not_drained(sim):
+    sim.up(f"{SMALL} --nodes 0 --apiservers 2..3")
+    sim.up("--apiservers 1..3")
+    sim.balsa("chaos inject partition apiserver-1 for=5m")
+    sim.clock.sleep(80)
+    assert not sim.row("apiserver-2")["draining"]
