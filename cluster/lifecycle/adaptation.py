@@ -39,7 +39,8 @@ def adapt(home: Home, request: ChangeRequest, progress: Progress, check: Callabl
     if (spec := spec_file.load(home)) is None or spec.is_store_only or spec.network == NetworkMode.LOOPBACK:
         return
     if home.is_running():
-        if not (gain := _gain(home, spec)):
+        # A store that has lost its files would not start again.
+        if not (gain := _gain(home, spec)) or store_members.loss(home, spec):
             return
         check()
         progress.say(f"this machine allows {gain} by now; restarting the cluster and its pods to use them")

@@ -141,3 +141,11 @@ def test_subordinate_ids_are_a_gain_only_if_they_work(monkeypatch, users, missin
     monkeypatch.setattr(subordinate_ids, "find", lambda: subordinate_ids.Ranges(missing=missing))
     monkeypatch.setattr(adaptation.fork, "call_in_child", Mock(return_value=problem))
     assert adaptation._gains_ids(1) == gains
+
+
+def test_a_member_with_the_only_data_in_its_memory_is_not_stopped_for_a_gain(sim, monkeypatch):
+    sim.up("--stores 1 --nodes 0")
+    (sim.home.stores / "store-1").rename(sim.directory / "aside")
+    monkeypatch.setattr(adaptation, "_gains_ids", lambda _: True)
+    sim.balsa("up")
+    assert "store-1" in sim.processes.names()
