@@ -41,6 +41,7 @@ MS_RELATIME = 0x200000
 MNT_DETACH = 0x2
 
 PR_SET_PDEATHSIG = 1
+PR_SET_DUMPABLE = 4
 PR_SET_SECCOMP = 22
 PR_SET_SECUREBITS = 28
 SECBIT_NO_SETUID_FIXUP = 4
@@ -271,7 +272,7 @@ def _remount(path: str, flags: int, below: bool) -> None:
 def mounts(process: int | str = "self") -> list[tuple[str, str]]:
     """Return (mount point, file system) for each mount of a process's namespace, in the order of mounting."""
     found = []
-    with open(f"/proc/{process}/mountinfo") as file:
+    with open(f"/proc/{process}/mountinfo", errors="surrogateescape", newline="\n") as file:
         for line in file:
             fields = line.split(" ")
             found.append((_unescaped(fields[4]), fields[fields.index("-") + 1]))

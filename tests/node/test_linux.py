@@ -184,3 +184,10 @@ def test_how_many_users_there_are(kernel: Kernel, uid_map: str, count: int) -> N
     kernel.files.put({"/proc/self/uid_map": uid_map, "/proc/self/gid_map": "0 0 1000"})
     with kernel:
         assert linux.mapped_ids() == count
+
+
+def test_a_mount_point_may_have_any_bytes(kernel: Kernel) -> None:
+    kernel.files.put({"/proc/7/mountinfo": ""})
+    kernel.files["/proc/7/mountinfo"].write_bytes(b"22 1 8:1 / /caf\xe9\r rw - ext4 /dev/sda1 rw\n")
+    with kernel:
+        assert linux.mounts(7) == [(os.fsdecode(b"/caf\xe9\r"), "ext4")]

@@ -60,8 +60,8 @@ from node.runtime.process.exec_output import ExecOutput
 from node.runtime.process.images import ImageStore
 from node.runtime.process.isolation import Isolation, hidden_paths
 from node.runtime.process.records import ContainerRecord, Records, SandboxRecord
-from node.runtime.process.sandbox import Container, Sandbox
-from node.runtime.process.shim import own_users
+from node.runtime.process.sandbox import REASON_UNKNOWN, Container, Sandbox
+from node.runtime.process.shim import own_users, processes
 from node.runtime.process.shim_client import ShimClient, ShimGone, Spawner
 
 STOP_TIMEOUT_S = 10.0  # the time for a shim to kill its pod and end, before it is killed itself
@@ -443,6 +443,10 @@ class ProcessRuntime:
             self._events.publish(RuntimeEvent(record.id, record.config.uid))
 
         def ended(container: ContainerRecord) -> None:
+            known = self._containers.get(container.id)
+            if known and known.describe().reason == REASON_UNKNOWN:  # No shim has killed what is left of it.
+                plan = self._host.limiter.plan(container.id, container.config.resources, record.config.uid)
+                processes.kill_all(processes.cgroup_pids(plan["procs"]))
             self._records.remove_files(record.id, container.id)
 
         sandbox = Sandbox(record, self._records.sandbox_directory(record.id), changed, ended)

@@ -14,6 +14,7 @@ from typing import Any
 from node.runtime.interface import ContainerState, ContainerStatus
 from node.runtime.process.isolation import Isolation
 from node.runtime.process.records import ContainerRecord, SandboxRecord
+from node.runtime.process.shim import processes
 from node.runtime.process.shim.container import write_record
 from node.runtime.process.shim_client import ShimClient
 
@@ -35,6 +36,7 @@ class Container:
         self._directory = directory
         self._status = status or {"state": "created"}
         self._ended = ended
+        self._first_process = (0, b"")  # its PID and start time, once a living shim has named it
         self._notify_if_exited()
 
     @property
@@ -50,12 +52,20 @@ class Container:
         self._notify_if_exited()
         return True
 
+    def remember_process(self, pid: int) -> None:
+        """Note the first process that the shim reports. A PID from the disk may belong to another one by now."""
+        self._first_process = (pid, _start_time(pid))
+
     def lost(self) -> bool:
         """Mark the container as exited for an unknown reason, because its shim ended. Return whether that is a
         change.
         """
         if self.state == ContainerState.EXITED:
             return False
+        # A program that has changed its user is no longer killed by the kernel when its shim dies.
+        pid, start_time = self._first_process
+        if start_time and _start_time(pid) == start_time:
+            processes.kill_tree(pid)
         now = time.time_ns()
         self._status = {
             "id": self.record.id,
@@ -94,6 +104,14 @@ class Container:
             user=self.record.user,
             unconfined=status.get("unconfined", False),
         )
+
+
+def _start_time(pid: int) -> bytes:
+    """Return when a process started, which tells it from a later one with its PID, or b"" if it is gone."""
+    try:
+        return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[19]
+    except OSError:
+        return b""
 
 
 class Sandbox:
@@ -163,7 +181,10 @@ class Sandbox:
 
     def _on_container_status(self, status: dict[str, Any]) -> None:
         container = self.containers.get(status["id"])
-        if container is not None and container.update(status):
+        if container is None:
+            return
+        container.remember_process(status.get("pid", 0))
+        if container.update(status):
             self._changed()
 
     def _read_status(self, container_id: str) -> dict[str, Any] | None:

@@ -13,7 +13,9 @@ from pathlib import Path
 import pytest
 
 from node.runtime.interface import ContainerState, SandboxState
+from node.runtime.process import limits
 from node.runtime.process.runtime import ProcessRuntime, kill_all
+from node.runtime.process.shim_client import ShimClient
 from tests.node.runtime.no_network import NoNetwork
 from tests.node.runtime.pods import Pods, is_alive, log_text
 from tests.waiting import eventually
@@ -122,3 +124,64 @@ async def test_a_lost_shim_ends_all_its_containers_on_a_full_disk(pods: Pods, tm
     os.kill(int(pods.runtime.sandbox_root(sandbox).parent.name), signal.SIGKILL)
     await pods.ended(first)
     assert (await pods.runtime.container_status(second)).state == ContainerState.EXITED
+
+
+# A change of user, as gosu makes it, has the same effect as this call.
+WITHOUT_DEATH_SIGNAL = """exec python3 -uSc '
+import ctypes, time
+ctypes.CDLL(None).prctl(1, 0); print("up"); time.sleep(600)'"""
+
+
+async def wait_until_dead(pid: int) -> None:
+    async def is_dead() -> bool:
+        return not is_alive(pid)
+
+    try:
+        await eventually(is_dead)
+    finally:
+        if is_alive(pid):
+            os.kill(pid, signal.SIGKILL)
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("agent_restarts", [False, True], ids=["no cgroups", "no agent"])
+async def test_no_container_outlives_its_killed_shim(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, agent_restarts: bool
+) -> None:
+    if not agent_restarts:
+        monkeypatch.setattr(limits, "detect", lambda _: limits.Limiter(0))
+    elif not limits.detect(tmp_path).version:
+        pytest.skip("no cgroup can be made")
+    runtime = ProcessRuntime(tmp_path / "runtime", NoNetwork())  # type: ignore[arg-type]
+    await runtime.start()
+    pods = Pods(runtime, tmp_path / "logs")
+    try:
+        container = await pods.start(WITHOUT_DEATH_SIGNAL)
+        await pods.logged(container, "up")
+        status = await runtime.container_status(container)
+        shim_pid = int(runtime.sandbox_root(status.sandbox_id).parent.name)
+        if agent_restarts:
+            await runtime.close()
+        os.kill(shim_pid, signal.SIGKILL)
+        await wait_until_dead(shim_pid)
+        if agent_restarts:
+            runtime = ProcessRuntime(tmp_path / "runtime", NoNetwork())  # type: ignore[arg-type]
+            await runtime.start()
+        await wait_until_dead(status.pid)
+    finally:
+        await runtime.close()
+        kill_all(tmp_path / "runtime")
+
+
+@pytest.mark.integration
+async def test_a_stalled_shim_with_many_waiting_requests_is_not_taken_for_gone(
+    pods: Pods, tmp_path: Path
+) -> None:
+    shim = ShimClient(tmp_path / "state/runtime/sandboxes" / await pods.sandbox())
+    shim_pid = shim.pid()
+    os.kill(shim_pid, signal.SIGSTOP)
+    try:
+        found_pids = {shim.pid() for _ in range(100)}
+    finally:
+        os.kill(shim_pid, signal.SIGCONT)
+    assert found_pids == {shim_pid}

@@ -396,3 +396,18 @@ async def test_a_volume_lies_anywhere(pods: Pods, tmp_path: Path) -> None:
     assert text.startswith("here")
     assert int(found[0]) > 1
     assert found[1:] == ["/etc/passwd"]
+
+
+async def test_the_pause_process_shows_no_hidden_file_to_a_debugger(pods: Pods, tmp_path: Path) -> None:
+    (tmp_path / "state/key").write_text("secret")
+    sandbox = await pods.sandbox(share_process_namespace=True)
+    security = SecurityContext(add_capabilities=["SYS_PTRACE"])
+    script = f"cat /proc/1/root{tmp_path}/state/key 2>/dev/null || echo refused"
+    assert await pods.output(script, sandbox, security=security) == "refused\n"
+
+
+async def test_a_read_only_root_takes_a_volume_above_its_own_mounts(pods: Pods, tmp_path: Path) -> None:
+    (tmp_path / "volume").mkdir()
+    mounts = [Mount("/var", str(tmp_path / "volume"))]
+    await pods.output("touch /var/written", mounts=mounts, security=SecurityContext(read_only_root=True))
+    assert (tmp_path / "volume/written").exists()

@@ -133,11 +133,27 @@ def start_pause(node_pid: int = 0) -> int:
         linux.prctl_name("pause")
         signal.set_wakeup_fd(-1)
         signal.signal(signal.SIGCHLD, signal.SIG_IGN)
-        os.closerange(0, 1024)
+        _give_up_access()
+        os.closerange(
+            0, 1024
+        )  # The agent starts no container until the shim's `ready` pipe is closed here too.
         while True:
             signal.pause()
 
-    return _fork_init(node_pid, 0, pause)
+    return _fork_init(node_pid, linux.CLONE_NEWNS, pause)
+
+
+def _give_up_access() -> None:
+    """Leave this process an empty root and no capabilities, since a container with SYS_PTRACE can use both."""
+    linux.mount(None, "/", None, linux.MS_REC | linux.MS_PRIVATE)
+    linux.mount("tmpfs", "/dev", "tmpfs", linux.MS_NOSUID | linux.MS_NODEV, "mode=755,size=4k")
+    os.mkdir("/dev/old")
+    linux.pivot_root("/dev", "/dev/old")
+    os.chdir("/")
+    linux.umount("/old", linux.MNT_DETACH)
+    linux.prctl(linux.PR_SET_NO_NEW_PRIVS, 1)
+    linux.prctl(linux.PR_SET_DUMPABLE, 0)  # Otherwise, tracing it would no longer need SYS_PTRACE.
+    linux.set_capabilities(0, 0, 0)
 
 
 def _fork_init(node_pid: int, flags: int, child: Callable[[], None]) -> int:
@@ -276,10 +292,15 @@ def kill_survivors(container: Container) -> None:
     container.release_mounts()
 
 
-def _container_pids(container: Container) -> Iterator[int]:
-    for path in container.spec["cgroup_files"]:
+def cgroup_pids(files: Iterable[str]) -> Iterator[int]:
+    """Yield the PIDs in those of these `cgroup.procs` files that exist."""
+    for path in files:
         with contextlib.suppress(OSError), open(path) as file:
             yield from (pid for pid in map(int, file) if pid > 0)  # 0 is a process that we cannot see
+
+
+def _container_pids(container: Container) -> Iterator[int]:
+    yield from cgroup_pids(container.spec["cgroup_files"])
     if container.mounts < 0:
         return
     own = os.fstat(container.mounts)
@@ -310,13 +331,13 @@ def descendants(root: int) -> list[int]:
     """Return the PIDs of the descendants of `root` and of the members of its session, as /proc shows them."""
     parents: dict[int, tuple[int, int]] = {}
     for name in os.listdir("/proc"):
-        if name.isdigit() and len(parents) < MAX_WALK:
+        if name.isdigit():
             with contextlib.suppress(OSError), open(f"/proc/{name}/stat", errors="replace") as file:
                 fields = file.read().rpartition(")")[2].split()
                 parents[int(name)] = (int(fields[1]), int(fields[3]))
     found = [pid for pid, (_, session) in parents.items() if session == root and pid != root]
     grown = True
-    while grown:
+    while grown and len(found) < MAX_WALK:
         more = [
             pid
             for pid, (parent, _) in parents.items()

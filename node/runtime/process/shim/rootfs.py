@@ -92,7 +92,7 @@ class Tree:
         own = _mounts_of_root() if self.spec["read_only_root"] else []
         for mount, source in zip(self.mounts, sources, strict=True):
             target = self._mount_volume(mount, source)
-            own = [point for point in own if point != target]
+            own = [point for point in own if not (point + "/").startswith(target + "/")]
         for _ in ("its cover", "the old root"):
             linux.umount("/" + OLD_ROOT, linux.MNT_DETACH)
         os.rmdir("/" + OLD_ROOT)

@@ -27,7 +27,7 @@ from node.runtime.process.shim import node_init, own_users, processes, server
 from node.runtime.process.shim.probe import probe
 
 MAX_MESSAGE_BYTES = 64 * 1024
-LISTEN_BACKLOG = 64
+LISTEN_BACKLOG = 4096  # Probes queue up while the shim is stalled, and a refusal is taken for its end.
 
 
 def main() -> None:
@@ -133,7 +133,9 @@ def _enter_namespaces(directory: str, config: dict[str, Any]) -> None:
     for path, size_bytes, group in config["memory_volumes"]:
         _mount_memory(path, size_bytes, group)
     for name, value in config["sysctls"].items():
-        _set_sysctl(name, value)
+        # Without a network namespace, a network setting would change the user's machine.
+        if config["netns_path"] or not name.startswith(("net.", "net/")):
+            _set_sysctl(name, value)
 
 
 def _set_sysctl(name: str, value: str) -> None:

@@ -96,8 +96,8 @@ def test_the_groups_that_may_ping_end_with_the_mapped_ones(
     kernel: Kernel, spawn: Callable, monkeypatch
 ) -> None:
     monkeypatch.setattr(spawner.linux, "mapped_ids", lambda: 65537)
-    kernel.files.put({(path := "/proc/sys/net/ipv4/ping_group_range"): "1 0"})
-    spawn(sysctls={"net.ipv4.ping_group_range": "0 2147483647"})
+    kernel.files.put({(path := "/proc/sys/net/ipv4/ping_group_range"): "1 0", "/netns": "net:pod"})
+    spawn(netns_path="/netns", sysctls={"net.ipv4.ping_group_range": "0 2147483647"})
     assert kernel.files[path].read_text() == "0 65536"
 
 
@@ -196,3 +196,12 @@ def test_without_privileges_the_probe_makes_a_user_namespace(
     expected = {"isolated": True, "own_user_namespace": not is_root, "user_namespace": False, "ids": count}
     assert found == expected | {"layers_on_disk": True}
     assert (kernel.reaped, kernel.descriptors) == ([(CHILD, 0)], set())
+
+
+@pytest.mark.parametrize("name", ["net.core.somaxconn", "net/core/somaxconn"])
+def test_a_pod_in_the_machines_network_leaves_its_sysctls_alone(
+    kernel: Kernel, spawn: Callable, name: str
+) -> None:
+    kernel.files.put({"/proc/sys/net/core/somaxconn": "4096"})
+    assert spawn(sysctls={name: "7"}) is not None
+    assert kernel.files["/proc/sys/net/core/somaxconn"].read_text() == "4096"

@@ -146,8 +146,16 @@ async def test_a_child_that_hangs_is_killed(
 def test_pause_holds_nothing_and_lets_the_kernel_reap(kernel: Kernel) -> None:
     with kernel:
         processes.start_pause()
-    assert kernel.settings == {"death_signal": 9, "name": "pause", "wakeup_fd": -1, "closed": (0, 1024)}
-    assert (kernel.namespaces, kernel.signals) == ({"pid"}, {signal.SIGCHLD: signal.SIG_IGN})
+    assert kernel.settings == {
+        "death_signal": 9,
+        "name": "pause",
+        "wakeup_fd": -1,
+        "closed": (0, 1024),
+        "no_new_privs": 1,
+        "dumpable": 0,
+        "capabilities": [0, 0, 0],
+    }
+    assert (kernel.namespaces, kernel.signals) == ({"pid", "mnt"}, {signal.SIGCHLD: signal.SIG_IGN})
 
 
 def test_a_user_namespace_is_made_by_a_child_and_mapped_from_outside(kernel: Kernel) -> None:
@@ -323,3 +331,13 @@ def test_a_name_that_is_not_utf8_does_not_prevent_a_quick_stop(kernel: Kernel, m
     with kernel:
         quick_stop.signal_or_default(container, signal.SIGTERM)
     assert container.killed_for == signal.SIGTERM
+
+
+def test_a_machine_with_many_processes_hides_no_descendant(
+    kernel: Kernel, family: list[int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(processes, "MAX_WALK", len(family) + 1)
+    for pid in range(200, 230):
+        kernel.add_process(pid, 1, 1)
+    with kernel:
+        assert sorted(processes.descendants(300)) == family
