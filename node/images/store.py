@@ -9,6 +9,7 @@
     blobs/<digest>                     one that is being fetched: a later pull goes on with it
     uses/<hash of a directory>.json    which images the containers of a node need (uses.py)
     lock, locks/<diff id>              flock: shared while images are added, exclusive while layers are removed
+    documents.lock                     flock: held while a file of images/ is changed
 
 The directory is closed to other users: images have set-user-ID programs. Nothing here is changed in place: a
 file is replaced whole, so that readers need no lock.
@@ -176,28 +177,42 @@ class Store:
         layers = self.layers.arrange(diff_ids)
         document = {"config": config.get("config") or {}, "layers": layers, "size_bytes": size_bytes}
         document |= {"created": config.get("created") or "", "at_s": time.time()}
-        self._update(image_id, document)
+        with self._changing_documents():
+            self._update(image_id, document)
 
     def reserve(self, image_id: str, diff_ids: Sequence[str], size_bytes: int) -> None:
         """Record a placeholder for an image whose layers are not unpacked yet, so that it can already be
         given names and blobs."""
-        if self.document(image_id) is None:
-            layers = [*map(hex_of, diff_ids), _NEVER_THERE]
-            self._update(image_id, {"config": {}, "layers": layers, "size_bytes": size_bytes})
+        with self._changing_documents():
+            if self.document(image_id) is None:
+                layers = [*map(hex_of, diff_ids), _NEVER_THERE]
+                self._update(image_id, {"config": {}, "layers": layers, "size_bytes": size_bytes})
 
     def keep_blobs(self, image_id: str, digests: Iterable[str]) -> None:
         """Record that an image refers to these blobs, so that they are kept for as long as the image."""
-        before = (self.document(image_id) or {}).get("blobs", ())
-        self._update(image_id, {"blobs": sorted({*before, *map(hex_of, digests)})})
+        with self._changing_documents():
+            before = (self.document(image_id) or {}).get("blobs", ())
+            self._update(image_id, {"blobs": sorted({*before, *map(hex_of, digests)})})
 
     def record_pull(self, image_id: str, name: str, fingerprint: str) -> None:
         """Record the fingerprint of the pull secret with which an image was pulled. Once a pull has needed no
         secret, no pod needs one."""
-        records = (self.document(image_id) or {}).get("pulled_with", {})
-        before = records.get(repository(name))
-        if before != []:
-            after = [*dict.fromkeys([*(before or ()), fingerprint])] if fingerprint else []
-            self._update(image_id, {"pulled_with": {**records, repository(name): after[-_MAX_FINGERPRINTS:]}})
+        with self._changing_documents():
+            records = (self.document(image_id) or {}).get("pulled_with", {})
+            before = records.get(repository(name))
+            if before != []:
+                after = [*dict.fromkeys([*(before or ()), fingerprint])] if fingerprint else []
+                self._update(
+                    image_id, {"pulled_with": {**records, repository(name): after[-_MAX_FINGERPRINTS:]}}
+                )
+
+    @contextlib.contextmanager
+    def _changing_documents(self) -> Iterator[None]:
+        """Keep other processes from changing an image's document between a read and the following write."""
+        self._images.mkdir(mode=0o700, parents=True, exist_ok=True)
+        with (self.root / "documents.lock").open("a") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            yield
 
     def _update(self, image_id: str, fields: Mapping[str, Any]) -> None:
         document = {**(self.document(image_id) or {}), **fields}
@@ -207,8 +222,9 @@ class Store:
         """Recompute an image's layer directories, after its layers were unpacked with other privileges
         than before.
         """
-        if self.document(image_id) is not None:
-            self._update(image_id, {"layers": self.layers.arrange(self.diff_ids(image_id))})
+        with self._changing_documents():
+            if self.document(image_id) is not None:
+                self._update(image_id, {"layers": self.layers.arrange(self.diff_ids(image_id))})
 
     def name(
         self, name: str, image_id: str, digest: str = "", source: str = PULLED, engine_id: str = ""

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import fcntl
 import json
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict
 from pathlib import Path
 
@@ -83,3 +85,18 @@ def test_half_written_and_damaged_files_name_nothing(store: Store) -> None:
     (store.root / "names/.a.json.4711").write_text(json.dumps(asdict(Name("a", IMAGE, "", 0))))
     (store.root / "names/b.json").write_text("[1]")
     assert store.names() == []
+
+
+def test_concurrent_pulls_leave_no_private_image_public(
+    store: Store, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("os.getpid", threading.get_native_id)  # Each thread stands for a node's process.
+    names = [f"r.test/team-{number}:1" for number in range(8)]
+
+    def finish_pull(name: str) -> None:
+        store.save(IMAGE, {}, [], 0)
+        store.record_pull(IMAGE, name, "secret")
+
+    with ThreadPoolExecutor(len(names)) as threads:
+        list(threads.map(finish_pull, names))
+    assert {store.pulled_with(IMAGE, name) for name in names} == {("secret",)}
