@@ -79,7 +79,9 @@ def _number(text: str) -> int:
 def _read_etc_table(layers: Sequence[str], name: str) -> Entries:
     path = image_files.find(layers, f"etc/{name}")
     try:
-        lines = map(str.strip, path.read_text(errors="replace").splitlines() if path else [])
+        if path is None or not path.is_file():  # Reading a named pipe would block the agent forever.
+            return []
+        lines = map(str.strip, path.read_text(errors="replace").splitlines())
     except OSError:
         return []
     return [(line + ":" * FIELDS).split(":") for line in lines if line and not line.startswith("#")]

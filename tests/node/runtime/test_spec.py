@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +20,7 @@ from node.runtime.interface import (
 from node.runtime.process import spec
 from node.runtime.process.limits import NO_PLAN, Cpuset, Limiter, weight_of
 from node.runtime.process.shim import capabilities
+from tests.waiting import stretched
 
 HOST = UnpackedImage("", "docker.io/library/x:latest", "", (), {}, 0)
 OCI = {"Entrypoint": ["/entry"], "Cmd": ["default"], "Env": ["A=image", "B=image"]}
@@ -278,3 +281,12 @@ def test_what_runtimes_of_version_1_look_for_besides() -> None:
 @pytest.mark.parametrize(("shares", "weight"), [(0, 1), (2, 1), (1024, 100), (262144, 10000)])
 def test_weights(shares: int, weight: int) -> None:
     assert weight_of(shares) == weight
+
+
+def test_a_pipe_in_place_of_the_list_of_users_is_not_read(tmp_path: Path) -> None:
+    (tmp_path / "etc").mkdir()
+    os.mkfifo(tmp_path / "etc/passwd")
+    # Closing the pipe releases a reader that hangs.
+    with ThreadPoolExecutor(1) as thread, (tmp_path / "etc/passwd").open("r+b", buffering=0):
+        lookup = thread.submit(spec.identity_of, config(), image(tmp_path, User="7"))
+        assert lookup.result(stretched(3)).uid == 7
