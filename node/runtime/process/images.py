@@ -10,7 +10,9 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
@@ -29,6 +31,7 @@ from node.runtime.process.known_images import KNOWN
 from node.runtime.process.records import ContainerRecord
 from node.runtime.process.set_images import Image, normalise, on_host_files
 
+_UNPACK_RETRY_S = 60.0  # The cause of a failure may pass, as a full disk does.
 HINT = "choose the command that runs for this image with `balsa image set`"
 
 
@@ -55,6 +58,7 @@ class ImageStore:
         self._uses = Uses(store.root, owner or directory) if store else None
         self._names: set[str] = set()  # the images that containers with a command have run as
         self._damaged: dict[str, str] = {}  # why a loaded image cannot be unpacked with the current user IDs
+        self._unpack_retry_at_s: dict[str, float] = {}
         self.obstacle = ""  # why no container can have files of its own here
 
     async def close(self) -> None:
@@ -194,11 +198,12 @@ class ImageStore:
     async def _unpack_again(self, reference: str, image_id: str) -> None:
         assert self._client is not None
         try:
-            if image_id not in self._damaged:
+            if time.monotonic() >= self._unpack_retry_at_s.get(image_id, 0.0):
                 await self._client.restore(image_id)
                 return
         except ImagesError as error:
             self._damaged[image_id] = str(error)
+            self._unpack_retry_at_s[image_id] = time.monotonic() + _UNPACK_RETRY_S
         why = self._damaged[image_id]
         raise ImageError("ErrImagePull", f'image "{reference}" cannot be unpacked; load it again: {why}')
 
@@ -261,10 +266,21 @@ class ImageStore:
             return
         known = {each.name: each.id for each in self._store.names()}
         found = {known.get(each.image_ref, each.image_ref) for each in containers}
-        if any("@" in reference for reference in found):
-            return  # The name of a digest was removed, so it is not known which image its container has.
+        # If the name of a container's digest was removed, any image with its configuration may be the one.
+        configs = [
+            container.image_config
+            for container in containers
+            if "@" in container.image_ref and container.image_ref not in known
+        ]
+        for image_id in self._store.ids() if configs else ():
+            document = self._store.document(image_id)
+            if document is None or document.get("config") in configs:
+                found.add(image_id)
         if not any(mount.image for each in containers for mount in each.config.mounts):
-            self._uses.replace(each for each in found if each.startswith("sha256:"))
+            with suppress(
+                OSError
+            ):  # The old record keeps enough, and a full disk must not stop the collection.
+                self._uses.replace(each for each in found if each.startswith("sha256:"))
 
     async def held(self) -> list[HeldImage]:
         return [] if self._store is None else await asyncio.to_thread(self._store.held)

@@ -13,6 +13,7 @@ import threading
 from collections.abc import Callable
 from pathlib import Path
 
+from node.images import disk
 from node.images.layers import remove_tree
 
 
@@ -25,10 +26,16 @@ class Trash:
 
     def throw(self, *paths: Path) -> None:
         """Move the paths to the trash, and start to empty it. Absent paths are ignored."""
-        self._directory.mkdir(parents=True, exist_ok=True)
         for path in paths:
-            with contextlib.suppress(FileNotFoundError):
+            try:
+                self._directory.mkdir(parents=True, exist_ok=True)
                 path.rename(self._directory / secrets.token_hex(8))
+            except FileNotFoundError:
+                continue
+            except OSError as error:
+                if not disk.is_full(error):
+                    raise
+                remove_tree(path)  # The disk has no room even for a new name.
         self.empty()
 
     def empty(self) -> None:

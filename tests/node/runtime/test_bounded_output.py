@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 import subprocess
 from pathlib import Path
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -134,3 +135,13 @@ async def test_a_very_deep_tree_of_a_container_is_deleted(tmp_path: Path) -> Non
         return not any((tmp_path / "trash").iterdir())
 
     await eventually(is_empty)
+
+
+def test_files_are_deleted_when_the_disk_has_no_room_for_the_trash(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "layer/upper").mkdir(parents=True)
+    with monkeypatch.context() as patch:
+        patch.setattr(Path, "mkdir", Mock(side_effect=OSError(errno.ENOSPC, "No space left on device")))
+        Trash(tmp_path / "trash").throw(tmp_path / "absent", tmp_path / "layer")
+    assert not (tmp_path / "layer").exists()

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import time
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -14,9 +15,12 @@ from node.images.engines import Finder
 from node.images.errors import Damaged, PullFailed, Unreachable
 from node.images.interface import PullRequest
 from node.images.store import BUILT, LOADED, PULLED, Store
-from node.runtime.interface import ImageError
+from node.runtime.interface import ContainerConfig, ImageError
 from node.runtime.process import decisions
 from node.runtime.process.images import ImageStore, PullMode
+from node.runtime.process.records import ContainerRecord
+from node.runtime.process.runtime import ProcessRuntime
+from tests.node.runtime.no_network import NoNetwork
 from tests.tables import awaited
 
 APP, BASE, ID = "docker.io/library/app:latest", "docker.io/library/busybox:latest", "sha256:" + "a" * 64
@@ -173,3 +177,42 @@ def test_only_a_pulled_image_is_tied_to_its_pull_secret(tmp_path: Path, source: 
     node.hold(source)
     node.store.record_pull(ID, APP, "f")
     assert node.images.present(APP, False).status().pulled_with == expected
+
+
+async def test_unpacking_is_tried_again_after_a_while(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node = Node(tmp_path, "auto")
+    node.store.reserve(ID, [], 7)
+    node.store.name(APP, ID, source=LOADED)
+    node.client.restore.side_effect = [PullFailed("No space left on device"), None]
+    for _ in range(2):
+        with pytest.raises(ImageError, match="No space left"):
+            await node.images.look(APP)
+    later_s = time.monotonic() + 3600
+    with monkeypatch.context() as patch:
+        patch.setattr(time, "monotonic", lambda: later_s)
+        await node.images.look(APP)
+    assert node.client.restore.await_count == 2
+
+
+def test_a_stand_in_with_a_digest_keeps_no_other_image(tmp_path: Path) -> None:
+    node = Node(tmp_path, "off")
+    node.hold(LOADED)
+    node.images.resolve(APP, True)
+    stand_in = node.images.resolve(f"busybox@sha256:{'b' * 64}", True)
+    config = ContainerConfig("main", 0, stand_in.reference, [], [], [], "main/0.log")
+    node.images.keep_used(
+        [ContainerRecord("container", "sandbox", config, 0, stand_in.reference, stand_in.config)]
+    )
+    assert uses.in_use(node.store.root) == set()
+
+
+async def test_images_are_listed_for_collection_on_a_full_disk(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node = Node(tmp_path, "auto")
+    await node.get()
+    runtime = ProcessRuntime(tmp_path / "runtime", NoNetwork(), images=node.images)  # type: ignore[arg-type]
+    monkeypatch.setattr(uses, "write_atomic", Mock(side_effect=OSError("No space left on device")))
+    assert [image.id for image in await runtime.list_images()] == [ID]
