@@ -21,7 +21,7 @@ from cluster.state import spec_file
 from cluster.why import lookup
 from control_plane.api import meta
 from control_plane.api.meta import Object
-from control_plane.client.gvr import GVR, NAMESPACES, PERSISTENT_VOLUMES
+from control_plane.client.gvr import GVR, NAMESPACES, PERSISTENT_VOLUMES, SERVICE_ACCOUNTS
 from control_plane.journal import BadJournal, Difference, Journal, Kind, Moment, NoKey, Reference
 
 MAX_ATTEMPTS = 5  # a write is retried this often while a controller changes the status
@@ -175,7 +175,7 @@ class Reversal:
             raise ClusterError(
                 f"{self._named} is being deleted; once it is gone, {self._revert_command()} creates it again"
             )
-        past = self._with_present_owners()
+        past = self._with_present_account(self._with_present_owners())
         try:
             present, result = self._write(past, present, dry_run)
         except Refused as error:
@@ -251,6 +251,13 @@ class Reversal:
                 )
             owners.append(owner | {"uid": meta.uid_of(found)})
         return past | {"metadata": past["metadata"] | {"ownerReferences": owners}} if owners else past
+
+    def _with_present_account(self, past: Object) -> Object:
+        """Return a past token Secret as one of the ServiceAccount that now has its account's name, and any other
+        object unchanged."""
+        name = revert.token_account(past)
+        account = self._api.find(SERVICE_ACCOUNTS.path(self._namespace, name)) if name else None
+        return revert.for_account(past, account) if account else past
 
     def _hand_back(self, written: Object, managers: list[Object]) -> None:
         """Restore the object's previous field managers, which a write that changes fields cannot do."""

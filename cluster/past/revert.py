@@ -32,6 +32,7 @@ _JOB_LABELS = (
     ("spec", "selector", "matchLabels"),
     ("spec", "template", "metadata", "labels"),
 )
+_ACCOUNT_NAME, _ACCOUNT_UID = "kubernetes.io/service-account.name", "kubernetes.io/service-account.uid"
 HIDDEN = "***"
 
 
@@ -63,12 +64,40 @@ def _assigned(past: Object, present: Object | None) -> Iterator[Field]:
         case "", "Pod":
             yield ("spec", "ephemeralContainers")
             yield from [("spec", "nodeName")] if present else ()
+        case "", "PersistentVolume" if present and _keeps_binding(past, present):
+            yield ("spec", "claimRef")
+            yield (*_ANNOTATIONS, _BOUND_BY_CONTROLLER)
         case "", "PersistentVolumeClaim":
             yield from ((*_ANNOTATIONS, name) for name in _BINDING)
             if _value_at_path(past, (*_ANNOTATIONS, _BOUND_BY_CONTROLLER)) or not past["spec"].get(
                 "volumeName"
             ):
                 yield ("spec", "volumeName")
+
+
+def _keeps_binding(past: Object, present: Object) -> bool:
+    """Tell whether reverting a PersistentVolume's claimRef would take the volume from its claim, or could have its
+    data deleted because the former claim is gone."""
+    was_claimed = bool(meta.nested(past, "spec", "claimRef", "uid"))
+    goes_with_claim = past["spec"].get("persistentVolumeReclaimPolicy") == "Delete"
+    return meta.nested(present, "status", "phase") == "Bound" or (was_claimed and goes_with_claim)
+
+
+def token_account(obj: Object) -> str:
+    """Return the name of a token Secret's ServiceAccount, or "" for any other object."""
+    is_token = obj["kind"] == "Secret" and obj.get("type") == "kubernetes.io/service-account-token"
+    return meta.annotations(obj).get(_ACCOUNT_NAME, "") if is_token else ""
+
+
+def for_account(secret: Object, account: Object) -> Object:
+    """Adapt a token Secret to a ServiceAccount that may have been recreated. The token controller then issues a new
+    token, instead of deleting the Secret."""
+    if meta.annotations(secret).get(_ACCOUNT_UID) in (None, meta.uid_of(account)):
+        return secret
+    adapted = copy.deepcopy(secret)
+    _put(adapted, (*_ANNOTATIONS, _ACCOUNT_UID), meta.uid_of(account))
+    _put(adapted, ("data", "token"), None)
+    return adapted
 
 
 def _has_address(service: Object) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import copy
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -13,6 +14,7 @@ from cluster.commands.revert import Past, Reversal
 from cluster.errors import ClusterError
 from cluster.past.revert import changes, replacement
 from control_plane.api.meta import Object
+from control_plane.controllers import serviceaccount_token
 from control_plane.journal import Reference
 
 
@@ -108,3 +110,45 @@ def test_a_new_status_is_no_such_change() -> None:
     server = Server({"status": {"ready": 1}})
     assert "  data.a: 2 → 1" in revert(server)
     assert server.stored["data"] == {"a": "1"}
+
+
+def volume(claim_uid: str, phase: str, policy: str = "Delete") -> Object:
+    binding = {"claimRef": {"namespace": "default", "name": "a", "uid": claim_uid}} if claim_uid else {}
+    spec = {"persistentVolumeReclaimPolicy": policy, **binding}
+    return made("PersistentVolume", spec=spec, status={"phase": phase})
+
+
+@pytest.mark.parametrize(
+    ("past", "present"),
+    [
+        (volume("former", "Bound"), volume("present", "Bound")),
+        (volume("former", "Bound"), volume("", "Available")),
+        (volume("", "Available"), volume("present", "Bound")),
+    ],
+    ids=["bound again", "made available", "bound since"],
+)
+def test_a_volume_keeps_its_present_binding(past: Object, present: Object) -> None:
+    assert replacement(past, present)["spec"] == present["spec"]
+
+
+def test_a_released_volume_can_be_reverted_to_an_available_one() -> None:
+    body = replacement(volume("", "Available", "Retain"), volume("former", "Released", "Retain"))
+    assert "claimRef" not in body["spec"]
+
+
+@pytest.mark.parametrize(("account_uid", "token"), [("then", {"token": "eA=="}), ("now", {})])
+def test_a_token_secret_is_created_for_its_present_account(account_uid: str, token: Object) -> None:
+    annotations = {serviceaccount_token.NAME: "a", serviceaccount_token.UID: "then"}
+    secret = made(
+        "Secret",
+        metadata={"annotations": annotations},
+        type=serviceaccount_token.TOKEN_TYPE,
+        data={"token": "eA==", "own": "eQ=="},
+    )
+    account = made("ServiceAccount", account_uid)
+    api = Mock(find={"/api/v1/namespaces/default/serviceaccounts/a": account}.get)
+    api.send.return_value = secret
+    Reversal(api, Reference("", "secrets", "default", "a"), Past(secret, 5, 0)).carry_out(dry_run=False)
+    written = api.send.call_args.args[2]
+    assert serviceaccount_token.belongs_to(written, account), "the token controller would delete it"
+    assert written["data"] == {"own": "eQ==", **token}
