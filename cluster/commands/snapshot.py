@@ -4,6 +4,7 @@
     the store is
     .balsa/snapshots/NAME~     the snapshot that NAME has replaced
     .balsa/snapshots/@before   the state that the last restore has replaced
+    .balsa/snapshots/@before~  the state that the last restore of @before has replaced
 
 `--listen` is for test suites, which restore more often than a program can start. Each line of standard input is
 `snapshot NAME` or `restore NAME SECONDS`, and is answered by a line of JSON: {"objects": 3}, how many were recorded
@@ -118,17 +119,18 @@ def _check_addresses(state: State, spec: ClusterSpec, name: str) -> None:
 
 def run_restore(args: Namespace) -> int:
     home, spec = spec_file.existing()
-    if args.name != _BEFORE:
+    if args.name.removesuffix("~") != _BEFORE:
         _validate_snapshot_name(args.name.removesuffix("~"))
     state = _read_snapshot(home, args.name)
     _check_addresses(state, spec, args.name)
     health.require(home)  # check only once, since a restore pauses the API servers itself
     # The state that an interrupted restore has left is a mixture, and the one before it is kept already.
     # That does not hold for a test suite's restore, whose mark has no name.
-    keeps = args.name != _BEFORE and not unfinished_restore.snapshot(home)
+    keeps = not unfinished_restore.snapshot(home)
+    kept_as = f"{_BEFORE}~" if args.name == _BEFORE else _BEFORE
 
     def keep(present: State) -> None:
-        write_atomic(home.snapshots / _BEFORE, snapshot_file.encode(present))
+        write_atomic(home.snapshots / kept_as, snapshot_file.encode(present))
 
     with Progress(sys.stdout, time.monotonic()).during("restoring"):
         plan = with_states(
@@ -138,7 +140,7 @@ def run_restore(args: Namespace) -> int:
         )
     print(f"brought back {counted(plan.size, 'object')}; {len(state.values)} are as they were")
     if keeps and plan.size:
-        print(as_typed(f"until the next restore, `balsa restore {_BEFORE}` undoes this one"))
+        print(as_typed(f"until the next restore, `balsa restore {kept_as}` undoes this one"))
     return 0
 
 

@@ -63,6 +63,10 @@ def is_kept(key: bytes) -> bool:
     return key.startswith(KEPT)
 
 
+def is_volume(key: bytes) -> bool:
+    return key.startswith(_VOLUMES)
+
+
 def make(before: Values, present: Set[bytes], changed: Values, now: str) -> Plan:
     """Plan the writes of a restore. `before` is the snapshot, `present` has all current keys, and `changed` the
     values written since. `now` is the time as the API writes it.

@@ -1,8 +1,8 @@
 """Reads all objects of the store, and writes back those that differ.
 
-The API servers are suspended during these writes, so that no other write interferes. That takes some milliseconds,
-and the supervisor resumes them after `LONGEST_PAUSE_S` at the latest. A request that was under way may still be
-carried out; its effects are found afterwards, when the informers have caught up.
+The API servers are suspended during these writes, so that no other write interferes. That usually takes some
+milliseconds. If this process dies, the supervisor resumes them within `LONGEST_PAUSE_S`. A request that was under
+way may still be carried out; its effects are found afterwards, when the informers have caught up.
 """
 
 from __future__ import annotations
@@ -31,6 +31,7 @@ from store.client.errors import StoreError
 from store.client.types import DeleteOp, KeyValue, PutOp, prefix_end
 
 LONGEST_PAUSE_S = 5.0
+_RENEW_PAUSE_S = 1.0
 PAGE = 1000
 _REQUEST_TIMEOUT_S = 20.0  # a request may carry megabytes
 MAX_OPERATIONS = 100  # in one transaction; etcd takes 128
@@ -177,8 +178,12 @@ class States:
 
     async def _write_plan(self, plan: Plan) -> News:
         news = News()
-        deletions: list[Write] = [DeleteOp(key) for key in plan.delete]
-        for writes in (_put_ops(plan.mark), [*deletions, *_put_ops(plan.put)], _put_ops(plan.again)):
+        # Volumes are deleted first and put back last. If an interrupted restore left one without its claim, the
+        # controllers would delete its data.
+        deletions = [DeleteOp(key) for key in sorted(plan.delete, key=planning.is_volume, reverse=True)]
+        puts = [PutOp(key, plan.put[key]) for key in sorted(plan.put, key=planning.is_volume)]
+        changes: list[Write] = [*deletions, *puts]
+        for writes in (_put_ops(plan.mark), changes, _put_ops(plan.again)):
             for batch in _split_into_transactions(writes):
                 answer = await self._store.txn(success=batch)
                 self._notes.write(Note(answer.revision, int(time.time() * 1000), "balsa", "restore"))
@@ -237,11 +242,23 @@ def _pause_processes(
             send({"op": "signal", "process": name, "signal": signal_name, "for_s": for_s})
 
     running = [row["name"] for row in rows if (row["component"], row["state"]) == ("apiserver", "running")]
-    try:
+
+    def pause() -> None:
         for name in running:
             signal(name, "SIGSTOP", LONGEST_PAUSE_S)
+
+    async def renew_pause() -> None:
+        while True:
+            await asyncio.sleep(_RENEW_PAUSE_S)
+            with suppress(ClusterError):  # The next renewal may still be in time.
+                pause()
+
+    renewal = asyncio.create_task(renew_pause())
+    try:
+        pause()
         yield
     finally:
+        renewal.cancel()
         for name in running:
             signal(name, "SIGCONT")
 

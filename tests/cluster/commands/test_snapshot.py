@@ -148,3 +148,13 @@ async def test_a_snapshot_that_fails_leaves_the_earlier_one_in_memory():
     with pytest.raises(StoreError):
         await snapshot._handle_request(states, known, ["snapshot", "a"])
     assert known == {"a": State(1, {})}
+
+
+def test_undoing_a_restore_keeps_the_objects_that_were_created_since(sim, store):
+    sim.balsa("snapshot")
+    store.put(config_map("b"))
+    sim.balsa("restore")
+    store.put(config_map("since"))
+    assert "`balsa restore @before~` undoes this one" in sim.balsa("restore @before")
+    sim.balsa("restore @before~")
+    assert store.values() == config_map("a") | config_map("since")

@@ -335,3 +335,53 @@ async def test_each_node_of_a_pod_that_moves_back_has_to_see_only_its_own_write(
     (news,) = states._informers.reach.await_args.args
     assert news.revisions["pods", "spec.nodeName=node-2"] == store.store.revision - 1
     assert news.revisions["pods", "spec.nodeName=node-1"] == store.store.revision
+
+
+@pytest.mark.parametrize("deletes", [False, True], ids=["they come back", "they are deleted"])
+async def test_no_transaction_leaves_a_volume_without_its_claim(store, states, monkeypatch, deletes):
+    """If the restore were interrupted there, the controllers would delete the volume's data."""
+    claims = {
+        f"/registry/persistentvolumes/{number}": f"/registry/persistentvolumeclaims/ns/{number}"
+        for number in range(restore.MAX_OPERATIONS)
+    }
+    empty = await states.take()
+    store.put(dict.fromkeys([*claims, *claims.values()], "{}"))
+    full = await states.take()
+    if not deletes:
+        await states.restore(empty)
+    operate, released = store._operate, set()
+
+    async def note_released_volumes(operation):
+        answer = await operate(operation)
+        stored = store.values()
+        released.update(volume for volume in claims.keys() & stored.keys() if claims[volume] not in stored)
+        return answer
+
+    monkeypatch.setattr(store, "_operate", note_released_volumes)
+    await states.restore(empty if deletes else full)
+    assert released == set()
+
+
+async def test_the_pause_lasts_as_long_as_a_slow_restore(store, states, monkeypatch):
+    loop, operate, paused_until, left_s = asyncio.get_running_loop(), store._operate, [], []
+
+    def supervisor(_, request):
+        if request["op"] == "signal":
+            paused_until.append(loop.time() + request["for_s"])
+        return {"processes": PROCESSES[:1]}
+
+    async def write_slowly(operation):
+        revision, answer = store.store.revision, await operate(operation)
+        if store.store.revision > revision:
+            await asyncio.sleep(2 * restore.LONGEST_PAUSE_S)
+            left_s.append(paused_until[-1] - loop.time())
+        return answer
+
+    state = await states.take()
+    store.put(config_maps("a"))
+    monkeypatch.setattr(control, "call", supervisor)
+    monkeypatch.setattr(store, "_operate", write_slowly)
+    await states.restore(state)
+    assert min(left_s) > 0
+    await asyncio.sleep(restore.LONGEST_PAUSE_S)
+    assert paused_until[-1] < loop.time(), "the pause is renewed after the restore"
