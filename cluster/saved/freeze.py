@@ -17,6 +17,7 @@ from component_base.program.waiting import Polls
 from node.runtime import leftovers
 
 GO_ON = ("store", "apiserver", "scheduler", "controller-manager")  # they touch no volume, and hold leases
+_CHANGE_VOLUMES = ("node", "cloud-controller-manager")
 TIMEOUT_S, POLL_S = 10.0, 0.005
 STILL = "TtZX"  # states of a thread that runs no more
 # This script reads PIDs until its input ends and then resumes them, so that no pod stays frozen if this
@@ -53,6 +54,16 @@ def frozen(home: Home) -> Iterator[None]:
         else:
             raise ClusterError(f"process {running[0]} of the cluster does not stop; nothing was saved")
         yield
+        _require_still_frozen(home)
+
+
+def _require_still_frozen(home: Home) -> None:
+    """Raise ClusterError if a process that changes volumes was restarted or resumed during the freeze."""
+    for row in control.call(home, {"op": "status"})["processes"]:
+        if row["component"] in _CHANGE_VOLUMES and row["pid"] and _runs(row["pid"]):
+            raise ClusterError(
+                f"{row['name']} began to run while the volumes were copied; nothing was saved, so try again"
+            )
 
 
 def _processes(home: Home) -> list[int]:

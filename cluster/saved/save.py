@@ -29,6 +29,7 @@ from cluster.settings.kinds import Setting
 from cluster.snapshots.restore import State, States, with_states
 from cluster.state import pod_rights, relocation
 from cluster.wording import some
+from component_base.program import durability
 from control_plane.apiserver.storage import keys
 from node.images import export, pack
 from node.images.errors import InvalidName
@@ -165,6 +166,8 @@ def _write_through_draft(path: Path) -> Iterator[BinaryIO]:
         raise ClusterError(f"cannot write {path}: {error.strerror}; nothing was saved") from error
     finally:
         draft.unlink(missing_ok=True)
+    with contextlib.suppress(OSError):  # Not every writable directory can be opened and synced.
+        durability.sync_directory(path.parent)
 
 
 def _open_draft(draft: Path) -> int:

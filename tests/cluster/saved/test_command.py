@@ -7,6 +7,7 @@ import json
 from pathlib import Path
 
 from cluster.saved import file, freeze
+from component_base.program import durability
 from tests.cluster.commands.test_image_store import machine  # noqa: F401
 from tests.cluster.simulated.cluster import SMALL
 from tests.store.in_memory import MemoryStore
@@ -91,3 +92,13 @@ def test_a_saved_cluster_has_objects_volumes_and_images(machine, monkeypatch):  
         "2> balsa: cannot write none/a.balsa: No such file or directory\n"
         "exit 1\n"
     )
+
+
+def test_the_name_of_a_saved_file_survives_a_power_loss(sim, monkeypatch) -> None:
+    MemoryStore(monkeypatch)
+    sim.up(f"{SMALL} --nodes 0")
+    durable = []
+    monkeypatch.setattr("cluster.state.pod_rights.call", lambda work: work())
+    monkeypatch.setattr(durability, "sync_directory", lambda directory: durable.extend(directory.iterdir()))
+    sim.balsa("save shop.balsa")
+    assert Path("shop.balsa") in durable

@@ -88,3 +88,13 @@ def test_an_earlier_releases_supervisor_its_standby_and_ended_processes_are_left
     monkeypatch.setattr(freeze, "_runs", (looked_at := []).append)
     with freeze.frozen(Home(tmp_path)):
         assert looked_at == [9]
+
+
+@pytest.mark.parametrize("component", ["node", "cloud-controller-manager"])
+def test_a_copy_fails_if_a_process_that_changes_volumes_starts_meanwhile(tmp_path, monkeypatch, component):
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as restarted:
+        row = {"name": "restarted", "pid": 0, "component": component}
+        monkeypatch.setattr(control, "call", lambda *_: {"supervisor_pid": 0, "processes": [row]})
+        monkeypatch.setattr(freeze.process_table, "descendants", lambda *_: [])
+        with pytest.raises(ClusterError, match="restarted began to run"), freeze.frozen(Home(tmp_path)):
+            row["pid"] = restarted.pid
