@@ -78,7 +78,7 @@ def converge(
     installed, made = _add(run, charts, listed, rebuilt, vet, held)
     pruning.lift_restrictions(run, wanted, list(charts), installed)
     try:
-        made += _switch(run, held, listed, installed, wait) if wait else ()
+        made += _switch(run, held, listed, list(charts), installed, wait) if wait else ()
         is_ready = works([*installed, *made])
     except ClusterError:
         pruning.postpone(run, wanted, list(charts))
@@ -118,6 +118,7 @@ def _switch(
     run: Run,
     held: Sequence[_Held],
     listed: Sequence[Manifest],
+    charts: Sequence[Chart],
     installed: Sequence[Object],
     wait: Callable[[list[Object]], None],
 ) -> Iterator[Object]:
@@ -131,6 +132,7 @@ def _switch(
         if run.inventory.is_superseded:
             run.progress.warn(f"{key} is not switched, because a later `balsa up` has taken over")
             return
+        pruning.make_room(run, [manifest.content for manifest in listed], charts, installed, [route.wanted])
         for each in installed:
             if Key.of(each) == key and (live := run.objects.find(each)):
                 releases.reroute(run, helm.release_of(live), each)

@@ -191,8 +191,7 @@ def start(
     except ServiceMissing as error:
         if not was_running:
             raise
-        # The objects can be applied, but they may never become ready without that service.
-        missing, wait_s = error, 0.0
+        missing = error
     started()
     client = ClusterClient(home, spec_file.load(home) or up.specification(home, wish))
     if converges:
@@ -201,6 +200,7 @@ def start(
             wait_s=wait_s,
             delete_data=delete_data,
             is_superseded=is_superseded,
+            missing_service=missing,
         )
     elif described.builds and was_running:
         _image_check(client, described, contents, progress).run([], is_settled=True)
@@ -212,11 +212,13 @@ def start(
 def _refuse_half_saved(home: Home, described: Description, contents: Contents) -> None:
     """Raise ClusterError for a half-saved file before the cluster's settings change."""
     if _has_applied(home, described):
-        from cluster.application import doubts, inventory
+        from cluster.application import doubts, inventory, sources
 
+        # `contents` has no outline of a cluster file that was cut off before its manifests.
+        outlines = contents.outlines if described.has_manifests else sources.read(described)
         with suppress(StateDamaged, StateNewer):  # The cluster can start, and `deploy` reports these.
             known = inventory.Inventory(home, described.file)
-            doubts.find(known, described, contents.outlines, contents.manifests)
+            doubts.find(known, described, outlines, contents.manifests)
 
 
 def _image_check(
@@ -254,22 +256,31 @@ def deploy(
     wait_s: float,
     delete_data: bool,
     is_superseded: Callable[[], bool],
+    missing_service: ServiceMissing | None = None,
 ) -> dict[str, Verdict]:
     """Apply the cluster file's charts and manifests, restart the workloads whose image was rebuilt, wait for
     them, and prune what the file no longer lists. `rebuilt` is None if all containers have just been created.
+    With `missing_service` nothing is waited for, since pods may never become ready without that service.
     Return whether pods run each built image, by its full name.
     """
     from cluster.application import applying, converge, doubts, inventory
     from cluster.commands import application
     from cluster.commands.image import wanted
     from cluster.lifecycle import builds
-    from cluster.lifecycle.objects import Objects
+    from cluster.lifecycle.objects import Key, Objects
     from node.images.reference import normalise
 
+    restarted: set[Key] = set()
+
+    def restart_once(objects: list[dict[str, Any]]) -> None:
+        due = {key: obj for obj in objects if (key := Key.of(obj)) not in restarted}
+        application.restart(client, list(due.values()), () if rebuilt is None else outdated, progress)
+        restarted.update(due)
+
     def works(objects: list[dict[str, Any]]) -> bool:
-        application.restart(client, objects, () if rebuilt is None else outdated, progress)
+        restart_once(objects)
         known.images.update(ids)
-        if not wait_s:
+        if missing_service or not wait_s:
             check.run(objects, is_settled=False)
             return application.is_ready(client, objects)
         check.before_waiting(objects)
@@ -281,6 +292,9 @@ def deploy(
         return len(awaited) == len(objects)
 
     def wait(objects: list[dict[str, Any]]) -> None:
+        restart_once(objects)  # The pods that a route waits for may need the new image to become ready.
+        if missing_service and not application.is_ready(client, objects):
+            raise missing_service
         with known.unlocked(progress):
             application.wait(client, home, objects, wait_s, progress, is_superseded)
 

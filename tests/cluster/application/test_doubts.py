@@ -144,10 +144,13 @@ def test_a_file_without_its_suffix_is_no_backup_of_one_that_only_begins_alike(re
     assert found.about(KEY_B).startswith("k8s/web.settings has it")
 
 
-def test_a_half_saved_cluster_file_changes_no_setting(read, tmp_path, monkeypatch):
-    read({"balsa.yaml": "manifests: [k8s]\nnodes: 12\nstores: 3\n"})
+@pytest.mark.parametrize(
+    ("first", "last"), [("manifests: [k8s]", "stores: 3"), ("stores: 3", "manifests: [k8s]")]
+)
+def test_a_half_saved_cluster_file_changes_no_setting(read, tmp_path, monkeypatch, first, last):
+    read({"balsa.yaml": f"{first}\nnodes: 12\n{last}\n"})
     read.known.save()
-    Path("balsa.yaml").write_text("manifests: [k8s]\nnodes: 1")
+    Path("balsa.yaml").write_text(f"{first}\nnodes: 1")
     described = reader.read(Path("balsa.yaml"))
     monkeypatch.setattr(start.preflight, "check", lambda *_: None)
     monkeypatch.setattr(start.up, "up", lambda *_, **__: pytest.fail("the cluster was changed"))

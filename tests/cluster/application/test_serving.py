@@ -2,11 +2,20 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import orjson
 import pytest
 
-from cluster.errors import ClusterError
+from cluster.cluster_file.description import Description
+from cluster.commands import application, start
+from cluster.errors import ClusterError, ServiceMissing
+from cluster.home import Home
 from cluster.lifecycle import objects
+from cluster.lifecycle.changes import ChangeRequest
 from control_plane.api import meta
+from node.images.reference import normalise
 from tests.cluster.application.test_converge import CLAIM, claim, stateful_set
 from tests.cluster.application.test_waiting import fail, workload
 
@@ -170,3 +179,61 @@ def test_a_waiting_command_does_not_switch_a_service_after_another_has_undone_th
     project.wait = undo_in_another_command
     project.up(relabelled(workload(project)), service(project, app="b"))
     assert project.objects.find(service(project))["spec"]["selector"] == {"app": "a"}
+
+
+def test_a_service_that_waits_for_its_pods_gets_the_node_port_of_a_removed_one(project):
+    exposed = {"type": "NodePort", "ports": [{"port": 80, "nodePort": 30177}]}
+    project.up(workload(project), service(project), project.make("Service", "outside", spec=exposed))
+    serve(project)
+    merged = project.make("Service", "web", spec=exposed | {"selector": {"app": "b"}})
+    project.up(relabelled(workload(project)), merged)
+    assert project.objects.find(merged)["spec"]["ports"][0]["nodePort"] == 30177
+
+
+@pytest.fixture
+def run_command(project, monkeypatch):
+    """Return a function that runs the command's own steps against an application that serves already."""
+    project.up(workload(project), service(project))
+    serve(project)
+    client = SimpleNamespace(home=project.home, spec=SimpleNamespace(server=str), api_context=None)
+    monkeypatch.setattr(Home, "is_running", lambda _: True)
+    monkeypatch.setattr(start.preflight, "check", Mock())
+    monkeypatch.setattr(start.up, "up", Mock())
+    monkeypatch.setattr(start, "ClusterClient", lambda *_: client)
+    for name in ("wait", "restart", "is_ready", "urls"):
+        monkeypatch.setattr(application, name, Mock())
+
+    def run(*listed, rebuilt=()):
+        file = project.directory / "a.yaml"
+        file.write_bytes(b"\n---\n".join(map(orjson.dumps, listed)))
+        request = ChangeRequest({"network": "loopback"})
+        described = Description(manifests=[file])
+        start.start(project.home, request, described, exec_=False, wait_s=60, build=lambda _: set(rebuilt))
+
+    return run
+
+
+@pytest.mark.parametrize(("label", "error"), [("typo", "would no longer answer"), ("b", "is paused")])
+def test_a_service_keeps_its_pods_while_the_cluster_lacks_a_process(project, run_command, label, error):
+    start.up.up.side_effect = ServiceMissing("the scheduler is paused")
+    application.is_ready.return_value = False
+    with pytest.raises(ClusterError) as raised:
+        run_command(relabelled(workload(project)), service(project, app=label))
+    assert project.objects.find(service(project))["spec"]["selector"] == {"app": "a"}
+    assert error in str(raised.value)
+
+
+def test_a_repaired_image_is_rolled_out_before_a_service_waits_for_it(project, run_command):
+    restarted = []
+
+    def restart(_client, listed, *_):
+        restarted.extend(meta.name_of(obj) for obj in listed if obj["kind"] == "Deployment")
+
+    application.restart.side_effect = restart
+    application.wait.side_effect = lambda *_: restarted or fail()
+    edited = [relabelled(workload(project)), service(project, app="b")]
+    project.wait = fail
+    with pytest.raises(ClusterError, match="not ready"):
+        project.up(*edited)
+    run_command(*edited, rebuilt=[normalise("a")])
+    assert restarted == ["web"]
