@@ -333,7 +333,7 @@ class _Pruner:
         ):
             return True
         places = {each.namespace for each in keys} | {
-            each.partition("/")[0] for each in self._releases_of_others
+            each.partition("/")[0] for each in self._charts | self._releases_of_others
         }
         return (key[:2] == losses.NAMESPACE and key.name in places) or bool(
             manifests_of(live, self._all_declared_objects())

@@ -7,6 +7,7 @@ entry in the inventory, by which it is pruned like that of a manifest.
 
 from __future__ import annotations
 
+import base64
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
@@ -27,6 +28,11 @@ from control_plane.api.meta import Object
 
 _MANAGER = helm.FIELD_MANAGER
 _KEEPER = "balsa-keep"  # this field manager has nothing but the annotation that Helm keeps an object for
+_SCALE_DEFAULTS = {
+    "replicas": 1,
+    "ordinals": {"start": 0},
+    "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Retain"},
+}
 
 
 def adopt(run: Run, chart: Chart, moved: Sequence[Object], rendered: Sequence[Object] = ()) -> None:
@@ -65,7 +71,7 @@ def install(
     uses_new_image = any(builds.uses(each, rebuilt) for each in jobs)
     if last and not uses_new_image:
         is_current = _is_current(last, planned, description)
-        if is_current and _restore(run, name, last):
+        if is_current and _restore(run, name, last, planned):
             run.progress.done(f"{chart} unchanged")
             return _installed(run, name, last, preview)
     replaced = _prepare(run, chart, last, planned, make_room) if last else _prepare_first(run, chart, planned)
@@ -77,6 +83,8 @@ def install(
             helm.upgrade(run.home, chart, last, description, run.inventory.lock)
         finally:
             made = helm.status(run.home, name)
+            if made and entry.generated is not None:
+                entry.generated = sorted({*entry.generated, *_generated(made, planned.objects)})
             if not (made and made.status.startswith("pending")):
                 entry.first_deployed, entry.underway = made.first_deployed if made else "", 0
     if made is None:
@@ -100,10 +108,10 @@ def _possibly_generated(
 ) -> list[str] | None:
     """Name the objects that may have generated values if an upgrade stops halfway, or return None if that is not
     known. Every Secret counts, since the plan may be no second rendering but the preview itself."""
-    if earlier is None or preview is None:
+    if earlier is None:
         return None
     secrets = (str(Key.of(obj)) for obj in planned.objects if obj["kind"] == "Secret")
-    return sorted({*earlier, *secrets, *_generated(planned, preview)})
+    return sorted({*earlier, *secrets, *(() if preview is None else _generated(planned, preview))})
 
 
 def _installed(run: Run, name: str, release: Release, preview: list[Object] | None) -> list[Object]:
@@ -111,6 +119,9 @@ def _installed(run: Run, name: str, release: Release, preview: list[Object] | No
     return its objects."""
     if preview is not None:
         run.inventory.releases[name].generated = _generated(release, preview)
+    elif generated := run.inventory.releases[name].generated:
+        present = {str(Key.of(obj)) for obj in release.objects}
+        run.inventory.releases[name].generated = sorted(present.intersection(generated))
     for each in release.objects:
         if (entry := run.inventory.objects.get(Key.of(each))) and entry.release == name:
             if live := run.objects.find(each):
@@ -203,12 +214,12 @@ def _is_current(last: Release, planned: Release, description: str) -> bool:
     return (last.status, last.description) == ("deployed", description) and before == after
 
 
-def _restore(run: Run, name: str, release: Release) -> bool:
+def _restore(run: Run, name: str, release: Release, planned: Release) -> bool:
     """Re-apply those objects of a Helm release that were deleted or changed in the cluster. Return False if
     the API refuses one, so that a Helm upgrade is needed."""
     for rendered in release.objects:
         live = run.objects.find(rendered)
-        wanted = losses.without_placeholders(live, rendered) if live else rendered
+        wanted = _without_values_of_others(live, rendered, planned) if live else rendered
         if live and meta.is_deleting(live):
             run.objects.await_gone(live)
         elif live and _matches_manifest(live, wanted):
@@ -224,6 +235,24 @@ def _restore(run: Run, name: str, release: Release) -> bool:
         if is_new or _matches_manifest(made, wanted):  # or else the server only spells a value in another way
             run.progress.done(f"{Key.of(wanted)} restored")
     return True
+
+
+def _without_values_of_others(live: Object, rendered: Object, planned: Release) -> Object:
+    """Leave out the placeholders that others have filled in, and the values that others have changed and that the
+    chart now renders too. It has read those with `lookup`, so the release only has an outdated copy."""
+    changed = losses.keys_of_others(live)
+    for fresh in manifests_of(live, planned.objects) if changed else ():
+        stored_values = losses.values_of(fresh) | {
+            name: base64.b64encode(str(text).encode()).decode()
+            for name, text in (fresh.get("stringData") or {}).items()
+        }
+        looked_up = {name for name in changed if stored_values.get(name) == losses.values_of(live)[name]}
+        rendered = rendered | {
+            field: values | dict.fromkeys(looked_up & values.keys(), "")
+            for field in ("data", "binaryData", "stringData")
+            if (values := rendered.get(field))
+        }
+    return losses.without_placeholders(live, rendered)
 
 
 def _matches_manifest(live: Object, wanted: Object) -> bool:
@@ -252,9 +281,27 @@ def _prepare(
     kept = set(map(Key.of, planned.objects))
     _check_hooks(run, chart, planned.hooks)
     _check_placeholders(run, chart, planned.objects)
+    if not last.is_server_side:
+        _check_removed_scale(run, before, planned.objects)
     _keep_dropped(run, chart, [each for key, each in before.items() if key not in kept])
     make_room(planned.objects)
     return _remove_unchangeable(run, name, before, planned.objects)
+
+
+def _check_removed_scale(run: Run, before: dict[Key, Object], planned: Sequence[Object]) -> None:
+    """Raise ClusterError if a StatefulSet would lose claims because Helm 3 removes a field that the chart has
+    dropped, and the user does not agree. A dry run of a server-side apply would keep that field."""
+    for wanted in planned:
+        if (key := Key.of(wanted))[:2] != losses.STATEFUL_SET:
+            continue
+        reset = {
+            field: default
+            for field, default in _SCALE_DEFAULTS.items()
+            if meta.nested(before.get(key), "spec", field) and meta.nested(wanted, "spec", field) is None
+        }
+        if reset and isinstance(spec := wanted.get("spec"), dict) and (live := run.objects.find(wanted)):
+            with suppress(Refusal):  # The object will be replaced, or Helm will say what is wrong with it.
+                applying.check_scaling(run, live, wanted | {"spec": spec | reset}, _MANAGER)
 
 
 def _prepare_first(run: Run, chart: Chart, planned: Release) -> list[Object]:

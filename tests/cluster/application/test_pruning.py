@@ -166,3 +166,13 @@ def test_renaming_a_release_does_not_empty_its_claim_even_with_a_yes(project):
     with pytest.raises(ClusterError, match="persistentvolumeclaim/data is still in use"):
         project.up(project.chart(data, name="new"))
     assert project.uid(data) == before
+
+
+def test_a_namespace_with_only_the_records_of_a_listed_release_stays(project):
+    project.namespace += "-records"
+    namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": project.namespace}}
+    chart = project.chart(settings(project) | {"metadata": {"name": "elsewhere", "namespace": "default"}})
+    project.up(namespace, chart)
+    project.agrees = True
+    project.up(chart)
+    assert project.uid(namespace)

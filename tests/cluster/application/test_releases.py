@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from cluster.application import helm
+from cluster.application import converge, helm
 from cluster.application.inventory import Inventory
 from cluster.errors import ClusterError
 from cluster.lifecycle import objects, tools
@@ -253,3 +253,38 @@ def test_an_object_that_somebody_has_made_again_does_not_go_with_an_unchanged_ch
     project.up(chart)
     project.up()
     assert project.uid(account)
+
+
+@pytest.mark.parametrize(
+    "dropped", [{"replicas": 2}, {"ordinals": {"start": 1}}], ids=["replicas", "ordinals"]
+)
+def test_a_field_that_helm_3_would_remove_deletes_no_claim_without_a_yes(project, dropped):
+    project.helm.version = "v3.19.0"
+    project.up(project.chart(database := stateful_set(project, "whenScaled", **dropped)))
+    # Helm 3 does not apply on the server, so a dry run of such an apply removes none of its fields.
+    project.objects.apply(database, "helm3")
+    project.by_hand(claim(project, "data-db-1"))
+    with pytest.raises(ClusterError, match="down would delete persistentvolumeclaim/data-db-1"):
+        project.up(project.chart(stateful_set(project, "whenScaled")))
+
+
+def test_a_chart_that_needs_the_cluster_keeps_only_its_generated_config_map(project, monkeypatch):
+    monkeypatch.setattr(converge, "_try_render_chart", lambda _: None)
+    generated, plain = settings(project, data={"id": "RANDOM"}), settings(project, "plain")
+    project.up(project.chart(generated, plain))
+    project.up(project.chart(settings(project, "other")))
+    assert project.uid(generated)
+    assert not project.uid(plain)
+
+
+@pytest.mark.parametrize(("field", "rotated"), [("data", "bmV3"), ("stringData", "new")])
+def test_an_unchanged_chart_keeps_a_new_password_that_it_looks_up(project, monkeypatch, field, rotated):
+    secret = project.make("Secret", "a", **{field: {"password": "RANDOM", "salt": "RANDOM"}})
+    project.up(chart := project.chart(secret))
+    salt = project.objects.find(secret)["data"]["salt"]
+    project.objects.apply(project.make("Secret", "a", data={"password": "bmV3", "salt": "bmV3"}), "kubectl")
+    planned = helm.plan(project.home, chart)
+    planned.objects[0][field]["password"] = rotated
+    monkeypatch.setattr(helm, "plan", lambda *_: planned)
+    project.up(chart)
+    assert project.objects.find(secret)["data"] == {"password": "bmV3", "salt": salt}
