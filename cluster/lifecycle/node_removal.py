@@ -65,7 +65,7 @@ def remove_hollow(home: Home, spec: ClusterSpec) -> None:
     for node in _items(client, "/api/v1/nodes?labelSelector=balsa.dev/hollow%3Dtrue"):
         name = node["metadata"]["name"]
         if int(name.rpartition("-")[2]) > spec.counts["hollow_nodes"]:
-            client.change("DELETE", f"/api/v1/nodes/{name}")
+            _delete(client, f"/api/v1/nodes/{name}")
 
 
 def _drain(client: ClusterClient, name: str, progress: Progress) -> bool:
@@ -119,7 +119,7 @@ def _delete_volumes(client: ClusterClient, node: str) -> None:
     for volume in volumes:
         if claim := volume["spec"].get("claimRef"):
             _delete_claim(client, claim, volume["metadata"]["name"])
-        client.change("DELETE", f"/api/v1/persistentvolumes/{volume['metadata']['name']}")
+        _delete(client, f"/api/v1/persistentvolumes/{volume['metadata']['name']}")
     for _ in Polls(VOLUME_TIMEOUT_S, POLL_INTERVAL_S):
         if not any(_host_of_volume(each) == node for each in _items(client, "/api/v1/persistentvolumes")):
             return
@@ -133,7 +133,7 @@ def _delete_claim(client: ClusterClient, reference: Object, volume: str) -> None
     for claim in _items(client, path):
         if claim["spec"].get("volumeName") == volume:
             metadata = claim["metadata"]
-            client.change("DELETE", f"{path}/{metadata['name']}", {"preconditions": {"uid": metadata["uid"]}})
+            _delete(client, f"{path}/{metadata['name']}", {"preconditions": {"uid": metadata["uid"]}})
 
 
 def _host_of_volume(volume: Object) -> str:
@@ -157,7 +157,7 @@ def _forget(home: Home, client: ClusterClient, name: str, delete_volumes: bool, 
     a DaemonSet would replace its pod."""
     end_pods(home.nodes / name)
     node = client.spec.node_of(name)
-    client.change("DELETE", f"/api/v1/nodes/{node}")
+    _delete(client, f"/api/v1/nodes/{node}")
     for pod in _items(client, f"/api/v1/pods?fieldSelector=spec.nodeName%3D{node}"):
         path = f"/api/v1/namespaces/{pod['metadata']['namespace']}/pods/{pod['metadata']['name']}"
         client.change("DELETE", f"{path}?gracePeriodSeconds=0")
@@ -191,6 +191,16 @@ def _has_files(directory: Path) -> bool:
         if any(each.lstat().st_size for each in files):
             return True
     return bool(closed)
+
+
+def _delete(client: ClusterClient, path: str, options: Object | None = None) -> None:
+    """Delete an object, unless it is gone or has been replaced. Raises ClusterError."""
+    status, message = client.change("DELETE", path, options)
+    if status >= http.HTTPStatus.BAD_REQUEST and status not in (
+        http.HTTPStatus.NOT_FOUND,
+        http.HTTPStatus.CONFLICT,
+    ):
+        raise ClusterError(f"cannot delete {path}: {message}; repeat the command to continue")
 
 
 def _items(client: ClusterClient, path: str) -> list[Object]:

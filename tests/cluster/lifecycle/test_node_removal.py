@@ -222,3 +222,19 @@ def test_a_volume_that_other_nodes_can_use_stays(cluster, rules):
     )
     cluster.remove(delete_volumes=True)
     assert cluster.names(PERSISTENT_VOLUMES) == ["data"]
+
+
+@pytest.mark.parametrize("resource", ["nodes", "persistentvolumes", "persistentvolumeclaims"])
+def test_a_deletion_that_fails_is_reported_and_can_be_repeated(cluster, resource):
+    cluster.volume("a", "node-2", "a")
+    cluster.fake.create(PERSISTENT_VOLUME_CLAIMS, builders.claim("a", namespace="shop", volumeName="a"))
+    cluster.fake.fail_next(
+        lambda method, path: method == "DELETE" and f"/{resource}/" in path,
+        lambda: StatusError(500, "", "no leader"),
+    )
+    with pytest.raises(ClusterError, match="no leader"):
+        cluster.remove(delete_volumes=True)
+    cluster.remove(delete_volumes=True)
+    assert cluster.names(NODES) == []
+    assert cluster.names(PERSISTENT_VOLUMES) == []
+    assert cluster.names(PERSISTENT_VOLUME_CLAIMS) == []
