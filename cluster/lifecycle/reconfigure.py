@@ -127,8 +127,8 @@ def change_running(
             ports.check_free(port, name)
     if changed.listen and changed.outside()[1] != spec.outside()[1]:  # else our agent holds the UDP port
         ports.check_outside(*changed.outside())
-    if spec.listen and changed.counts["nodes"] > spec.counts["nodes"]:
-        _check_room(home, changed)
+    if changed.counts["nodes"] > spec.counts["nodes"] and may_have_machines(home, spec):
+        _check_room(ClusterClient(home, spec), changed)
     try:
         _write_and_roll(home, changed, began, progress)
     except ClusterError:
@@ -138,10 +138,15 @@ def change_running(
         raise
 
 
+def may_have_machines(home: Home, spec: ClusterSpec) -> bool:
+    """Tell whether the cluster has ever listened for other machines. Their Nodes outlast `--reset listen`."""
+    return bool(spec.listen) or (home.pki / f"{machine_agent.NAME}.crt").exists()
+
+
 def _check_no_machines(home: Home, spec: ClusterSpec) -> None:
     """Raise ClusterError if other machines have joined the cluster, or it cannot be asked whether any have.
     This guards the change to dual-stack, which allows no other machines and cannot be undone."""
-    if not (home.pki / f"{machine_agent.NAME}.crt").exists():  # no machine could ever join
+    if not may_have_machines(home, spec):
         return
     joined, _ = ClusterClient(home, spec).api(f"/api/v1/nodes?labelSelector={machines.JOINED}")
     if joined is None:
@@ -153,11 +158,15 @@ def _check_no_machines(home: Home, spec: ClusterSpec) -> None:
     raise ClusterError(f"a dual-stack cluster takes no other machines, and {why}; nothing was changed")
 
 
-def _check_room(home: Home, changed: ClusterSpec) -> None:
-    """Raise ClusterError if a new node would get the addresses of a machine that has joined."""
-    joined, _ = ClusterClient(home, changed).api(f"/api/v1/nodes?labelSelector={machines.JOINED}")
+def _check_room(client: ClusterClient, changed: ClusterSpec) -> None:
+    """Raise ClusterError if a new node might get the addresses of a machine that has joined."""
+    joined, why = client.api(f"/api/v1/nodes?labelSelector={machines.JOINED}")
+    if joined is None:
+        raise ClusterError(
+            f"--nodes: cannot list the addresses of joined machines: {why}; nothing was changed"
+        )
     ranges = {node.pod_cidr(changed, number + 1) for number in range(changed.counts["nodes"])}
-    for each in (joined or {}).get("items", ()):
+    for each in joined["items"]:
         if each["spec"].get("podCIDR") in ranges:
             raise ClusterError(
                 f"so many nodes need the addresses of {each['metadata']['name']}; nothing was changed"

@@ -301,7 +301,7 @@ def _start(
             if stored.listen and stored.outside()[1] == wanted.outside()[1]:
                 ports.await_vxlan_port(*wanted.outside())
         spec = grown = wanted if stored is None else reconfigure.grown(stored, wanted)
-        if stored is not None and stored.listen:
+        if stored is not None and reconfigure.may_have_machines(home, stored):
             # New nodes start later, since only the API knows whether joined machines have their addresses.
             spec = grown.with_counts({"nodes": stored.counts["nodes"]})
         if request.fill is not None:

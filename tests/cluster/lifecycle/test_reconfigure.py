@@ -470,3 +470,26 @@ def test_a_stopped_cluster_grows_only_into_addresses_that_no_joined_machine_has(
     sim.up("--nodes 2")
     assert sim.spec.counts["nodes"] == 2
     assert sim.row("node-2")["state"] == "running"
+
+
+@pytest.mark.parametrize("is_stopped", [False, True], ids=["running", "stopped"])
+def test_a_joined_machine_keeps_its_addresses_while_the_cluster_does_not_listen(sim, is_stopped):
+    sim.up(f"{SMALL} --nodes 1 --listen 192.0.2.1:7443")
+    sim.put("nodes", "far", metadata=JOINED, spec={"podCIDR": "10.244.3.0/24"})
+    sim.up("--reset listen")
+    if is_stopped:
+        sim.balsa("down")
+    assert "so many nodes need the addresses of far" in sim.balsa("up --nodes 3")
+
+
+def test_a_cluster_does_not_grow_while_its_joined_machines_cannot_be_listed(sim, monkeypatch):
+    def fail_to_list(client, path, *args, **kwargs):
+        return (None, "timed out") if "balsa.dev/joined" in path else api(client, path, *args, **kwargs)
+
+    sim.up(f"{SMALL} --nodes 1 --listen 192.0.2.1:7443")
+    sim.put("nodes", "far", metadata=JOINED, spec={"podCIDR": "10.244.3.0/24"})
+    api = reconfigure.ClusterClient.api
+    monkeypatch.setattr(reconfigure.ClusterClient, "api", fail_to_list)
+    output = sim.balsa("up --nodes 3")
+    assert sim.spec.counts["nodes"] == 1
+    assert "timed out" in output
