@@ -125,8 +125,10 @@ def store_leader(cluster: ClusterClient) -> str:
 
 def is_alive(cluster: ClusterClient, server: Server) -> bool:
     """Report whether a machine's agent answers, or its member of the store: either may be restarting."""
-    if any(reports(cluster, [server]).values()):
-        return True
+    with suppress(
+        ClusterError
+    ):  # If another machine's agent answers, the member there is that machine's too.
+        return report(cluster, server) is not None
     url = cluster.spec.url_of(server, STORE_CLIENTS)
     return not cluster.spec.etcd_servers and member_status(cluster, url) is not None
 

@@ -32,6 +32,9 @@ def gather(client: ClusterClient, copy: Roster | None = None) -> Facts:
     record, members = _read_roster_and_members(client) if may_answer else (None, [])
     if record is not None:
         answers |= _answers(client, [each for each in record.without(own).servers if each not in answers])
+    answering = [server for server, (found, _) in answers.items() if found >= Standing.AGENT]
+    for server in _displaced(client, answering):
+        answers[server] = Standing.SILENT, answers[server][1]
     return Facts(
         own=own,
         copy=copy,
@@ -58,6 +61,22 @@ def _answers(client: ClusterClient, servers: Sequence[Server]) -> _Answers:
 
     found = dict(other_servers.together(look, [(each, store) for each in servers for store in (False, True)]))
     return {each: (max(found[each, False][0], found[each, True]), found[each, False][1]) for each in servers}
+
+
+def _displaced(client: ClusterClient, servers: Sequence[Server]) -> list[Server]:
+    """List the machines at whose address another of `servers` answers, because it has moved there."""
+
+    def is_displaced(server: Server) -> bool:
+        with suppress(ClusterError, CertsError):
+            return other_servers.report(client, server) is None
+        return False
+
+    sharing = [
+        server
+        for server in servers
+        if any(other.address == server.address and other.uid != server.uid for other in servers)
+    ]
+    return [server for server, displaced in other_servers.together(is_displaced, sharing) if displaced]
 
 
 def _ask_agent(client: ClusterClient, server: Server) -> tuple[Standing, Roster | None]:

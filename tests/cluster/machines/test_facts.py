@@ -118,3 +118,20 @@ def test_a_silent_store_is_a_fact_and_a_damaged_record_an_error_unless_the_machi
     )
     with pytest.raises(ClusterError, match="damaged"):
         gather(members=serving, record=ClusterError("damaged"))
+
+
+def test_a_lost_machine_is_silent_although_another_has_moved_to_its_address(gather, monkeypatch):
+    listed = TWO.with_server(moved := replace(M2, address=M1.address))
+    monkeypatch.setattr(
+        other_servers, "report", lambda _, server: {"uid": M2.uid} if server == moved else None
+    )
+    spec = replace(SPEC, servers=listed.servers)
+    found = gather({"m1": listed, "m2": listed}, {MEMBER_OF_M1: LEADING}, listed, spec)
+    assert found.standing(M1) is Standing.SILENT
+    assert found.standing(moved) is Standing.LEADING
+
+
+def test_the_member_of_another_machine_at_its_address_does_not_keep_a_machine_alive(monkeypatch):
+    monkeypatch.setattr(other_servers, "ask", lambda *_: {"uid": M2.uid})
+    monkeypatch.setattr(other_servers, "member_status", lambda *_: LEADING)
+    assert not other_servers.is_alive(ClusterClient(Home(Path("/nowhere")), SPEC), M1)
