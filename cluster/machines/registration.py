@@ -32,7 +32,6 @@ from node.machine.nodes import other_holder
 from store.client import KeyValue, StoreClient, StoreError
 
 INTERVAL_S = 5.0
-_ROLE_LABEL = "node-role.kubernetes.io/control-plane"
 _NODES, _SECRETS = "/api/v1/nodes", f"/api/v1/namespaces/{machines.NAMESPACE}/secrets"
 _PREFIX, _END = f"{ETCD_PREFIX}/minions/".encode(), f"{ETCD_PREFIX}/minions0".encode()  # the Nodes' key range
 _FAILURES = (StoreError, ClusterError, CertsError, OSError)
@@ -137,8 +136,8 @@ def _register(client: ClusterClient) -> None:
         node = api.find(f"{_NODES}/{name}")
         if client.spec.role.has_joined:
             node = _with_credential(api, client, node or _create_node(api, client))
-        if node is not None and _ROLE_LABEL not in meta.labels(node):
-            node["metadata"]["labels"] = {**meta.labels(node), _ROLE_LABEL: ""}
+        if node is not None and machines.ROLE_LABEL not in meta.labels(node):
+            node["metadata"]["labels"] = {**meta.labels(node), machines.ROLE_LABEL: ""}
             api.send("PUT", f"{_NODES}/{name}", node)
 
 

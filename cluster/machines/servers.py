@@ -201,7 +201,8 @@ class _Joining:
         elif self.home.role().has_joined:
             join.rejoin(self.home, self.wanted, self.progress, write, start=lambda *_: "")
         else:
-            _delete_abandoned_node(command.api(), self.wanted.name)
+            replaceable = [spec.own_server(), *command.facts.roster.left_out()]
+            _delete_abandoned_node(command.api(), self.wanted.name, replaceable)
             join.join(self.home, self.wanted, self.progress, write, start=lambda *_: "")
 
     def _adopt(self, _: Step) -> None:
@@ -256,12 +257,18 @@ def _prepare(home: Home, before: ClusterSpec | None, wanted: join.Request, hando
     return spec
 
 
-def _delete_abandoned_node(api: ApiClient, name: str) -> None:
+def _delete_abandoned_node(api: ApiClient, name: str, replaceable: list[Server]) -> None:
     """Delete the Node of this name if it belongs to a joined machine and is not Ready. `balsa up --cluster-reset`
-    leaves the Nodes of lost machines behind.
+    leaves the Nodes of lost machines behind. A worker may only be switched off, so a Node without the control-plane
+    role is deleted only if it has the address of one of the `replaceable` machines.
     """
     node = api.find(f"/api/v1/nodes/{name}")
     if not node or machines.JOINED not in meta.labels(node):
+        return
+    address = meta.annotations(node).get(machines.ADDRESS)
+    if machines.ROLE_LABEL not in meta.labels(node) and all(
+        server.address != address for server in replaceable
+    ):
         return
     if not meta.condition_is_true(node, "Ready"):
         api.send("DELETE", f"/api/v1/nodes/{name}")

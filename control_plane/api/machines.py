@@ -13,6 +13,7 @@ from ipaddress import IPv4Network
 
 PROTOCOL = "1"  # the version of the join and overlay protocols; both ends have to agree
 JOINED = "balsa.dev/joined"
+ROLE_LABEL = "node-role.kubernetes.io/control-plane"
 ADDRESS = "balsa.dev/machine-address"
 RELAYED = "balsa.dev/vxlan-relayed"  # "true" if the machine runs rootless
 SETTINGS = "balsa.dev/cluster-settings"  # JSON, from the first machine

@@ -96,15 +96,21 @@ def test_what_is_checked_before_a_join_and_what_its_failure_leaves(
 
 
 JOINED = {machines.JOINED: "true"}
+ROLE = {"node-role.kubernetes.io/control-plane": ""}
 
 
 @pytest.mark.parametrize(
     ("found", "is_deleted"),
-    [(None, False), (node(labels=JOINED), True), (node(labels=JOINED, ready="True"), False), (node(), False)],
+    [
+        (None, False),
+        (node(labels=JOINED | ROLE), True),
+        (node(labels=JOINED | ROLE, ready="True"), False),
+        (node(labels=ROLE), False),
+    ],
     ids=["none", "abandoned", "its machine runs", "not of a joined machine"],
 )
 def test_only_an_abandoned_node_makes_room_for_a_new_machine(found, is_deleted):
-    servers._delete_abandoned_node(api := SimpleNamespace(find=lambda _: found, send=Mock()), "m1")
+    servers._delete_abandoned_node(api := SimpleNamespace(find=lambda _: found, send=Mock()), "m1", [])
     assert api.send.called == is_deleted
 
 
@@ -321,3 +327,26 @@ def test_a_lost_machines_nodes_go_with_it_only_for_a_command(tmp_path, knowing, 
     taken = knowing(known("Ls-"))
     servers.remove_lost(ClusterClient(Home(tmp_path), SERVER), SERVERS[2], Mock() if has_api else None)
     assert (Act.DELETE_NODES in taken, Act.UNLIST in taken) == (has_api, True)
+
+
+@pytest.mark.parametrize(
+    ("labels", "address", "listed", "is_deleted"),
+    [
+        pytest.param({}, "192.0.2.77", THREE.without(M1), False, id="a worker that is off"),
+        pytest.param({}, M1.address, THREE.without(M1), True, id="this machine before it was wiped"),
+        pytest.param({}, "192.0.2.77", THREE.after_reset(SERVERS[0]), False, id="a worker took a lost name"),
+        pytest.param({}, SERVERS[2].address, THREE.after_reset(SERVERS[0]), True, id="lost before its label"),
+        pytest.param(ROLE, "192.0.2.77", THREE.without(M1), True, id="a lost control-plane machine"),
+    ],
+)
+def test_a_new_machine_does_not_remove_another_worker_of_its_name(
+    tmp_path, monkeypatch, labels, address, listed, is_deleted
+):
+    found = node(M1.name, labels=JOINED | labels, annotations={machines.ADDRESS: address})
+    api = SimpleNamespace(find=lambda _: found, send=Mock())
+    command = SimpleNamespace(api=lambda: api, facts=SimpleNamespace(roster=listed))
+    monkeypatch.setattr(join, "join", Mock())
+    spec, wanted = replace(SERVER, listen=f"{M1.address}:1"), replace(WANTED, name=M1.name)
+    joining = servers._Joining(Home(tmp_path), spec, wanted, Mock(), Mock(), QUIET, list)
+    joining._identify(command, Step(Act.IDENTIFY))
+    assert api.send.called == is_deleted
