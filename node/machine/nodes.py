@@ -77,6 +77,9 @@ def peers(
     gateways = {(each.name, each.address): (f"{each.gateway}/32",) for each in servers if each.number}
     for node in sorted(filter(has_joined, nodes), key=_is_ready):
         annotations, pods = meta.annotations(node), node["spec"].get("podCIDR", "")
+        is_server = (meta.name_of(node), annotations.get(machines.ADDRESS)) in gateways
+        if meta.is_deleting(node) and not is_server:
+            continue  # A finalizer must not keep a removed worker on the network.
         with suppress(ValueError):
             address = usable_address(annotations.get(machines.ADDRESS, ""))
             ranges = (pods, *gateways.get((meta.name_of(node), address), ()))

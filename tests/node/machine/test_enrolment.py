@@ -257,3 +257,15 @@ async def test_no_machine_is_admitted_with_a_range_that_was_taken_at_the_same_ti
     await enrolment_of(api).answer(joining(api))
     assert api.get(NODES, "new") is None
     assert "try again" in meta.condition(api.get(CERTIFICATE_SIGNING_REQUESTS, "r"), "Denied")["message"]
+
+
+def test_a_finalizer_does_not_keep_a_removed_worker_on_the_pod_network():
+    removed = node("b", "10.244.99.0/24", "192.0.2.2")
+    removed["metadata"] |= {"deletionTimestamp": meta.now_rfc3339(), "finalizers": ["example.com/hold"]}
+    assert nodes.peers([removed], CIDR, []) == []
+
+
+def test_a_control_plane_machine_stays_a_peer_while_its_node_is_being_deleted():
+    server, deleted = machines.Server("b", "192.0.2.2", 1), node("b", "10.244.99.0/24", "192.0.2.2")
+    deleted["metadata"] |= {"deletionTimestamp": meta.now_rfc3339(), "finalizers": ["example.com/hold"]}
+    assert [peer.address for peer in nodes.peers([deleted], CIDR, [], [server])] == [server.address]
