@@ -128,6 +128,8 @@ class ImageCopies:
                         log.warning("cannot copy an image", image=name, machine=server.name, reason=error)
                         self._failed[name] = version
                         problems.append(f"{name}: {error}")
+                    except aiohttp.ClientResponseError as error:  # The next poll asks for this image again.
+                        problems.append(f"{name}: {server.name} answers {error.status}")
         return problems
 
     async def _download_image(self, url: str, name: str, version: Version) -> None:

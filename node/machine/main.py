@@ -22,7 +22,7 @@ from component_base.program import logs, process
 from component_base.program.flags import Parser
 from component_base.program.process import FatalError, Lifecycle
 from control_plane.api import machines, meta, releases, remote_nodes
-from control_plane.api.errors import StatusError
+from control_plane.api.errors import StatusError, is_already_exists
 from control_plane.api.meta import Object
 from control_plane.client import failover
 from control_plane.client.client import Client
@@ -275,13 +275,15 @@ class _Follower:
 
 
 async def _each(informer: Informer, handle: Callable[[Object], Awaitable[Any]]) -> None:
-    """Call `handle` for each object, going on after a failure. Raises the last error other than a 404 or 409."""
+    """Call `handle` for each object, going on after a failure. Raises the last error, except for those that
+    mean that the object has changed, since its next event is on the way then."""
     failure = None
     for each in informer.list():
         try:
             await handle(each)
         except StatusError as error:
-            failure = failure if error.code in (404, 409) else error  # its next event is on the way
+            if error.code not in (404, 409) or is_already_exists(error):
+                failure = error
     if failure is not None:
         raise failure
 

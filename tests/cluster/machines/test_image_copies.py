@@ -176,3 +176,15 @@ async def test_a_pushed_image_is_offered_but_not_what_is_attached_to_it(pair):
         one.store.keep_blobs(image, ["sha256:" + "b" * 64])
         one.store.name(name, image)
     assert await one.offered() == ["image"]
+
+
+async def test_an_image_that_cannot_be_sent_does_not_hold_up_the_others(pair):
+    one, other = pair
+    damaged = await one.load(b"damaged")
+    one.store.name(normalise("a-damaged"), damaged, source=image_copies.LOADED)
+    one.store.forget(NAME)
+    intact = await one.load(b"intact")
+    one.store.packed_layer(one.store.diff_ids(damaged)[0]).unlink()
+    problems = await other.copy()
+    assert other.image == intact
+    assert "a-damaged" in problems[0]

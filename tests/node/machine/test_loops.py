@@ -191,3 +191,13 @@ async def test_work_follows_the_list_of_control_plane_machines_when_it_changes(w
         servers.set(known)
     await asyncio.sleep(1)
     assert seen == [0, 1, 0]
+
+
+async def test_a_request_is_handled_again_if_its_node_name_was_taken_at_the_same_time(world: Any) -> None:
+    answer = AsyncMock(side_effect=[errors.already_exists("", "nodes", "worker"), None])
+    requests = world.informers.informer(REQUESTS)
+    world.run(main._Follower(requests, lambda: main._each(requests, answer))())
+    await requests.wait_synced()
+    world.api.create(REQUESTS, {"metadata": {"name": "request"}})
+    await asyncio.sleep(10 * main.RETRY_S)
+    assert answer.await_count == 2
