@@ -28,6 +28,8 @@ PAUSE_S = 0.05
 COME_BACK = (429, 500, 502, 503, 504)
 # This 500 of server-side apply is permanent, so it is not retried.
 NO_SCHEMA_FITS = "failed to create typed patch object"
+# So are these, which also report a mistake in the request.
+_PERMANENT = (NO_SCHEMA_FITS, "failed to convert new object", "declared merge key", "unknown patch type")
 FAILURES = connection.FAILURES
 
 Object = dict[str, Any]
@@ -68,7 +70,7 @@ class Api:
                 failure: Exception | None = error
                 continue
             failure = None
-            if status not in COME_BACK or NO_SCHEMA_FITS in answer:
+            if status not in COME_BACK or any(words in answer for words in _PERMANENT):
                 break
         if failure is not None:
             raise BalsaError(f"no API server answers {method} {path}: {failure!r}") from failure

@@ -336,6 +336,11 @@ def internal(message: str) -> StatusError:
     )
 
 
+def unclassified(message: str) -> StatusError:
+    """Return the 500 without a reason that kube-apiserver sends for a plain Go error, even if the client caused it."""
+    return StatusError(500, "", message)
+
+
 def service_unavailable(message: str, retry_after_s: int | None = None) -> StatusError:
     return StatusError(503, "ServiceUnavailable", message, None, retry_after_s)
 

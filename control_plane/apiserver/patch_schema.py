@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import lru_cache
 
 from control_plane.api import schema
@@ -14,12 +15,18 @@ GVK = tuple[str, str, str]
 
 
 class NodeSchema:
-    __slots__ = ("_node",)
+    __slots__ = ("_node", "_warn")
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: Node, warn: Callable[[str], None] | None = None) -> None:
         self._node = node
+        self._warn = warn
 
     def field(self, name: str) -> FieldMeta | None:
+        # A merge asks only about a map or list that both sides have. Kubernetes can answer that only for a struct.
+        if self._node.type is not Type.STRUCT and self._warn:
+            self._warn(
+                f"Kubernetes refuses a strategic merge into the free-form field {name}; use a merge patch"
+            )
         child = self._node.child(name)
         if child is None:
             return None
@@ -27,7 +34,7 @@ class NodeSchema:
         inner = child
         while inner.type is Type.ARRAY and inner.element is not None:
             inner = inner.element
-        return FieldMeta(strategy, child.patch_merge_key, NodeSchema(inner))
+        return FieldMeta(strategy, child.patch_merge_key, NodeSchema(inner, self._warn))
 
 
 @lru_cache(maxsize=512)
@@ -45,5 +52,6 @@ def node_of(resource: Resource) -> Node | None:
     return resource.custom_kind.node if resource.custom_kind is not None else schema.lookup(*resource.gvk)
 
 
-def of_resource(resource: Resource) -> NodeSchema | None:
-    return None if resource.custom else of_kind(resource.gvk)
+def of_resource(resource: Resource, warn: Callable[[str], None] | None = None) -> NodeSchema | None:
+    node = None if resource.custom else schema.lookup(*resource.gvk)
+    return NodeSchema(node, warn) if node is not None else None

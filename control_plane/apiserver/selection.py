@@ -117,6 +117,8 @@ def selection(ctx: Context, label_selector: str, field_selector: str) -> Selecti
         fields = FieldSelector(tuple(map(_by_node_name, fields.requirements)))
     if complaint := unsupported_field(resource, fields.fields):
         raise errors.bad_request(complaint)
+    if resource.group_resource == "replicasets.apps" and "status.replicas" in fields.fields:
+        ctx.warn("Kubernetes refuses to select ReplicaSets by status.replicas")
     if not resource.is_storage_version and not resource.custom:
         fields = FieldSelector(tuple(_stored_form(each) for each in fields.requirements))
     if name and fields.required_value("metadata.name") != name:

@@ -59,7 +59,7 @@ _FIELDS: dict[str, dict[str, tuple[str, ...]]] = {
 }
 _BOOLEANS = {"spec.unschedulable", "spec.hostNetwork"}
 _NUMBERS = {"status.replicas", "status.successful"}
-_SAYS_SUPPORTED = {*_FIELDS}
+_SAYS_SUPPORTED = {*_FIELDS} - {"replicasets.apps"}
 _SINCE_37 = {"resourceslices.resource.k8s.io": {"spec.pool.name"}}
 
 

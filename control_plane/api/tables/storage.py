@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any
 
-from control_plane.api import meta
+from control_plane.api import feature_gates, meta
 from control_plane.api.meta import Object
 from control_plane.api.quantity import QuantityError, canonical
 from control_plane.api.tables.layout import Cells, table
@@ -15,6 +16,21 @@ _DEFAULT_CLASS = (
     "storageclass.kubernetes.io/is-default-class",
     "storageclass.beta.kubernetes.io/is-default-class",
 )
+
+
+def _is_default_class(obj: Object) -> bool:
+    return any(meta.annotations(obj).get(key) == "true" for key in _DEFAULT_CLASS)
+
+
+def mark_default_class(classes: Iterable[Object], rows: Iterable[Object]) -> None:
+    """Mark the row of the newest default storage class in a list, which is in the order of names.
+
+    Since 1.37, no other row is marked, and neither is a class that is shown alone.
+    """
+    defaults = [(obj, row) for obj, row in zip(classes, rows, strict=True) if _is_default_class(obj)]
+    if defaults and feature_gates.is_at_least(37):
+        _, newest = max(defaults, key=lambda pair: pair[0]["metadata"].get("creationTimestamp", ""))
+        newest["cells"][0] += " (default)"
 
 
 def _format_storage(amounts: Any) -> str:
@@ -83,7 +99,7 @@ def persistent_volume_claim(obj: Object, now_s: float) -> Cells:
     "Name, Provisioner, ReclaimPolicy, VolumeBindingMode, AllowVolumeExpansion, Age",
 )
 def storage_class(obj: Object, now_s: float) -> Cells:
-    default = any(meta.annotations(obj).get(key) == "true" for key in _DEFAULT_CLASS)
+    default = _is_default_class(obj) and not feature_gates.is_at_least(37)  # See `mark_default_class`.
     return [
         name_of(obj) + (" (default)" if default else ""),
         obj.get("provisioner", ""),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from itertools import compress
 
-from control_plane.api import errors, selectors
+from control_plane.api import errors, feature_gates, selectors
 from control_plane.api.meta import Object
 from control_plane.api.validation import metadata
 from control_plane.api.validation.registry import Errors, spec_of
@@ -14,12 +14,14 @@ def access(review: Object) -> Errors:
     """Validate a SubjectAccessReview, or its local or self variant."""
     spec, kind, meta = spec_of(review), review["kind"], review.get("metadata") or {}
     resource, path = spec.get("resourceAttributes"), spec.get("nonResourceAttributes")
-    if resource is not None and path is not None:
+    exactly_one = "exactly one of nonResourceAttributes or resourceAttributes must be specified"
+    if (resource is None) == (path is None) and feature_gates.is_at_least(37):
+        yield errors.invalid_value("spec", path, exactly_one)
+    elif resource is not None and path is not None:
         why = "cannot be specified in combination with resourceAttributes"
         yield errors.invalid_value("spec.nonResourceAttributes", path, why)
-    if resource is None and path is None:
-        why = "exactly one of nonResourceAttributes or resourceAttributes must be specified"
-        yield errors.invalid_value("spec.resourceAttributes", None, why)
+    elif resource is None and path is None:
+        yield errors.invalid_value("spec.resourceAttributes", None, exactly_one)
     if not (kind.startswith("Self") or spec.get("user") or spec.get("groups")):
         yield errors.invalid_value("spec.user", "", "at least one of user or group must be specified")
     for key in ("fieldSelector", "labelSelector"):

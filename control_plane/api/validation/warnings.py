@@ -56,6 +56,7 @@ def warnings(resource: Resource, obj: Object, old: Object | None = None) -> list
         if old is None or template != _object_at_path(old, path) or _is_new_generation(name, obj, old):
             where = ".".join(path)
             found += pod_warnings.of_pod(where, template.get("metadata") or {}, template.get("spec") or {})
+            found += differences.in_template(template, _object_at_path(old, path))
     if resource.custom_kind is not None:
         found += _finalizers(obj, old or {})
     if rule := _RULES.get(name):
@@ -208,6 +209,7 @@ def _runtime_class_warnings(obj: Object, _: Object | None) -> Iterator[str]:
 
 def _node_warnings(obj: Object, _: Object | None) -> Iterator[str]:
     spec = obj.get("spec") or {}
+    yield from differences.in_node(obj)
     if spec.get("configSource") is not None:
         yield "spec.configSource: the feature is no longer supported"
     if spec.get("externalID"):
@@ -253,6 +255,7 @@ def _endpoints_warnings(obj: Object, _: Object | None) -> Iterator[str]:
     for index, subset in enumerate(obj.get("subsets") or ()):
         for key in ("addresses", "notReadyAddresses"):
             for number, each in enumerate(subset.get(key) or ()):
+                yield from differences.in_endpoint(each)
                 if ":" in each.get("ip", ""):
                     yield from pod_warnings.address(f"subsets[{index}].{key}[{number}].ip", each["ip"])
 
@@ -260,6 +263,8 @@ def _endpoints_warnings(obj: Object, _: Object | None) -> Iterator[str]:
 def _endpoint_slice_warnings(obj: Object, old: Object | None) -> Iterator[str]:
     if old is None and obj.get("addressType") == "FQDN":
         yield "spec.addressType: FQDN endpoints are deprecated"
+    for endpoint in obj.get("endpoints") or ():
+        yield from differences.in_endpoint(endpoint)
 
 
 def _capacity_warnings(obj: Object, _: Object | None) -> Iterator[str]:

@@ -24,6 +24,7 @@ from control_plane.apiserver.handlers.body import GVK
 from control_plane.apiserver.handlers.create import check_may_create, create_object
 from control_plane.apiserver.handlers.options import IGNORE, STRICT, WriteOptions
 from control_plane.apiserver.patch import apply as server_side
+from control_plane.apiserver.patch import strategic_errors
 from control_plane.apiserver.patch.apply import declared
 from control_plane.apiserver.patch.apply.fields import NOTHING, Paths
 from control_plane.apiserver.patch.errors import MalformedPatch
@@ -91,22 +92,39 @@ def check_manager(options: WriteOptions) -> None:
 
 
 def _check_declared(ctx: Context, config: Object, node: Node | None) -> None:
-    """Reject an apply configuration with undeclared fields, wrong types or duplicate keys.
-    Raises StatusError BadRequest."""
+    """Reject an apply configuration with undeclared fields, wrong types or duplicate keys. Raises StatusError."""
     gvk = ctx.resource.gvk
     if ctx.resource.custom and (wrong := list(declared.mistyped(config, node))):
-        raise errors.bad_request(declared.message(config, wrong, ctx.namespace))
+        raise _schema_error(config, wrong)
     try:
         _, problems = body.converted(ctx, copied_unchecked(config) if ctx.resource.custom else config, gvk)
     except DecodeError as error:
-        raise errors.bad_request(decode_error(gvk[1], gvk[2], str(error))) from error
+        raise _undecodable_error(ctx, config, node, error) from error
     unknown = [problem.removeprefix('unknown field "').removesuffix('"') for problem in problems]
     try:
         found = [*declared.undeclared(config, node, unknown), *declared.twice(config, node)]
     except MalformedPatch as error:
-        raise errors.bad_request(f"error decoding patch: {error}") from error
+        found = [str(error)]
     if found:
-        raise errors.bad_request(declared.message(config, found, ctx.namespace))
+        raise _schema_error(config, found)
+
+
+def _schema_error(config: Object, problems: list[str]) -> StatusError:
+    return errors.unclassified(declared.message(config, problems, meta.namespace_of(config)))
+
+
+def _undecodable_error(ctx: Context, config: Object, node: Node | None, error: DecodeError) -> StatusError:
+    group, version, kind = ctx.resource.gvk
+    built_in_part = {"metadata": config.get("metadata")} if ctx.resource.custom else config
+    if wrong := list(declared.mistyped(built_in_part, node, is_built_in=True)):
+        return _schema_error(config, wrong)
+    if ctx.resource.custom:
+        return errors.bad_request(decode_error(version, kind, str(error)))
+    name, gvk = f"{meta.namespace_of(config)}/{ctx.info.name}", f"{group}/{version}, Kind={kind}"
+    return errors.unclassified(
+        f"failed to convert new object ({name}; {gvk}) to proper version: "
+        f"unable to convert unstructured object to {gvk}: {strategic_errors.reason(error)}"
+    )
 
 
 def _check_duplicates(ctx: Context, patch_body: bytes, options: WriteOptions) -> None:

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import orjson
 
-from control_plane.api import empty_values, errors, nested_schemas
+from control_plane.api import differences, empty_values, errors, nested_schemas
 from control_plane.api.body import BodyError, in_order
 from control_plane.api.decode import DecodeError, WrongType, decode, decode_error, json_type, strict_error
 from control_plane.api.meta import Object
@@ -89,6 +89,8 @@ def normalized(ctx: Context, obj: Object, gvk: GVK) -> tuple[Object, list[str]]:
         elif gvk[2] == "Pod" and ctx.info.verb == "create":
             empty_values.restore_overhead(obj, decoded.object)
         empty_values.restore(gvk[2], obj, decoded.object)
+        for warning in differences.in_body(gvk[2], obj, ctx.info.verb == "create"):
+            ctx.warn(warning)
         obj, unknown = decoded.object, decoded.unknown
     elif not isinstance(obj.get("metadata", {}), dict):
         raise DecodeError("json: cannot unmarshal into Go struct field .metadata of type v1.ObjectMeta")

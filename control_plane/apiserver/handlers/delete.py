@@ -12,7 +12,7 @@ from contextlib import ExitStack
 from dataclasses import replace
 
 from component_base.program.tasks import gather_all
-from control_plane.api import errors, meta, namespace_precondition
+from control_plane.api import differences, errors, meta, namespace_precondition
 from control_plane.api.copying import copied
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
@@ -71,6 +71,8 @@ async def delete(ctx: Context) -> Response:
     if ctx.resource.group_resource == "jobs.batch" and not options.propagation:
         ctx.warn(_PODS_STAY)
     outcome = await delete_object(ctx, options)
+    if ctx.resource.group_resource == rules.DEFINITIONS:
+        ctx.warnings.extend(differences.in_deleted_definition(outcome.object))
     if not outcome.removed:
         return respond.stored_object(ctx, outcome.object, 202 if options.explicitly_cascading else 200)
     if ctx.resource.group_resource in _RETURNED:

@@ -22,6 +22,7 @@ from typing import Any
 
 from control_plane.api import errors
 from control_plane.api.meta import Object
+from control_plane.api.tables.storage import mark_default_class
 from control_plane.apiserver import conversion, tables
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers import respond
@@ -224,6 +225,8 @@ async def answer(ctx: Context, target: Target, page: Page, options: ListOptions)
 
     items = await _in_turns(page.raws, shown)
     if target.transform == "Table":
+        if resource.group_resource == "storageclasses.storage.k8s.io":
+            mark_default_class(map(codec.decode, page.raws), items)
         return respond.encoded(ctx, target, tables.of_rows(resource, items, page.metadata(), version))
     if target.transform:
         head |= {"kind": "PartialObjectMetadataList", "apiVersion": f"meta.k8s.io/{version}"}

@@ -22,7 +22,7 @@ from control_plane.apiserver.handlers.managers import is_apply
 from control_plane.apiserver.handlers.options import IGNORE, STRICT, WriteOptions, write_options
 from control_plane.apiserver.handlers.update import Prepare
 from control_plane.apiserver.messages import Response
-from control_plane.apiserver.patch import strategic_errors
+from control_plane.apiserver.patch import strategic_errors, tolerated
 from control_plane.apiserver.patch.dispatch import STRATEGIC_MERGE_PATCH, apply_patch
 from control_plane.apiserver.storage.objects import Stored
 
@@ -64,7 +64,9 @@ async def patched(ctx: Context, patch_body: bytes, stored: Object, options: Writ
         result = body.checked(ctx, result, resource.gvk, IGNORE, [])
     else:
         content_type = ctx.request.content_type()
-        result = apply_patch(content_type, patch_body, served, patch_schema.of_resource(resource))
+        result = apply_patch(content_type, patch_body, served, patch_schema.of_resource(resource, ctx.warn))
+        if not result.get("apiVersion") and content_type != STRATEGIC_MERGE_PATCH:
+            ctx.warn("Kubernetes refuses a patch that removes apiVersion")
         _check_kind(result, resource.gvk)
         result = checked(ctx, result, resource.gvk, _untouched(ctx, result, served), patch_body, options)
     update.check_name(ctx, result)
@@ -80,6 +82,8 @@ def checked(
     Raises StatusError Invalid, worded as Kubernetes words it for patches.
     """
     sent, problems = parse_json(patch_body)  # parsed again to find duplicate fields
+    for warning in tolerated.warnings(ctx.request.content_type(), patch_body, sent):
+        ctx.warn(warning)
     is_strategic = ctx.request.content_type() == STRATEGIC_MERGE_PATCH
     decode = body.converted if is_strategic or is_apply(ctx) else body.normalized
     try:

@@ -19,6 +19,7 @@ from control_plane.apiserver.handlers import body, lifecycle, managers, respond,
 from control_plane.apiserver.handlers.create import check_may_create, create_object, repeat_if_name_taken
 from control_plane.apiserver.handlers.options import WriteOptions, write_options
 from control_plane.apiserver.messages import Response
+from control_plane.apiserver.storage import keys
 from control_plane.apiserver.storage.objects import Stored
 
 Prepare = Callable[[Object, Object], None]
@@ -131,6 +132,8 @@ def _check_preconditions(ctx: Context, new: Object, current: Stored) -> str:
     if version and version != str(current.revision):
         raise errors.conflict(resource.group, resource.resource, name)
     uid, stored_uid = metadata.get("uid", ""), current.object["metadata"].get("uid", "")
+    if resource.custom and (ctx.info.verb, ctx.info.subresource) == ("patch", "status"):
+        uid = metadata["uid"] = stored_uid  # Such a patch changes no metadata, so its UID is ignored.
     is_other = bool(uid) and uid != stored_uid
     if is_other and _is_uid_a_precondition(ctx):
         raise _uid_conflict(ctx, uid, stored_uid)
@@ -145,12 +148,19 @@ def _check_preconditions(ctx: Context, new: Object, current: Stored) -> str:
 def _is_uid_a_precondition(ctx: Context) -> bool:
     """Tell whether a differing UID in this update is a 409 conflict, rather than a change of an
     immutable field as in most patches."""
-    subresource = ctx.info.subresource
-    return ctx.info.verb != "patch" or subresource == "scale" or (ctx.resource.custom and bool(subresource))
+    return ctx.info.verb != "patch" or ctx.info.subresource == "scale"
 
 
 def _uid_conflict(ctx: Context, uid: str, stored_uid: str) -> StatusError:
     why = f"Precondition failed: UID in precondition: {uid}, UID in object meta: {stored_uid}"
+    if ctx.info.subresource != "scale":  # Elsewhere it is the storage layer that compares the UIDs.
+        stored = ctx.stored_resource
+        key = keys.collection(stored.group, stored.resource).decode() + keys.item(
+            ctx.namespace, ctx.info.name
+        )
+        if ctx.request.first("dryRun"):
+            key = key.removeprefix("/registry")
+        why = f"StorageError: invalid object, Code: 4, Key: {key}, ResourceVersion: 0, AdditionalErrorMsg: {why}"
     return errors.conflict(ctx.resource.group, ctx.resource.resource, ctx.info.name, why)
 
 

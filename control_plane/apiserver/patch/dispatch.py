@@ -14,7 +14,13 @@ from control_plane.api import errors as api_errors
 from control_plane.api.body import load_json
 from control_plane.api.copying import copied
 from control_plane.api.meta import Object
-from control_plane.apiserver.patch.errors import MalformedPatch, PatchDoesNotApply, PatchError, PatchTooLarge
+from control_plane.apiserver.patch.errors import (
+    MalformedPatch,
+    MergeFailed,
+    PatchDoesNotApply,
+    PatchError,
+    PatchTooLarge,
+)
 from control_plane.apiserver.patch.json_patch import apply_json_patch
 from control_plane.apiserver.patch.merge_patch import apply_merge_patch
 from control_plane.apiserver.patch.meta import PatchSchema
@@ -37,7 +43,7 @@ def apply_patch(content_type: str, body: bytes, current: Object, schema: PatchSc
     `current` is not modified, and shares nothing with the result.
 
     `schema` is the object's, or None for a custom resource, which takes no strategic merge patch. Raises
-    StatusError: 415 for a type that is not served, 400 for a malformed patch, 422 for one that does not
+    StatusError: 415 for a type that is not served, 400 or 500 for a malformed patch, 422 for one that does not
     apply.
     """
     kind = media_type(content_type)
@@ -100,4 +106,6 @@ def _to_status_error(error: PatchError) -> api_errors.StatusError:
         return api_errors.StatusError(
             422, "Invalid", "the server rejected our request due to an error in our request", details={}
         )
+    if isinstance(error, MergeFailed):
+        return api_errors.unclassified(str(error))
     return api_errors.bad_request(str(error))

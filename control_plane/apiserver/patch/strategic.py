@@ -20,8 +20,9 @@ from collections.abc import Iterator
 from typing import Any
 
 from control_plane.apiserver.patch import strategic_lists as lists
-from control_plane.apiserver.patch.errors import MalformedPatch
+from control_plane.apiserver.patch.errors import MalformedPatch, MergeFailed
 from control_plane.apiserver.patch.meta import MERGE, REPLACE, FieldMeta, PatchSchema
+from control_plane.apiserver.patch.strategic_errors import shown
 from control_plane.apiserver.patch.values import contains, type_name
 
 Map = dict[str, Any]
@@ -70,7 +71,7 @@ def _apply_directive(patch: Map) -> Map:
         return {key: value for key, value in patch.items() if key != DIRECTIVE}
     if directive == DELETE:
         return {}
-    raise MalformedPatch(f"unknown patch type: {directive} in map: {patch}")
+    raise MergeFailed(f"unknown patch type: {directive} in map: {shown(patch)}")
 
 
 def _merge_field(result: Map, key: str, value: Any, schema: PatchSchema | None) -> None:
@@ -96,7 +97,7 @@ def _merge_list(original: list[Any], patch: list[Any], meta: FieldMeta) -> list[
         merged = lists.merge_primitives(original, patch)
         return lists.in_order(merged, patch, original, "")
     if not meta.merge_key:
-        raise MalformedPatch("cannot merge lists without merge key for struct")
+        raise MergeFailed("cannot merge lists without merge key for struct")
     original, patch = _split_list_directives(original, patch, meta.merge_key)
     merged = _merge_keyed(original, patch, meta)
     return lists.in_order(merged, patch, original, meta.merge_key)
@@ -119,9 +120,9 @@ def _split_list_directives(
         elif directive == REPLACE:
             replace = True
         elif directive == MERGE:
-            raise MalformedPatch("merging lists cannot yet be specified in the patch")
+            raise MergeFailed("merging lists cannot yet be specified in the patch")
         else:
-            raise MalformedPatch(f"unknown patch type: {directive} in map: {element}")
+            raise MergeFailed(f"unknown patch type: {directive} in map: {shown(element)}")
     return (plain, []) if replace else (original, plain)
 
 
@@ -152,7 +153,7 @@ def _merge_ordered_lists(result: Map, patch: Map, schema: PatchSchema | None) ->
         original, patched = result.get(key) or [], patch.pop(key, [])
         for value in (order, original, patched):
             if not isinstance(value, list):
-                raise MalformedPatch(f"expected a array, but received a {type_name(value)}")
+                raise MergeFailed(f"expected a array, but received a {type_name(value)}")
         result[key] = _merge_in_order(original, patched, order, _field_meta(schema, key))
 
 

@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from control_plane.apiserver.patch.errors import MalformedPatch, PatchDoesNotApply
+from control_plane.apiserver.patch.errors import MergeFailed, PatchDoesNotApply
+from control_plane.apiserver.patch.strategic_errors import shown
 from control_plane.apiserver.patch.values import contains, distinct, same, type_name
 
 DIRECTIVE = "$patch"
@@ -19,10 +20,10 @@ def are_maps(*sequences: Sequence[Any]) -> bool:
     """Tell whether the elements of these lists are all JSON objects.
     Raises a PatchError unless all have one type and none is a list."""
     kinds = {type_name(element) for sequence in sequences for element in sequence}
-    if "array" in kinds:
+    if "array" in kinds and isinstance(next(filter(None, sequences))[0], list):
         raise PatchDoesNotApply("lists of lists are not supported")
     if len(kinds) > 1:
-        raise MalformedPatch(f"list element types are not identical: {list(sequences)}")
+        raise MergeFailed(f"list element types are not identical: {shown(list(sequences))}")
     return kinds == {"object"}
 
 
@@ -37,9 +38,9 @@ def key_of(element: Any, merge_key: str) -> Any:
     if not merge_key:
         return element
     if not isinstance(element, dict):
-        raise MalformedPatch(f"expected a object, but received a {type_name(element)}")
+        raise MergeFailed(f"expected a object, but received a {type_name(element)}")
     if merge_key not in element:
-        raise MalformedPatch(f"map: {element} does not contain declared merge key: {merge_key}")
+        raise MergeFailed(f"map: {shown(element)} does not contain declared merge key: {merge_key}")
     return element[merge_key]
 
 
@@ -56,7 +57,7 @@ def find(items: Sequence[Any], merge_key: str, value: Any) -> int | None:
 
 
 def check_order(patch: list[Any], order: list[Any], merge_key: str) -> None:
-    """Raise MalformedPatch unless the patch's items occur in `$setElementOrder`, in the same relative order."""
+    """Raise MergeFailed unless the patch's items occur in `$setElementOrder`, in the same relative order."""
     if not order or not patch:
         return
     wanted = [item for item in patch if not (isinstance(item, dict) and DIRECTIVE in item)]
@@ -64,8 +65,8 @@ def check_order(patch: list[Any], order: list[Any], merge_key: str) -> None:
     for item in wanted:
         key = key_of(item, merge_key)
         if not any(same(key, candidate) for candidate in remaining):
-            raise MalformedPatch(
-                f"The order in patch list:\n{patch}\n doesn't match $setElementOrder list:\n{order}\n"
+            raise MergeFailed(
+                f"The order in patch list:\n{shown(patch)}\n doesn't match $setElementOrder list:\n{shown(order)}\n"
             )
 
 

@@ -33,7 +33,7 @@ async def create(ctx: Context) -> Response:
     if is_collection:
         request.resource, request.subresource = "bindings", ""
     await ctx.core.admission.mutate(request)
-    _check_target(ctx, binding)
+    _check_target(binding)
     await ctx.core.admission.validate(request)
 
     async def change(current: Stored) -> write.Plan:
@@ -43,7 +43,7 @@ async def create(ctx: Context) -> Response:
     return respond.plain_object(ctx, errors.success() | {"code": 201}, 201)
 
 
-def _check_target(ctx: Context, binding: Object) -> None:
+def _check_target(binding: Object) -> None:
     target = binding.get("target") or {}
     problems = []
     if target.get("kind") not in (None, "", "Node"):
@@ -54,7 +54,8 @@ def _check_target(ctx: Context, binding: Object) -> None:
         wrong = names.dns_subdomain(target["name"])
         problems += [errors.invalid_value("target.name", target["name"], each) for each in wrong]
     if problems:
-        raise errors.invalid("", "Binding", ctx.info.name, problems)
+        message = ", ".join(map(str, problems))
+        raise errors.unclassified(message if len(problems) == 1 else f"[{message}]")
 
 
 def bound(ctx: Context, pod: Object, binding: Object) -> Object:

@@ -11,7 +11,7 @@ from __future__ import annotations
 from copy import deepcopy
 from dataclasses import replace
 
-from control_plane.api import errors, meta, selectors
+from control_plane.api import errors, feature_gates, meta, selectors
 from control_plane.api.meta import Object
 from control_plane.apiserver.admission.interface import Operation
 from control_plane.apiserver.core import Context
@@ -196,11 +196,12 @@ def _check_and_count(budget: Object, pod: Object, now: str) -> None:
         raise _budget_error(name, f"The disruption budget {name} is still being processed by the server.")
     allowed = status.get("disruptionsAllowed", 0)
     if allowed < 0:
-        raise errors.forbidden("policy", "poddisruptionbudgets", name, "pdb disruptions allowed is negative")
+        why = "pdb disruptions allowed is negative"
+        raise _broken_budget_error(name, why, why)
     disrupted = status.get("disruptedPods") or {}
     if len(disrupted) > MAX_DISRUPTED_PODS:
         why = "DisruptedPods map too big - too many evictions not confirmed by PDB controller"
-        raise errors.forbidden("policy", "poddisruptionbudgets", name, why)
+        raise _broken_budget_error(name, why, "too many pending evictions not confirmed by PDB controller")
     if allowed == 0:
         raise _budget_error(name, f"The disruption budget {name} {_why_not(budget)}")
     if allowed == 1:
@@ -244,3 +245,14 @@ def _budget_error(name: str, message: str) -> errors.StatusError:
         {"causes": [cause]},
         RETRY_AFTER_S if "still being processed" in message else None,
     )
+
+
+def _broken_budget_error(name: str, why: str, cause: str) -> errors.StatusError:
+    error = errors.forbidden("policy", "poddisruptionbudget", name, why)
+    if feature_gates.is_at_least(37):
+        message = f"The disruption budget {name} does not allow evicting pods currently: {cause}"
+        error.details = {
+            **(error.details or {}),
+            "causes": [{"reason": "DisruptionBudget", "message": message}],
+        }
+    return error

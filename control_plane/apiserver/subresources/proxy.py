@@ -52,7 +52,10 @@ async def connect(ctx: Context) -> Response:
     if resource == "nodes":
         return await _to_node(ctx, found, scheme, port, path + query, prefix)
     where = _of_pod(found, scheme, port) if resource == "pods" else _of_service(ctx, found, scheme, port)
-    return await _pass(ctx, Target(where, (path or "/") + query, prefix))
+    response = await _pass(ctx, Target(where, (path or "/") + query, prefix))
+    if "%2f" in path.lower():
+        response.warnings.append("Kubernetes decodes %2F to a slash in a path that it proxies")
+    return response
 
 
 async def _pass(ctx: Context, target: Target) -> Response:

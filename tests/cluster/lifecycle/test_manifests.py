@@ -61,3 +61,10 @@ def test_a_custom_kind_named_namespace_does_not_go_before_its_definition(tmp_pat
     texts = (f"{{apiVersion: {version}, kind: {kind}, metadata: {{name: a}}}}" for version, kind in listed)
     (file := tmp_path / "a.yaml").write_text("\n---\n".join(texts))
     assert [each.content["kind"] for each in manifests.read([file])] == [kind for _, kind in reversed(listed)]
+
+
+@pytest.mark.parametrize("words", ["failed to create typed patch object", "failed to convert new object"])
+def test_a_mistake_in_a_manifest_is_not_waited_out(words):
+    assert (
+        objects.Refusal(500, f"configmap/a: {words} (/a; /v1, Kind=ConfigMap)").status not in objects.PASSING
+    )

@@ -326,7 +326,7 @@ ROWS: list[Any] = [
             "metadata": {"annotations": {"storageclass.kubernetes.io/is-default-class": "true"}},
             "provisioner": "p",
         },
-        ["x (default)", "p", "Delete", "Immediate", False, "5m"],
+        ["x", "p", "Delete", "Immediate", False, "5m"],
         id="class",
     ),
     pytest.param("roles.rbac.authorization.k8s.io", {}, ["x", CREATED], id="role"),

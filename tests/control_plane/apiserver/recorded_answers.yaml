@@ -7,6 +7,12 @@
 # `…` stands for anything: a long explanation, a value of one of Go's types, or words that depend on the release.
 
 v1 ConfigMap:
+- apply: {data: {a: 1}}
+  answer: ['500 failed to create typed patch object (/sample; /v1, Kind=ConfigMap): .data.a: expected string, got &value.valueUnstructured{Value:1}']
+- apply: {metadata: {name: sample, generation: 1.5}}
+  answer: ['500 failed to convert new object (/sample; /v1, Kind=ConfigMap) to proper version: unable to convert unstructured object to /v1, Kind=ConfigMap: …']
+- strategic: {data: {$patch: merge}}
+  answer: ['500 unknown patch type: merge in map: map[$patch:merge]']
 - with: {metadata: {ownerReferences: [{apiVersion: v1, kind: K, name: a, uid: u}, {apiVersion: v1, kind: K, name: a, uid: u}]}}
   look: metadata.ownerReferences
   answer:
@@ -631,7 +637,7 @@ apps/v1 StatefulSet:
 - merge: {spec: {serviceName: A, volumeClaimTemplates: [{metadata: {name: d}}]}}
   answer: ['spec: Forbidden: updates to statefulset spec for fields other than ''replicas'', ''ordinals'', ''template'', ''updateStrategy'',…']
 - apply: {spec: {volumeClaimTemplates: [{metadata: {name: a, finalizers: [a/b, a/b]}}]}}
-  answer: ['…00 failed to create typed patch object …): .spec.volumeClaimTemplates[0].metadata.finalizers: duplicate entries for key [="a/b"]']
+  answer: ['500 failed to create typed patch object …): .spec.volumeClaimTemplates[0].metadata.finalizers: duplicate entries for key [="a/b"]']
 
 batch/v1 Job:
 - with: {spec: {completionMode: '', managedBy: '', podReplacementPolicy: ''}}
@@ -1116,10 +1122,10 @@ Thing:
   answer: ['shows {"bulb": {"watts": 3}}']
 - schema: *lamp
   apply: {status: {bulb: {watts: a}}}
-  answer: ['…00 failed to create typed patch object …): .status.bulb.watts: expected numeric (int or float), got string']
+  answer: ['500 failed to create typed patch object …): .status.bulb.watts: expected numeric (int or float), got string']
 - schema: *lamp
   apply: {spec: {tags: a}}
-  answer: ['…00 failed to create typed patch object …): .spec.tags: expected list, got …']
+  answer: ['500 failed to create typed patch object …): .spec.tags: expected list, got …']
 - schema: *lamp
   apply: {spec: {free: {a: 1}}}
   look: spec
@@ -1133,8 +1139,12 @@ Thing:
   look: spec
   answer: ['shows [{"c": 1, "k": "a"}]']
 - schema: *lamp
+  via: status
+  merge: {metadata: {uid: other}}
+  answer: [accepted]
+- schema: *lamp
   merge: {metadata: {uid: other}}
   answer: ['metadata.uid: Invalid value: "other": field is immutable']
 - schema: {type: object, x-kubernetes-embedded-resource: true, x-kubernetes-preserve-unknown-fields: true}
   apply: {spec: {apiVersion: v1, kind: Pod, metadata: {name: a, other: 1}}}
-  answer: ['…00 failed to create typed patch object …): .spec.metadata.other: field not declared in schema']
+  answer: ['500 failed to create typed patch object …): .spec.metadata.other: field not declared in schema']

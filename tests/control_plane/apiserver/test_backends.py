@@ -366,3 +366,7 @@ def test_an_encoded_subresource_does_not_change_the_backend(api, path: str) -> N
 
 def test_an_encoded_slash_before_the_proxied_path_is_refused(api) -> None:
     assert api.request("GET", f"{PODS}/one%2Fproxy/proxy@{POD_IP}:8080/x").status == 404
+
+
+def test_an_encoded_slash_in_the_proxied_path_gets_a_warning(api) -> None:
+    assert "decodes %2F" in api.request("GET", f"{PODS}/one/proxy/a%2Fb").warnings[0]

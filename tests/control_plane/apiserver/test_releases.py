@@ -97,7 +97,7 @@ def test_a_webhook_that_is_down_does_not_block_reviews(tmp_path: Path, minor: in
         assert api.request("POST", f"/apis/{group}/v1/selfsubjectreviews", {}).status == 201
 
 
-@pytest.mark.parametrize(("minor", "admitted", "bound"), [(36, 403, 201), (37, 201, 422)])
+@pytest.mark.parametrize(("minor", "admitted", "bound"), [(36, 403, 201), (37, 201, 500)])
 def test_rules_without_a_gate(tmp_path: Path, minor: int, admitted: int, bound: int) -> None:
     labels = {"pod-security.kubernetes.io/enforce": "baseline"}
     pods, spec = "/api/v1/namespaces/n/pods", {"containers": [{"name": "c", "image": "i"}]}

@@ -100,7 +100,11 @@ async def _body(reader: asyncio.StreamReader, head: bytes) -> bytes:
 
 
 def _verify(mutant: Mutant, status: int, body: bytes) -> str:
-    if status >= 500:
+    # As in Kubernetes, some mistakes in a patch get a 500 without a reason. A crash has the reason InternalError.
+    is_unclassified = (
+        status == 500 and b"Failure" in body and b"InternalError" not in body and b"Timeout" not in body
+    )
+    if status >= 500 and not is_unclassified:
         return f"{status}: {body[:300]!r}"
     if status < 400:
         return f"{status}: taken for sound" if mutant.must_fail else ""

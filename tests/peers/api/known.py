@@ -1,7 +1,7 @@
 """The differences that may stay. Each is a pattern for lines of `comparing.differences`.
 
 Those of version are between kube-apiserver 1.34 and Kubernetes 1.36, and name the file of 1.36 that shows it.
-Those on purpose are in docs/compatibility.md too.
+The gaps are in docs/maintainers/differences.md too.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ OF_VERSION: dict[str, str] = {
         "pkg/controller/statefulset/stateful_pod_control.go: messages begin with a capital"
     ),
 }
-ON_PURPOSE: dict[str, str] = {
+GAPS: dict[str, str] = {
     r"\.(get when changed|delete|release)\.metadata\.managedFields\[creator .*\] in order": (
         "the keys of fieldsV1 keep their order after an apply of the scale"
     ),
@@ -40,7 +40,5 @@ BY_CHANCE: dict[str, str] = {
 
 def unexplained(lines: Iterable[str]) -> list[str]:
     return [
-        line
-        for line in lines
-        if not any(re.search(each, line) for each in OF_VERSION | ON_PURPOSE | BY_CHANCE)
+        line for line in lines if not any(re.search(each, line) for each in OF_VERSION | GAPS | BY_CHANCE)
     ]

@@ -4,6 +4,7 @@ duplicate keys. The messages are those of structured-merge-diff.
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
@@ -13,6 +14,7 @@ from control_plane.api.schema import Node
 from control_plane.api.schema_types import Type
 from control_plane.apiserver.patch.apply.fields import CONTAINERS, Path, child, element_key, is_atomic, show
 from control_plane.apiserver.patch.errors import MalformedPatch
+from control_plane.apiserver.patch.strategic_errors import shown
 from control_plane.apiserver.patch.values import type_name
 
 _STEP = re.compile(r"\[(\d+)\]|\.?([^.\[]+)")
@@ -32,6 +34,19 @@ _DECLARED_AS = {
     type(example): {"", *(name for name, (_, fitting) in _EXPECTED.items() if type_name(example) in fitting)}
     for example in _EXAMPLES
 }
+_BUILT_IN_TYPES = {
+    Type.STRUCT: "object",
+    Type.MAP: "object",
+    Type.ARRAY: "array",
+    Type.STRING: "string",
+    Type.BYTES: "string",
+    Type.BOOLEAN: "boolean",
+    Type.INTEGER: "integer",
+    Type.NUMBER: "number",
+    Type.TIME: "scalar",
+    Type.MICRO_TIME: "scalar",
+}
+_GO_TYPES = {dict: "map[string]interface {}", list: "[]interface {}", str: "string", bool: "bool"}
 _USUAL_SCALARS = {(str, "string"), (int, "integer"), (bool, "boolean")}
 
 
@@ -67,19 +82,45 @@ def _tolerated(value: Any, node: Node | None, path: str, is_open: bool) -> Itera
         yield from _tolerated(inner, node.child(key), below, is_open)
 
 
-def mistyped(value: Any, node: Node | None, path: str = "") -> Iterator[str]:
-    """Yield an error message for each value in a custom object that is not of its schema's type."""
-    if node is None or value is None or node.name or _is_well_typed(value, node):
+def mistyped(value: Any, node: Node | None, path: str = "", is_built_in: bool = False) -> Iterator[str]:
+    """Yield an error message for each value that is not of its schema's type.
+
+    For a built-in kind this is slow, so call it only after decoding has failed.
+    """
+    if node is None or value is None or (not is_built_in and (node.name or _is_well_typed(value, node))):
         return
-    expected, fitting = _EXPECTED.get(node.declared_type, ("", set()))
+    declared_type = _BUILT_IN_TYPES.get(node.type, "") if is_built_in else node.declared_type
+    expected, fitting = _EXPECTED.get(declared_type, ("", set()))
     if expected and type_name(value) not in fitting:
-        yield f"{path}: expected {expected}, got {type_name(value)}"
+        yield f"{path}: expected {expected}, got {_as_found(value, expected)}"
     elif isinstance(value, dict):
         for key, inner in value.items():
-            yield from mistyped(inner, node.child(key), f"{path}.{key}")
+            yield from mistyped(inner, node.child(key), f"{path}.{key}", is_built_in)
     elif isinstance(value, list):
         for index, item in enumerate(value):
-            yield from mistyped(item, node.element, path + _element_label(item, node, str(index)))
+            if node.list_type == "map" and not isinstance(item, dict | None):
+                yield f"{path}: element {index}: {_why_keyless(item, node)}"
+                return
+            yield from mistyped(
+                item, node.element, path + _element_label(item, node, str(index)), is_built_in
+            )
+
+
+def _as_found(value: Any, expected: str) -> str:
+    """Format a value of the wrong type. Kubernetes has a different format for each type that it expected."""
+    if expected == "string":
+        return f"&value.valueUnstructured{{Value:{_go_literal(value)}}}"
+    return _GO_TYPES.get(type(value), "") if expected == _NUMERIC[0] else f"&{{{shown(value)}}}"
+
+
+def _go_literal(value: Any) -> str:
+    if isinstance(value, dict):
+        items = [f"{_go_literal(key)}:{_go_literal(value[key])}" for key in sorted(value)]
+    elif isinstance(value, list):
+        items = [_go_literal(item) for item in value]
+    else:
+        return "interface {}(nil)" if value is None else json.dumps(value, ensure_ascii=False)
+    return f"{_GO_TYPES[type(value)]}{{{', '.join(items)}}}"
 
 
 def _is_well_typed(value: Any, node: Node) -> bool:
@@ -116,13 +157,28 @@ def _find_duplicate_keys(
         return found
     seen: set[str] = set()
     for index, element in enumerate(value):
-        key = element_key(element, node) if node.is_keyed else f"i:{index}"
+        try:
+            key = element_key(element, node) if node.is_keyed else f"i:{index}"
+        except MalformedPatch as error:
+            raise MalformedPatch(f"{show(path)}: element {index}: {_why_keyless(element, node)}") from error
         if key in seen:
             found.append((path, key))
         seen.add(key)
         if isinstance(element, CONTAINERS):
             _find_duplicate_keys(element, node.element, (*path, key), found)
     return found
+
+
+def _why_keyless(element: Any, node: Node) -> str:
+    if element is None:
+        return "associative list with keys may not have a null element"
+    if not isinstance(element, dict):
+        return "associative list with keys may not have non-map elements"
+    names = " ".join(map(json.dumps, node.list_map_keys))
+    return (
+        f"associative list with keys has an element that omits all key fields [{names}] "
+        "(and doesn't have default values for any key fields)"
+    )
 
 
 def message(config: Object, problems: Sequence[str], namespace: str) -> str:

@@ -182,7 +182,7 @@ def test_retain_keys(original: Any, patch: Any, expected: Any) -> None:
         ),
         pytest.param({"map": {"$patch": "x"}}, "unknown patch type: x", id="unknown directive"),
         pytest.param({"keyed": ["a"]}, "list element types are not identical", id="mixed types"),
-        pytest.param({"keyed": [["a"]]}, "lists of lists", id="list of lists"),
+        pytest.param({"keyed": [["a"]]}, "not identical", id="list of lists"),
         pytest.param({"unkeyed": [a]}, "cannot merge lists without merge key", id="schema has no key"),
         pytest.param(
             {"map": {"$retainKeys": "a"}}, "invalid patch format of retainKeys", id="retainKeys no list"
@@ -321,3 +321,8 @@ def test_a_diff_leaves_what_others_added(source: Any, target: Any, other: Any) -
 @given(DOCUMENTS)
 def test_an_empty_patch_changes_nothing(document: Any) -> None:
     assert apply(document, {}) == document
+
+
+def test_a_list_that_begins_with_a_list_cannot_be_merged() -> None:
+    with pytest.raises(PatchError, match="lists of lists"):
+        apply({"keyed": []}, {"keyed": [["a"]]})

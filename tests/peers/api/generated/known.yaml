@@ -75,66 +75,78 @@ version:
     line: '^Job \S+\+suspended\S* (code 422 ≠ 200: spec\.template \S+ field is immutable|cause spec\.template \S+ field is immutable: seen ≠ absent)$'
   - why: 'apiextensions-apiserver/pkg/apiserver/validation/formats.go: a number keeps its format, which a wrong type then names'
     line: '^Thing \S+ text \S+ FieldValueTypeInvalid: .* must be of type (number|integer): .* ≠ .* must be of type (float|double|int32|int64): '
+  - why: 'apiextensions-apiserver/pkg/registry/customresource/status_strategy.go: a write of the status owns no metadata'
+    line: '^Thing \w+/status\S* object\.managedFields\[[^]]*\] /metadata/'
+  - why: 'pkg/apis/core/validation/validation.go of 1.37: a resize may not change a container''s claims'
+    line: '^Pod \w+/resize\S* (cause|code 200 ≠ 422:) spec FieldValueForbidden Forbidden: only cpu and memory resources are mutable'
 
-on purpose:
-  - why: a wrong kind or version is explained without Go's schemes
-    line: '(message:|text patch) .*(no kind .* is registered|unknown conversion|object provided is unrecognized|invalid object type).* ≠ .*(does not match the expected|Incorrect version)'
-  - why: and a wrong UID without the key in the store
-    line: 'message: .*StorageError: .* ≠ .*Precondition failed: UID'
+# An earlier release accepted these requests, so Balsa still does, with a warning.
+warned:
   - why: Balsa has always selected them by status.replicas
-    line: '^ReplicaSet list (code 400 ≠ 200|message): .*is not a known field selector'
+    line: '^ReplicaSet list (code 400 ≠ 200|message): "status.replicas" is not a known field selector'
   - why: Balsa merges into a field that holds any JSON
     line: ' strategic\S* code 500 ≠ (200|422): unable to find api field in struct (RawExtension|JSON)'
+  - why: pods of a node without namespaces have such addresses
+    line: 'subsets\S+ .*loopback range|endpoints\S+ .*loopback range'
+  - why: Balsa merges into a map of lists
+    line: ' strategic\S* code 500 ≠ (200|422): merging an object in json but data type is not struct'
+  - why: a patch without an apiVersion means the object's; Kubernetes then finds none of its fields
+    line: '(code 422 ≠ 200: patch .*unknown field \\?"metadata\\?"|code 400 ≠ 200: the name of the object .* was undeterminable)'
+  - why: a directive may follow the last item that a patch orders
+    line: ' strategic\S* code 500 ≠ 200: The order in patch list'
+  - why: a patch that deletes a list and orders it too is no 500
+    line: ' strategic\S* code 500 ≠ (200|422): expected a \[\]interface \{\}, but received a %!s\(<nil>\)'
+  - why: nor is an order that does not fit a patch which is invalid as well
+    line: ' strategic\S* code 500 ≠ 422: The order in patch list'
+  - why: a swap capacity that a write of the status has let in does not stand in the way of other changes
+    line: '^Node (?!create)\S+ (cause|code 422 ≠ 200:) metadata\.nodeSwapStatus\.capacity '
+  - why: a JSON patch compares texts; Kubernetes compares their JSON, in which it has escaped <, > and &
+    line: '^\S+ json\S*\+tests-escaped\S* (code 422 ≠ 200|message): the server rejected our request'
+  - why: an annotation that the server overwrites is not read first
+    line: '^DaemonSet \S+ (code (4\d\d|500) ≠ \d+:|cause patch) .*strconv\.ParseInt: parsing '
+    last: true
+
+# Kubernetes itself gives either answer.
+by chance:
+  - why: of a list that a patch both replaces and deletes from, Go takes the two in the random order of a map
+    line: '^Service strategic\+addresses text spec\.clusterIPs .*first value must match `clusterIP` ≠ .*no more than one IP'
+  - why: claims count as volumes in their own order, not in that of Go's maps
+    line: '^StatefulSet \S+ (cause|text) spec\.template\.spec\.volumes\[[01]\]\.(name|persistentVolumeClaim\.claimName) FieldValue(Required|Invalid)'
+
+on purpose:
+  - why: Balsa brings a default storage class, as most clusters do; the bare kube-apiserver has none
+    line: '^PersistentVolumeClaim create\S* object\.spec\.storageClassName: absent ≠ standard$'
+
+# Known gaps, which docs/maintainers/differences.md lists too.
+gaps:
+  - why: a wrong kind or version is explained without Go's schemes
+    line: '(message:|text patch) .*(no kind .* is registered|unknown conversion|object provided is unrecognized|invalid object type).* ≠ .*(does not match the expected|Incorrect version)'
   - why: an invalid range is reported once
     line: '^Node \S+ cause spec\.podCIDRs (InternalError|FieldValueInvalid .*one CIDR for each).*: seen ≠ absent$'
   - why: and so is an invalid address
     line: '^Pod \S+ cause status\.(pod|host)IPs InternalError .*failed to check for dual stack.*: seen ≠ absent$'
-  - why: a client's mistake is no 500
-    line: ' apply\S* code 500 ≠ 400: failed to (create typed patch|convert new) object'
-  - why: nor is a null in a set, which validation refuses as an empty value
+  - why: a null in a set is no 500, since validation refuses it as an empty value
     line: ' apply\S*\+null\S* code 500 ≠ 422: failed to create typed patch object .*an element that''s an explicit null ≠'
-  - why: nor is a malformed patch
-    line: ' strategic\S* code 5\d\d ≠ 400: '
-  - why: nor a binding without a node
-    line: '^Binding \S+ code 500 ≠ 422: \[?target\.'
   - why: kube-apiserver panics
     line: ' code 599 ≠ 4\d\d: '
   - why: Go tells an empty list or map from one that is unset, and counts that as a change; Balsa does not
     line: '^\S+ \S+\+empty\S* (object\.(managedFields|metadata\.generation)|.*(immutable|claims may not be set|updates to parameters are forbidden))'
   - why: in a request that both refuse for it, Balsa counts an ephemeral container's empty limits as a change too
     line: '^Pod \w+/ephemeralcontainers\+empty\S* cause .*may not be changed: absent ≠ seen$'
-  - why: of a list that a patch both replaces and deletes from, Go takes the two in the random order of a map
-    line: '^Service strategic\+addresses text spec\.clusterIPs .*first value must match `clusterIP` ≠ .*no more than one IP'
   - why: what a closed gate drops from a status keeps its earlier manager; in Kubernetes it loses it
     line: '^Pod \w+/status\S* object\.managedFields\[.*\] /status/extendedResourceClaimStatus/'
   - why: what these subresources drop gets no manager; in Kubernetes the writer owns it
     line: '^Pod \w+/(resize|ephemeralcontainers)\S* object\.managedFields'
-  - why: pods of a node without namespaces have such addresses
-    line: 'subsets\S+ .*loopback range|endpoints\S+ .*loopback range'
   - why: Kubernetes lets a number that is too large wrap around in these patches; Balsa refuses it
     line: ' (strategic|apply)\S* .*(Invalid value: -2147483648: |cannot unmarshal number 2147483648 into)'
   - why: a configuration that cannot be decoded is refused before its conflicts are looked for
-    line: ' apply\S* code 409 ≠ 400: .* ≠ .*(cannot be handled as a|failed to create typed patch object)'
+    line: ' apply\S* code 409 ≠ [45]00: .* ≠ .*(cannot be handled as a|failed to convert new object|failed to create typed patch object)'
   - why: Go's YAML has no keys of more than 1024 characters
     line: ' apply\S* code 400 ≠ \d+: error decoding YAML: .*did not find expected '','' or ''}'''
-  - why: Balsa merges into a map of lists
-    line: ' strategic\S* code 500 ≠ (200|422): merging an object in json but data type is not struct'
-  - why: Balsa brings a default storage class
-    line: '^PersistentVolumeClaim create\S* object\.spec\.storageClassName: absent ≠ standard$'
-  - why: what a write of the status drops gets no manager; in Kubernetes the writer owns it
-    line: '^Thing \w+/status\S* object\.managedFields\[[^]]*\] /metadata/'
-  - why: a resize may not change a container's claims; Kubernetes overlooks them
-    line: '^Pod \w+/resize\S* (cause|code 200 ≠ 422:) spec FieldValueForbidden Forbidden: only cpu and memory resources are mutable'
-  - why: a patch without an apiVersion means the object's; Kubernetes then finds none of its fields
-    line: '(code 422 ≠ 200: patch .*unknown field \\?"metadata\\?"|code 400 ≠ 200: the name of the object .* was undeterminable)'
-  - why: a patch's order that names fewer items is no error
-    line: ' strategic\S* code 500 ≠ 200: The order in patch list'
   - why: Kubernetes keeps no managed fields of an object that its converter of types cannot read
     line: '^(Thing \S+|\S+ \S+\+keys\S*) object\.managedFields: none at all ≠ some$'
   - why: an applied field that is pruned changes nothing; Kubernetes counts a generation before it prunes
     line: '^Thing apply\S*\+unknown object\.metadata\.generation: '
-  - why: a malformed list in a patch is no 500
-    line: ' strategic\S* code 500 ≠ 422: list element types are not identical'
   - why: a port that is there twice is reported once; Kubernetes first gives both one node port, and reports that too
     line: '^Service create\S*\+keys\S* cause spec\.ports\[\d+\]\.nodePort FieldValueDuplicate .*: seen ≠ absent$'
   - why: who removes a field takes all owners below it along; in Kubernetes those of fields that were never stored stay
@@ -147,34 +159,21 @@ on purpose:
     line: '(object\S+: \+1 ≠ 1$| text \S+ FieldValueInvalid: .*\+1\b.* ≠ [^+]*$)'
   - why: a number that has wrapped around has other causes than one that is too large
     line: ' strategic\S*\+large\S* cause .*: seen ≠ absent$'
-  - why: a patch that deletes a list and orders it too is no 500
-    line: ' strategic\S* code 500 ≠ (200|422): expected a \[\]interface \{\}, but received a %!s\(<nil>\)'
-  - why: nor is an order that does not fit a patch which is invalid as well
-    line: ' strategic\S* code 500 ≠ 422: The order in patch list'
-  - why: a patch of a custom object's status that names another UID is a conflict; Kubernetes ignores the UID there
-    line: '^Thing (?!update)\w+/status\S* code (200|422) ≠ 409: .*Precondition failed: UID'
   - why: a default is validated as a value is; Kubernetes refuses any number where a junctor without a type has a format
     line: '^CustomResourceDefinition \S+\+format (cause|code 422 ≠ 20\d:|code 20\d ≠ 422:) \S+\.default\b\S* \S+ .*(in body must be of type (float|double|int32|int64|): |must validate (all the schemas|at least one schema|one and only one schema) )'
     last: true
   - why: the keys of managed fields are in the order of structured-merge-diff; in a custom object Kubernetes sorts them as texts
     line: '^Thing \S+ object\.managedFields\[[^]]*\] in order: '
-  - why: a swap capacity that a write of the status has let in does not stand in the way of other changes
-    line: '^Node (?!create)\S+ (cause|code 422 ≠ 200:) metadata\.nodeSwapStatus\.capacity '
-  - why: claims count as volumes in their own order, not in that of Go's maps
-    line: '^StatefulSet \S+ (cause|text) spec\.template\.spec\.volumes\[[01]\]\.(name|persistentVolumeClaim\.claimName) FieldValue(Required|Invalid)'
   - why: an applied time that is none is refused; Kubernetes reads it as unset in a custom object's metadata
     line: '^Thing apply\S* code (200|422) ≠ 400: .* cannot be handled as a Thing: parsing time '
-  - why: a JSON patch compares texts; Kubernetes compares their JSON, in which it has escaped <, > and &
-    line: '^\S+ json\S*\+tests-escaped\S* (code 422 ≠ 200|message): the server rejected our request'
   - why: a dry run checks the range of a node port; in Kubernetes only the real request does
     line: '^Service \S+ code 20\d ≠ 422: spec\.(ports\[\d+\]\.nodePort|healthCheckNodePort) .*provided port is not in the valid range'
-  - why: an annotation that the server overwrites is not read first
-    line: '^DaemonSet \S+ (code (4\d\d|500) ≠ \d+:|cause patch) .*strconv\.ParseInt: parsing '
-    last: true
   - why: a token of blanks is invalid; Kubernetes takes it for none, and answers that the anonymous user is authenticated
     line: '^TokenReview create\S* object\.status\.(authenticated: True ≠ absent|error: absent ≠ invalid bearer token)$'
   - why: Apiversion is an unknown field; Go reads it as apiVersion once, when it looks for the kind
     line: '^\S+ \S+ code 400 ≠ 20\d: \S+ in version "unknown" cannot be handled '
+  - why: of several mistakes in an applied configuration, Balsa may name fewer, or name them in another order
+    line: ' apply\S* message: failed to create typed patch object [^≠]*: errors:.* ≠ failed to '
 
 # Balsa's faults.
 open:

@@ -1,0 +1,42 @@
+"""Warnings about patches that Kubernetes refuses, and that Balsa accepts because an earlier release did."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import orjson
+
+from control_plane.apiserver.patch.dispatch import JSON_PATCH, STRATEGIC_MERGE_PATCH
+from control_plane.apiserver.patch.strategic import DELETE, DIRECTIVE, SET_ELEMENT_ORDER_PREFIX
+
+
+def warnings(content_type: str, body: bytes, patch: Any) -> Iterator[str]:
+    """Check a patch that has been applied successfully. `patch` is the parsed `body`."""
+    if content_type == STRATEGIC_MERGE_PATCH and SET_ELEMENT_ORDER_PREFIX.encode() in body:
+        yield from _order_warnings(patch)
+    elif content_type == JSON_PATCH and (unescaped := [char for char in b"<>&" if char in body]):
+        tested = orjson.dumps([operation.get("value") for operation in patch if operation["op"] == "test"])
+        if any(char in tested for char in unescaped):
+            yield "Kubernetes fails a test in a JSON patch unless <, > and & are written as Unicode escapes"
+
+
+def _order_warnings(patch: dict[str, Any]) -> Iterator[str]:
+    for key, value in patch.items():
+        if isinstance(value, str):
+            continue
+        if (order := patch.get(f"{SET_ELEMENT_ORDER_PREFIX}/{key}")) is not None:
+            if value is None:
+                yield f"Kubernetes refuses a patch that both deletes and orders the list {key}"
+            elif _has_directive_after(order, value):
+                yield f"Kubernetes refuses a $patch directive after the last ordered item of the list {key}"
+        for item in value if isinstance(value, list) else [value]:
+            if isinstance(item, dict):
+                yield from _order_warnings(item)
+
+
+def _has_directive_after(order: Any, items: Any) -> bool:
+    if not (isinstance(items, list) and isinstance(order, list) and order and isinstance(order[-1], dict)):
+        return False
+    kept = [item for item in items if isinstance(item, dict) and item.get(DIRECTIVE) != DELETE]
+    return bool(kept) and DIRECTIVE in kept[-1] and any(order[-1].items() <= item.items() for item in kept)
