@@ -37,7 +37,9 @@ def check(parts: Parts, pod: Object, container: Object) -> None:
 
 def _find_unsupported(parts: Parts, pod: Object) -> list[Finding]:
     has_root = getattr(parts.runtime, "has_node_root", False)
-    return pods.in_pod(pod, parts.runtime.name, parts.runtime.version, is_rootless(), has_root)
+    return pods.in_pod(
+        pod, parts.runtime.name, parts.runtime.version, is_rootless(), has_root, on_loopback=parts.says_pod_ip
+    )
 
 
 @cache

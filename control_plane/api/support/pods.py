@@ -26,20 +26,28 @@ _BY_CRI = Only("with a runtime by CRI")
 _CONTAINERD_1 = Only("with containerd 1")
 _ROOTLESS = Only("on a rootless node")
 _WITHOUT_ROOT = Only("with a runtime by CRI, or without namespaces")
+_ON_LOOPBACK = Only("with `--network loopback`")
 _NOT_IN_A_NODE = re.compile(r"(/etc/cni|(/var)?/run/(containerd|crio))(/|$)")
 _KUBELET_DIRECTORY = re.compile(r"/var/lib/kubelet(/|$)")
 
 
 def in_pod(
-    pod: Object, runtime: str, version: str, is_rootless: bool = False, has_root: bool = False
+    pod: Object,
+    runtime: str,
+    version: str,
+    is_rootless: bool = False,
+    has_root: bool = False,
+    on_loopback: bool = False,
 ) -> list[Finding]:
     """List the fields that a pod uses and that Balsa does not support on its node.
 
-    `runtime`, its `version`, `is_rootless` and `has_root` describe the pod's node.
+    `runtime`, its `version`, `is_rootless`, `has_root` and `on_loopback` describe the pod's node.
     """
     given = [_BY_CRI] if runtime != OWN_RUNTIME else [_ROOTLESS] if is_rootless else []
     if runtime == "containerd" and re.match(r"v?1\.", version):
         given.append(_CONTAINERD_1)
+    if on_loopback:
+        given.append(_ON_LOOPBACK)
     if has_root:
         return [each for each in find(POD, pod, given) if "mountPropagation" not in each.path]
     return find(POD, pod, [*given, _WITHOUT_ROOT])
@@ -82,6 +90,7 @@ _CONTAINER_SECURITY = fields(
     procMount=values("Default Unmasked"),
     **_OF_BOTH_CONTEXTS,
 )
+_NETWORK_SYSCTL = Unsupported("pods share your machine's network, so it is not set", only=_ON_LOOPBACK)
 _POD_SECURITY = fields(
     "fsGroup runAsGroup runAsNonRoot runAsUser supplementalGroups",
     fsGroupChangePolicy=values("Always OnRootMismatch"),
@@ -90,7 +99,7 @@ _POD_SECURITY = fields(
         "Merge",
         Strict=Unsupported("the runtime would add the image's groups", protects=True, only=_CONTAINERD_1),
     ),
-    sysctls=fields("name value"),
+    sysctls=fields("value", name=values(**each_of("net.* net/*", _NETWORK_SYSCTL))),
     **_OF_BOTH_CONTEXTS,
 )
 
