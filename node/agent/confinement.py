@@ -5,7 +5,7 @@ The container's settings take precedence over the pod's.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -32,13 +32,18 @@ class SeccompProfiles:
 
 
 def security_context(
-    pod: Object, container: Object, user: int | None, profiles: SeccompProfiles
+    pod: Object,
+    container: Object,
+    user: int | None,
+    profiles: SeccompProfiles,
+    volume_groups: Sequence[int] = (),
 ) -> SecurityContext:
     whole, own = pod["spec"].get("securityContext") or {}, container.get("securityContext") or {}
     capabilities = own.get("capabilities") or {}
     groups = tuple(whole.get("supplementalGroups") or ())
     if whole.get("fsGroup") is not None:
         groups += (whole["fsGroup"],)
+    groups += tuple(group for group in volume_groups if group not in groups)
     privileged = bool(own.get("privileged"))
     unset = {"type": RUNTIME_DEFAULT if profiles.is_default else UNCONFINED}
     seccomp = _profile(own.get("seccompProfile") or whole.get("seccompProfile") or unset)

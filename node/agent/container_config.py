@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+import orjson
+
 from control_plane.api.meta import Object
 from node.agent import environment, qos, resize, rounds
 from node.agent.hostnames import Names
@@ -17,6 +19,8 @@ from node.dns.resolv_conf import ResolvConf
 from node.runtime.interface import ContainerConfig, MemoryVolume, Mount, SandboxConfig, SecurityContext
 
 GRACE_ANNOTATION = "io.kubernetes.pod.terminationGracePeriod"
+_PRE_STOP_ANNOTATION = "io.kubernetes.container.preStopHandler"
+_PORTS_ANNOTATION = "io.kubernetes.container.ports"
 
 
 def sandbox(
@@ -88,6 +92,7 @@ def container(
         annotations={
             BACKOFF_ANNOTATION: str(start.backoff_s),
             **resize.notes(pod, spec),
+            **_pre_stop_notes(spec),
             rounds.ANNOTATION: str(start.round),
         },
         resources=qos.runtime_resources(pod, spec, node_memory_bytes),
@@ -98,3 +103,25 @@ def container(
         stop_signal=str((spec.get("lifecycle") or {}).get("stopSignal") or ""),
         target_container_id=target_container_id,
     )
+
+
+def _pre_stop_notes(spec: Object) -> dict[str, str]:
+    if not (hook := (spec.get("lifecycle") or {}).get("preStop")):
+        return {}
+    return {
+        _PRE_STOP_ANNOTATION: orjson.dumps(hook).decode(),
+        _PORTS_ANNOTATION: orjson.dumps(spec.get("ports") or []).decode(),
+    }
+
+
+def specs_with_pre_stop(configs: Sequence[ContainerConfig]) -> list[Object]:
+    """Rebuild enough of these containers' specs to run their preStop hooks when the pod's object is gone."""
+    return [
+        {
+            "name": config.name,
+            "lifecycle": {"preStop": orjson.loads(config.annotations[_PRE_STOP_ANNOTATION])},
+            "ports": orjson.loads(config.annotations[_PORTS_ANNOTATION]),
+        }
+        for config in configs
+        if _PRE_STOP_ANNOTATION in config.annotations
+    ]

@@ -12,7 +12,15 @@ from component_base.encodings import durations
 from control_plane.api.meta import Object
 from control_plane.api.support.pods import OWN_RUNTIME
 from node.agent import resize, restart, settling, times
-from node.agent.pod_spec import Role, containers_by_role, full_name, init_containers, is_deleting, is_terminal
+from node.agent.pod_spec import (
+    Role,
+    containers_by_role,
+    full_name,
+    init_containers,
+    is_deleting,
+    is_terminal,
+    restart_policy,
+)
 from node.agent.view import Problem, View, has_exited, is_running
 from node.images.errors import InvalidName
 from node.images.reference import normalise
@@ -171,6 +179,12 @@ def _state_and_last_state(
     if not has_exited(latest):
         return _waiting_state(view, container), last_state
     ended = terminated(view, latest)
+    if role is Role.EPHEMERAL:
+        # A kubelet shows a failed start as if the pod's restart policy applied, although no restart follows.
+        problem = view.problems.get(container["name"])
+        if problem is None or ended_for_good or restart_policy(view.pod) == "Never":
+            return {"terminated": ended}, last_state
+        return _waiting_for_problem(view, problem), {"terminated": ended}
     if ended_for_good or not _will_restart(view, container, role, latest):
         return {"terminated": ended}, last_state
     if role is Role.SIDECAR and latest.exit_code == 0 and not view.is_of_old_round(latest):

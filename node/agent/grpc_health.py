@@ -1,13 +1,14 @@
 """The gRPC health check (grpc.health.v1.Health/Check) as one unary call over HTTP/2.
 
-Header fields go out as HPACK literals without indexing (RFC 7541 §6.2.2); of the answer only the DATA frame
-matters: a five-byte prefix and HealthCheckResponse{status = 1}. An answer without DATA is a gRPC error.
+Header fields go out as HPACK literals without indexing (RFC 7541 §6.2.2); of the answer the DATA frame has
+a five-byte prefix and HealthCheckResponse{status = 1}. An answer without DATA has a gRPC error in its trailers.
 """
 
 from __future__ import annotations
 
 import asyncio
 import socket
+from urllib.parse import unquote
 
 from component_base.encodings import protobuf
 from component_base.transport import http2_frames as frames
@@ -17,6 +18,15 @@ from control_plane.api.version import RELEASE
 _MAX_ANSWER_BYTES = 64 * 1024
 SERVING = 1
 _STATUS_NAMES = {0: "UNKNOWN", 1: "SERVING", 2: "NOT_SERVING", 3: "SERVICE_UNKNOWN"}
+_CODE_NAMES = (
+    "OK", "Canceled", "Unknown", "InvalidArgument", "DeadlineExceeded", "NotFound", "AlreadyExists",
+    "PermissionDenied", "ResourceExhausted", "FailedPrecondition", "Aborted", "OutOfRange", "Unimplemented",
+    "Internal", "Unavailable", "DataLoss", "Unauthenticated",
+)  # fmt: skip
+
+
+class DeadlineExceeded(ValueError):
+    """The server has answered with the status of this name."""
 
 
 async def check(sock: socket.socket, service: str, authority: str) -> tuple[bool, str]:
@@ -29,7 +39,11 @@ async def check(sock: socket.socket, service: str, authority: str) -> tuple[bool
         sock.close()
         raise
     try:
-        return _verdict(await _Call(service, authority).answer(reader, writer))
+        call = _Call(service, authority)
+        body = await call.answer(reader, writer)
+        if not body and (message := _error_message(call.header_blocks)):
+            return False, message
+        return _verdict(body)
     except frames.Http2Error as error:
         raise ValueError(f"HTTP/2: {error}") from error
     finally:
@@ -49,6 +63,7 @@ class _Call(Http2Endpoint):
     def __init__(self, service: str, authority: str) -> None:
         super().__init__(False, _MAX_ANSWER_BYTES, {})
         self._body, self._is_whole = b"", False
+        self.header_blocks: list[bytes] = []
         message = protobuf.text_field(1, service)
         self.request(_header_block(authority), b"\x00" + len(message).to_bytes(4, "big") + message, ends=True)
 
@@ -65,6 +80,7 @@ class _Call(Http2Endpoint):
         return self._body
 
     def _on_headers(self, stream_id: int, ended: bool, block: bytes) -> None:
+        self.header_blocks.append(block)
         self._is_whole |= ended
 
     def _on_body(self, stream_id: int, ended: bool, data: bytes) -> None:
@@ -78,6 +94,24 @@ class _Call(Http2Endpoint):
     def _on_goaway(self) -> None:
         if not self._is_whole:
             raise ConnectionError("the server closed the stream")
+
+
+def _error_message(header_blocks: list[bytes]) -> str:
+    """Return a kubelet's message for the call's error status, or "" if it has none. Raises ValueError."""
+    # Only a failing probe needs the decoder's large tables.
+    from component_base.transport.hpack_decoder import HpackDecoder
+
+    decoder = HpackDecoder(_MAX_ANSWER_BYTES)
+    fields = dict(field for block in header_blocks for field in decoder.decode(block))
+    code, text = int(fields.get(b"grpc-status", b"0")), unquote(fields.get(b"grpc-message", b""))
+    name = _CODE_NAMES[code] if 0 <= code < len(_CODE_NAMES) else f"Code({code})"
+    if name == "DeadlineExceeded":
+        raise DeadlineExceeded(text)
+    if name == "Unimplemented":
+        return (
+            f"error: this server does not implement the grpc health protocol (grpc.health.v1.Health): {text}"
+        )
+    return f"error: health rpc probe failed: rpc error: code = {name} desc = {text}" if code else ""
 
 
 def _verdict(body: bytes) -> tuple[bool, str]:

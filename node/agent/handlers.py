@@ -147,6 +147,10 @@ class Handlers:
                 ok, message = await grpc_health.check(
                     sock, action.get("service") or "", f"{target.address}:{port}"
                 )
+        except grpc_health.DeadlineExceeded:
+            return Result(
+                False, f"timeout: health rpc did not complete within {durations.written_s(timeout_s)}"
+            )
         except (TimeoutError, ConnectionRefusedError):
             within = f"within {durations.written_s(timeout_s)}: context deadline exceeded"
             return Result(False, f'timeout: failed to connect service "{target.address}:{port}" {within}')

@@ -37,4 +37,10 @@ async def run(parts: Parts, pod: Object, name: str, target: Target, timeout_s: f
         return f"Exec lifecycle hook ([{' '.join(hook['exec'].get('command') or [])}]) {where}"
     if "httpGet" in hook:
         return f"HTTP lifecycle hook ({hook['httpGet'].get('path', '')}) {where}"
+    if action := hook.get("tcpSocket"):
+        # A kubelet prints the hook as Go does.
+        port = f"0 {action['port']} " if isinstance(action["port"], int) else f"1 0 {action['port']}"
+        socket = f"&TCPSocketAction{{Port:{{{port}}},Host:{action.get('host', '')},}}"
+        handler = f"&LifecycleHandler{{Exec:nil,HTTPGet:nil,TCPSocket:{socket},Sleep:nil,}}"
+        return f"Cannot run handler: invalid handler: {handler}"
     return f"Cannot run handler: {result.output}"

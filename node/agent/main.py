@@ -210,7 +210,7 @@ def _host_mounts(args: argparse.Namespace) -> list[HostMount]:
 
 def _eviction_thresholds(args: argparse.Namespace) -> tuple[Threshold, ...]:
     try:
-        return parse_thresholds(
+        thresholds = parse_thresholds(
             args.eviction_hard,
             args.eviction_soft,
             args.eviction_soft_grace_period,
@@ -218,6 +218,10 @@ def _eviction_thresholds(args: argparse.Namespace) -> tuple[Threshold, ...]:
         )
     except (ValueError, argparse.ArgumentTypeError) as error:
         raise FatalError(f"--eviction-…: {error}") from error
+    for threshold in thresholds:
+        if not threshold.amount.units and threshold.amount.fraction is None:
+            log.warning("a kubelet refuses an eviction threshold of 0; write 0%", signal=threshold.signal)
+    return thresholds
 
 
 def _reserved_resources(args: argparse.Namespace) -> dict[str, Quantity]:

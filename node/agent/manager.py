@@ -2,7 +2,7 @@
 
 One worker per uid. At start the runtime is asked first, so that a pod that already runs here is taken over; what
 runs here without an object is stopped and removed, once the informer is known to be complete. A pod that is new
-here must be admitted; one that was running is not asked again.
+here must be admitted; one that was running only gets a warning if it would be rejected now.
 """
 
 from __future__ import annotations
@@ -12,8 +12,9 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from component_base.program import logs
+from control_plane.api import differences
 from control_plane.api.meta import Object
-from node.agent import admission, path_names, resize, sysctls, unsupported
+from node.agent import admission, container_config, path_names, resize, sysctls, unsupported
 from node.agent.errors import Rejected, VolumeError
 from node.agent.parts import Parts
 from node.agent.pod_spec import (
@@ -28,6 +29,7 @@ from node.agent.pod_spec import (
 )
 from node.agent.pod_worker import PodWorker
 from node.agent.resizer import urgency
+from node.agent.view import is_running
 from node.agent.volumes import pod_files
 from node.runtime.interface import ContainerStatus, RuntimeError_, SandboxState, SandboxStatus
 
@@ -99,8 +101,11 @@ class PodManager:
         given = resize.adopted(pod, containers) if found else None
         ended = frozenset(each.id for each in found if each.state is SandboxState.NOT_READY)
         worker = PodWorker(self._parts, pod, tuple(each.id for each in found), given, ended)
-        if not found and not is_terminal(pod) and not is_deleting(pod):
-            self._admit_or_reject(worker)
+        if not is_terminal(pod) and not is_deleting(pod):
+            if found:
+                self._warn_unless_admissible(worker.pod)
+            else:
+                self._admit_or_reject(worker)
         self._run(worker)
 
     def updated(self, _old: Object, pod: Object) -> None:
@@ -132,7 +137,12 @@ class PodManager:
         """
         for pod_uid, sandboxes in self._found.items():
             log.info("removing a pod that is gone", pod=pod_uid, sandboxes=len(sandboxes))
-            worker = PodWorker(self._parts, _remains(sandboxes[0]), tuple(each.id for each in sandboxes))
+            containers = [
+                container for sandbox in sandboxes for container in self._containers.get(sandbox.id, ())
+            ]
+            worker = PodWorker(
+                self._parts, _remains(sandboxes[0], containers), tuple(each.id for each in sandboxes)
+            )
             worker.remove()
             self._run(worker)
         self._found.clear()
@@ -192,12 +202,22 @@ class PodManager:
                 self.retry_resizes()  # it may have given up one resource for another
                 return
 
-    def _admit_or_reject(self, worker: PodWorker) -> None:
+    def _check_fit(self, pod: Object) -> None:
         others: Iterable[Object] = [each.pod for each in self._workers.values() if each.occupies]
+        admission.admit(pod, self._node(), others)
+        sysctls.check(pod, self._parts.unsafe_sysctls)
+
+    def _warn_unless_admissible(self, pod: Object) -> None:
+        try:
+            self._check_fit(pod)
+        except Rejected as rejected:
+            text = f"Kubernetes would have failed this pod when its kubelet restarted: {rejected}"
+            self._parts.warn(pod, differences.REASON, text)
+
+    def _admit_or_reject(self, worker: PodWorker) -> None:
         try:
             self.check(worker.pod)
-            admission.admit(worker.pod, self._node(), others)
-            sysctls.check(worker.pod, self._parts.unsafe_sysctls)
+            self._check_fit(worker.pod)
         except Rejected as rejected:
             worker.reject(rejected)
         else:
@@ -260,14 +280,15 @@ def _has_safe_names(pod: Object) -> bool:
     return not why
 
 
-def _remains(sandbox: SandboxStatus) -> Object:
+def _remains(sandbox: SandboxStatus, containers: list[ContainerStatus]) -> Object:
     """Build a minimal pod from a leftover sandbox, with just enough to stop it. Its object is gone, so it gets
     the shortest grace period.
     """
     config = sandbox.config
+    specs = container_config.specs_with_pre_stop([run.config for run in containers if is_running(run)])
     return {
         "apiVersion": "v1",
         "kind": "Pod",
         "metadata": {"name": config.name, "namespace": config.namespace, "uid": config.uid},
-        "spec": {"containers": [], "hostNetwork": config.host_network, "terminationGracePeriodSeconds": 1},
+        "spec": {"containers": specs, "hostNetwork": config.host_network, "terminationGracePeriodSeconds": 1},
     }

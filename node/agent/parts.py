@@ -30,6 +30,7 @@ class Recorder(Protocol):
         message: str,
         *,
         field_path: str = "",
+        annotations: Mapping[str, str] | None = None,
     ) -> None: ...
 
 
@@ -58,6 +59,8 @@ class Volumes(Protocol):
     ) -> list[Mount]: ...
 
     def devices(self, pod: Object, container: Object) -> list[Device]: ...
+
+    def groups(self, pod_uid: str) -> list[int]: ...
 
     async def usage(self, pod: Object) -> list[Object]: ...
 

@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
+from control_plane.api.quantity import parse
 from control_plane.client.errors import ClientError
 from node.agent import container_config, container_files, dns, ended_logs, hostnames, references
 from node.agent.errors import ConfigError, NotAttached, Rejected, VolumeError, VolumeErrors
@@ -110,7 +111,8 @@ class PodGround:
         for message in omitted:
             parts.warn(pod, "DNSConfigForming", message)
         directory = parts.volumes.pod_directory(uid(pod))
-        memory = empty_dir.in_memory(pod, directory, parts.memory_bytes)
+        allocatable_bytes = parse(parts.node().allocatable.get("memory", 0)).value()
+        memory = empty_dir.in_memory(pod, directory, allocatable_bytes or parts.memory_bytes)
         return container_config.sandbox(pod, attempt, log_directory, names, resolvers, memory, handler)
 
     async def stop_sandbox(self, pod: Object, sandbox_id: str) -> None:

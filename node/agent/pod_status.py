@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from control_plane.api.meta import Object
 from node.agent import container_status, outcome, pod_conditions, pod_phase, qos, resize
 from node.agent.pod_spec import (
@@ -25,6 +27,9 @@ def make(view: View, old: Object) -> Object:
     """Build the pod's status. It has only the fields that the agent owns, plus the conditions that others
     have set.
     """
+    if old.get("phase") in TERMINAL_PHASES and (observed := old.get("observedGeneration")):
+        # A kubelet acknowledges no edit of a pod that has ended.
+        view = replace(view, pod=view.pod | {"metadata": view.pod["metadata"] | {"generation": observed}})
     decided = outcome.decide(view)
     ended = decided is not None or is_deleting(view.pod) or view.gone
     if not ended and _is_replacing(view, old):

@@ -16,7 +16,7 @@ from dataclasses import replace
 
 from component_base.program import logs
 from control_plane.api.meta import Object
-from node.agent import container_files, metrics, pod_state, pod_status, termination
+from node.agent import container_files, leniency, metrics, pod_state, pod_status, termination
 from node.agent.errors import AgentError, Rejected
 from node.agent.image_pulls import Wanted
 from node.agent.outcome import DEADLINE_MESSAGE
@@ -92,6 +92,7 @@ class PodWorker:
         ] = {}  # by container name: the ID of one that was stopped to be replaced
         self._started_at_s = parts.clock.wall()
         self._kill_at_s: float | None = None
+        self._inherited: frozenset[str] | None = None
         self._has_timer = False
         self.gone = False
         self._released = False
@@ -188,6 +189,7 @@ class PodWorker:
             self._set_outcome(plan.outcome)
         if self._kill_at_s is None and (plan.outcome is not None or termination.is_stopping(view)):
             self._kill_at_s = view.now_s
+            leniency.pod_stops(self._parts, view)
         if not self.gone:
             old = self._parts.status.current(self.pod)
             new = pod_status.make(view, old)
@@ -238,7 +240,9 @@ class PodWorker:
             replaced=frozenset(self._replaced.values()),
         )
         sandboxes, containers = await self._observer.look(self.pod)
-        return replace(before, sandboxes=sandboxes, containers=containers)
+        if self._inherited is None:
+            self._inherited = frozenset(container.id for container in containers)
+        return replace(before, sandboxes=sandboxes, containers=containers, inherited=self._inherited)
 
     def _pod_ip(self, view: View) -> str:
         ips = view.sandbox.ips if view.sandbox and not view.sandbox.config.host_network else view.host.ips
@@ -262,6 +266,7 @@ class PodWorker:
                 self._ground.volumes.is_busy = True
                 self._spawn(self._ground.set_up_volumes(self.pod))
             case CreateSandbox():
+                leniency.sandbox_begins(self._parts, view)
                 self._ground.sandbox.is_busy = True
                 self._spawn(self._ground.create_sandbox(self.pod, action.attempt, bool(view.sandboxes)))
             case StopSandbox():
@@ -299,6 +304,7 @@ class PodWorker:
             self._replaced[action.name] = action.container_id
         under_way = self._stops.get(action.container_id)
         if under_way is not None:
+            leniency.stop_shortened(self._parts, self.pod, action.name)
             if self._stopper.shorten_hook(action):
                 self._stops[action.container_id] = (action.deadline_s, under_way[1])
                 return

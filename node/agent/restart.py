@@ -2,7 +2,7 @@
 
 The back-off is a function of what the runtime remembers, not of the agent's memory: each container carries,
 in an annotation, how long the wait after its end is. The first restart is immediate, then 10 s, doubling to
-300 s; a container that ran for ten minutes starts over. So a restarted agent goes on with the same waits.
+300 s; a container that ran for ten minutes starts over. As on a kubelet, so do all when the agent restarts.
 A container that is killed for a failed probe waits only once the backoff has grown longer than its run.
 
 What ended together with its node (a machine that was restarted, a cluster that was stopped) did not crash: it
@@ -74,7 +74,7 @@ def waiting_s(view: View, ended: ContainerStatus) -> int:
 
 
 def _previous_backoff_s(view: View, ended: ContainerStatus) -> int:
-    if _did_not_crash(view, ended):
+    if ended.id in view.inherited or _did_not_crash(view, ended):
         return 0
     created_s, finished_s = ended.created_at_ns / NS_PER_S, ended.finished_at_ns / NS_PER_S
     if skipped_time.backdated(finished_s) - skipped_time.backdated(created_s) > RESET_AFTER_S:

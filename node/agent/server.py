@@ -28,7 +28,7 @@ from certs.client_certificates import shown_by_client
 from component_base.program import health
 from component_base.transport import tls_layer
 from control_plane.client.clock import Clock
-from node.agent import log_reader, log_request, machine, metrics, pod_metrics, resource_metrics
+from node.agent import leniency, log_reader, log_request, machine, metrics, pod_metrics, resource_metrics
 from node.agent.access import Access
 from node.agent.errors import Forbidden, LogError, Unauthorized
 from node.agent.log_request import LogOptions
@@ -193,6 +193,7 @@ class KubeletServer:
         with suppress(RuntimeError_):
             found = await runtime.container_status(container_id)
             if Path(found.log_path).is_file():
+                leniency.log_is_read(self._parts, worker.pod, found, worker.containers, worker.is_released)
                 return await self._stream_log(request, found, options)
         # A kubelet has answered 200 by the time it looks for the log.
         return web.Response(text=f"unable to retrieve container logs for {runtime.name}://{container_id}")

@@ -80,7 +80,9 @@ class StartQueue:
         )
 
     def objects_changed(self) -> None:
-        self._clear_problems([each for each in self.problems.values() if not each.image])
+        self._clear_problems(
+            [each for each in self.problems.values() if not each.image and each.reason != "RunContainerError"]
+        )
 
     def _clear_problems(self, solved: list[Problem]) -> None:
         for each in solved:

@@ -20,6 +20,7 @@ from node.agent import (
     environment,
     hooks,
     image_pulls,
+    leniency,
     references,
     run_as,
     unsupported,
@@ -92,7 +93,12 @@ class Starter:
             await self._start(pod, spec, container_id)
             if config.security.apparmor:
                 await self._check_confinement(pod, spec, container_id)
+            started_s = self.parts.clock.monotonic()
             await self._post_start(pod, spec, container_id, sandbox)
+            if old is None and before is None:
+                leniency.first_post_start_ended(
+                    self.parts, pod, spec, self.parts.clock.monotonic() - started_s
+                )
         except Failed as failed:
             return self._problem(spec["name"], failed, before)
         except Exception as error:  # an unexpected error must still show in the container's status
@@ -146,7 +152,8 @@ class Starter:
             env = dict(environment.make(pod, spec, sources))
             mounts = self._container_mounts(pod, spec, action.attempt, env, seen)
             target, user = await self._target(spec, sandbox), run_as.user(pod, spec, image)
-            security = confinement.security_context(pod, spec, user, self.parts.seccomp)
+            groups = self.parts.volumes.groups(uid(pod))
+            security = confinement.security_context(pod, spec, user, self.parts.seccomp, groups)
             made = container_config.container(
                 pod, spec, action, sources, mounts, self.parts.memory_bytes, security, target
             )

@@ -3,8 +3,8 @@
     View (spec, runtime, probes, problems, what is under way, now)  ->  Plan (actions, outcome, wake_at_s)
 
 A View is built again for each step from the runtime's own record, so that a restarted agent comes to the same
-plan as the one that died. The little that the runtime does not know (`problems`, `probes`) is only about
-attempts that have left no container, and is rebuilt by trying again.
+plan as the one that died, except for backoffs. The little that the runtime does not know (`problems`, `probes`)
+is only about attempts that have left no container, and is rebuilt by trying again.
 """
 
 from __future__ import annotations
@@ -102,6 +102,7 @@ class View:
     resizing: Resizing = NO_RESIZE
     device_health: Mapping[str, list[Object]] = field(default_factory=dict)  # by container name
     replaced: frozenset[str] = frozenset()  # ids of containers that were stopped for a new image or size
+    inherited: frozenset[str] = frozenset()  # The IDs of the containers that an earlier agent created.
 
     @property
     def sandbox(self) -> SandboxStatus | None:

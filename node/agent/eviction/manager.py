@@ -13,6 +13,7 @@ from pathlib import Path
 
 from component_base.program import logs
 from component_base.program.ticks import until_tick
+from control_plane.api import differences
 from node.agent import metrics, pod_spec
 from node.agent.eviction import ranking, usage
 from node.agent.eviction.pressure import Observations, Pressure, Verdict, is_met
@@ -123,14 +124,22 @@ class EvictionManager:
         self._warn_node("EvictionThresholdMet", f"Attempting to reclaim {RESOURCE_OF[threshold.signal]}")
         if await self._is_relieved_without_pods(threshold):
             return []
+        self._warn_spared_pods(RESOURCE_OF[threshold.signal])
         for use in ranking.rank(await self._measure_pods(active.values()), RESOURCE_OF[threshold.signal]):
             if not ranking.is_critical(use.pod):
                 worker = active[uid(use.pod)]
-                self._evict(worker, ranking.message(use, threshold, observations), threshold)
+                notes = ranking.event_annotations(use, RESOURCE_OF[threshold.signal])
+                self._evict(worker, ranking.message(use, threshold, observations), threshold, notes)
                 metrics.EVICTIONS.add((threshold.signal,))
                 return [worker]
         log.warning("nothing can be evicted", signal=threshold.signal)
         return []
+
+    def _warn_spared_pods(self, resource: str) -> None:
+        for worker in self._workers():
+            if worker.occupies and not _has_run(worker) and not ranking.is_critical(worker.pod):
+                text = f"The node is low on {resource}, and Kubernetes would also evict pods that have not started"
+                self._parts.warn(worker.pod, differences.REASON, text)
 
     async def _is_relieved_without_pods(self, threshold: Threshold) -> bool:
         """Remove unused images if a disk is short, and return whether no threshold is met afterwards."""
@@ -158,9 +167,15 @@ class EvictionManager:
         layers = await usage.writable_layers(pods, self._parts.runtime)
         return await asyncio.to_thread(usage.measure, pods, layers, self._pods_root, self._parts.log_root)
 
-    def _evict(self, worker: PodWorker, message: str, threshold: Threshold | None) -> None:
+    def _evict(
+        self,
+        worker: PodWorker,
+        message: str,
+        threshold: Threshold | None,
+        notes: dict[str, str] | None = None,
+    ) -> None:
         log.warning("evicting a pod", pod=full_name(worker.pod), why=message)
-        self._parts.warn(worker.pod, ranking.REASON, message)
+        self._parts.events.event(worker.pod, "Warning", ranking.REASON, message, annotations=notes)
         is_soft = threshold is not None and not threshold.is_hard
         grace_s = (
             min(self._settings.max_pod_grace_s, pod_spec.grace_s(worker.pod)) if is_soft else HARD_GRACE_S

@@ -7,7 +7,7 @@ is Guaranteed cannot exceed its requests, what is BestEffort exceeds them with i
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from control_plane.api import meta, placement
@@ -117,14 +117,34 @@ def message(use: PodUse, threshold: Threshold, observations: Observations) -> st
     text += f"Threshold quantity: {wanted}, available: {have}. "
     if resource == "memory" and (of_pod := of_pod_level(use.pod["spec"], "requests").get(resource)):
         text += _over_request_message(f"Pod {meta.name_of(use.pod)}", use.memory_bytes, of_pod, resource)
+    for name, size, asked in _containers_over_request(use, resource):
+        text += _over_request_message(f"Container {name}", size, asked, resource)
+    return text
+
+
+def event_annotations(use: PodUse, resource: str) -> dict[str, str]:
+    """Return the annotations of the Event about a pod that is evicted because the node is short of `resource`."""
+    sizes = {name: shown(size, resource) for name, size, _ in _containers_over_request(use, resource)}
+    notes = {
+        "offending_containers": ",".join(sizes),
+        "offending_containers_usage": ",".join(sizes.values()),
+        "starved_resource": resource,
+    }
+    if resource == "memory" and resource in of_pod_level(use.pod["spec"], "requests"):
+        notes["offending_pod"] = meta.name_of(use.pod)
+        notes["offending_pod_usage"] = shown(use.memory_bytes, resource)
+    return notes
+
+
+def _containers_over_request(use: PodUse, resource: str) -> Iterator[tuple[str, int, Quantity]]:
+    """Yield the name, the usage and the request of each container that uses more than it has requested."""
     measure = _MEASURES.get(resource)
     for container in (*main_containers(use.pod), *init_containers(use.pod)) if measure else ():
         asked = qos.amounts((container.get("resources") or {}).get("requests")).get(resource, ZERO)
         its_use = use.containers.get(container["name"])
         size = measure(its_use) if measure and its_use else 0
         if size > asked.value():
-            text += _over_request_message(f"Container {container['name']}", size, asked, resource)
-    return text
+            yield container["name"], size, asked
 
 
 def _over_request_message(who: str, size: int, asked: Quantity, resource: str) -> str:

@@ -95,6 +95,7 @@ class Volume:
     inner: Mapping[str, Volume] = field(default_factory=dict)  # what is mounted in it, by relative path
     is_lasting: bool = False  # `path` has data that no runtime may replace by an empty directory
     node_path: str = ""  # where the node's own root has it; `path` is for a node without one
+    group: int | None = None  # The pod's containers get this supplemental group.
 
 
 class Plugin(Protocol):

@@ -143,6 +143,11 @@ class VolumeManager:
         found = [(each["devicePath"], ready[each["name"]]) for each in container.get("volumeDevices") or []]
         return [Device(path, str(each.path), "r" if each.read_only else "rwm") for path, each in found]
 
+    def groups(self, pod_uid: str) -> list[int]:
+        """Return the supplemental groups that a pod gets from its PersistentVolumes."""
+        volumes = self._volumes.get(pod_uid, {}).values()
+        return sorted({volume.group for volume in volumes if volume.group is not None})
+
     async def usage(self, pod: Object) -> list[Object]:
         """Return the disk usage of a pod's PersistentVolumeClaims, in the format of /stats/summary."""
         return await self._usage.of_pod(pod, self._volumes.get(uid(pod), {}))

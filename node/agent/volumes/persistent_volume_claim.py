@@ -17,6 +17,7 @@ from node.agent.volumes import csi, host_path, local_path, ownership
 from node.agent.volumes.interface import Request, Services, Volume
 
 IN_USE = "local-path"  # a link in the directory of a pod's volume, to the `local` volume that it has
+_GROUP_ANNOTATION = "pv.beta.kubernetes.io/gid"
 _PROTECTION = "kubernetes.io/pvc-protection"  # keeps a deleted claim for the pods that have it
 
 
@@ -67,6 +68,19 @@ async def _mount(request: Request, claim_name: str, read_only: bool, owner: str 
     if bound_to != claim["metadata"].get("uid"):
         raise VolumeError(f"PersistentVolume {volume_name} is not bound to PVC {claim_name}")
     _check(volume, request.services.node())
+    return replace(await _mount_bound(request, volume, read_only), group=_annotated_group(volume))
+
+
+def _annotated_group(volume: Object) -> int | None:
+    """Return the group that a PersistentVolume gives to its pods, unless this node has no such group."""
+    try:
+        group = int(meta.annotations(volume).get(_GROUP_ANNOTATION, ""))
+    except ValueError:
+        return None
+    return group if group >= 0 and ownership.exists(group) else None
+
+
+async def _mount_bound(request: Request, volume: Object, read_only: bool) -> Volume:
     if storage.is_directory(volume["spec"]) and "ro" in (volume["spec"].get("mountOptions") or ()):
         read_only = True
     if "csi" in volume["spec"]:
@@ -137,11 +151,11 @@ async def _volume_from_node_path(request: Request, volume: Object, read_only: bo
             f'path "{spec["local"]["path"]}" is a device, and none is formatted; use volumeMode: Block'
         )
     await host_path.provide({"path": spec["local"]["path"]}, request.services)  # records its side
-    await _use_local(request, seen or found.path, read_only)
+    await _use_local(request, meta.name_of(volume), seen or found.path, read_only)
     return replace(found, read_only=read_only, is_lasting=not seen)
 
 
-async def _use_local(request: Request, path: Path, read_only: bool) -> None:
+async def _use_local(request: Request, volume_name: str, path: Path, read_only: bool) -> None:
     """Mark a local PersistentVolume as used by this pod, and apply fsGroup to it unless it is read-only or
     another pod uses it already."""
     mark, pods = request.directory / IN_USE, request.directory.parents[3]
@@ -150,7 +164,14 @@ async def _use_local(request: Request, path: Path, read_only: bool) -> None:
     marks = (
         each / IN_USE for kind in (PLUGIN, EPHEMERAL) for each in pods.glob(f"*/volumes/{kind.directory}/*")
     )
-    if not read_only and not any(each.is_symlink() and each.readlink() == path for each in marks):
+    if any(each.is_symlink() and each.readlink() == path for each in marks):
+        wanted, present = ownership.group_of(request.pod), path.stat().st_gid
+        if wanted not in (None, present):
+            text = f"The requested fsGroup is {wanted}, but the volume {volume_name} has GID {present}."
+            request.services.warn(
+                request.pod, "AlreadyMountedVolume", f"{text} The volume may not be shareable."
+            )
+    elif not read_only:
         await asyncio.to_thread(ownership.apply_by_policy, request.pod, path)
     request.directory.mkdir(parents=True, exist_ok=True)
     mark.symlink_to(path)

@@ -5,9 +5,14 @@ The token is renewed at 80 % of its life: `renew_at_s` says when this volume wan
 
 from __future__ import annotations
 
+import stat
 from pathlib import Path
 
+from control_plane.api import differences
+from control_plane.api.errors import StatusError
+from control_plane.client.errors import ClientError
 from node.agent.errors import VolumeError
+from node.agent.pod_spec import ephemeral_containers
 from node.agent.tokens import DEFAULT_LIFE_S, Token
 from node.agent.volumes import cleanup, ownership, payload, renewal, sources, trust_bundle
 from node.agent.volumes.interface import Request, Services, Volume
@@ -26,22 +31,28 @@ class ProjectedVolume:
         files: Payload = {}
         renew_at_s: float | None = None
         tokens: list[Token] = []
+        failures: list[str] = []
         for index, source in enumerate(request.source.get("sources") or []):
-            if "serviceAccountToken" in source:
-                part, token = await _project_token(request, source["serviceAccountToken"], mode)
-                renew_at_s = token.renew_at_s if renew_at_s is None else min(renew_at_s, token.renew_at_s)
-                tokens.append(token)
-            elif "clusterTrustBundle" in source:
-                bundle = await trust_bundle.files(request.services, source["clusterTrustBundle"], mode)
-                part = {path: _secret_file(request, file.content, mode) for path, file in bundle.items()}
-                due_s = request.services.now_s() + trust_bundle.RENEW_AFTER_S
-                renew_at_s = due_s if renew_at_s is None else min(renew_at_s, due_s)
-            elif "podCertificate" in source:
-                part, due_s = await _project_certificate(request, index, source["podCertificate"], mode)
-                renew_at_s = due_s if renew_at_s is None else min(renew_at_s, due_s)
-            else:
-                part = await _project_source(request, source, mode)
-            files |= part
+            try:
+                if "serviceAccountToken" in source:
+                    part, token = await _project_token(request, source["serviceAccountToken"], mode)
+                    renew_at_s = token.renew_at_s if renew_at_s is None else min(renew_at_s, token.renew_at_s)
+                    tokens.append(token)
+                elif "clusterTrustBundle" in source:
+                    bundle = await trust_bundle.files(request.services, source["clusterTrustBundle"], mode)
+                    part = {path: _secret_file(request, file.content, mode) for path, file in bundle.items()}
+                    due_s = request.services.now_s() + trust_bundle.RENEW_AFTER_S
+                    renew_at_s = due_s if renew_at_s is None else min(renew_at_s, due_s)
+                elif "podCertificate" in source:
+                    part, due_s = await _project_certificate(request, index, source["podCertificate"], mode)
+                    renew_at_s = due_s if renew_at_s is None else min(renew_at_s, due_s)
+                else:
+                    part = await _project_source(request, source, mode)
+                files |= part
+            except (VolumeError, StatusError, ClientError) as error:
+                failures.append(str(error))
+        if reasons := list(dict.fromkeys(failures)):
+            raise VolumeError(reasons[0] if len(reasons) == 1 else f"[{', '.join(reasons)}]")
         renewal.write(request, files)
         renewal.note_tokens(request, tokens)
         return Volume(request.directory, read_only=True, renew_at_s=renew_at_s)
@@ -67,7 +78,23 @@ async def _project_token(request: Request, source: dict[str, object], mode: int)
     life_s = int(str(source.get("expirationSeconds") or DEFAULT_LIFE_S))
     token = await request.services.token(request.pod, audience, life_s)
     path = payload.clean(str(source["path"]))
+    _warn_if_unreadable_on_kubelet(request, mode)
     return {path: _secret_file(request, token.value.encode(), mode)}, token
+
+
+def _warn_if_unreadable_on_kubelet(request: Request, mode: int) -> None:
+    """A kubelet gives a renewed token to root once an ephemeral container has another user than the pod."""
+    pod = request.pod
+    if mode & stat.S_IROTH or ownership.group_of(pod) is not None or not (user := ownership.user_of(pod)):
+        return
+    default = (pod["spec"].get("securityContext") or {}).get("runAsUser")
+    contexts = (container.get("securityContext") or {} for container in ephemeral_containers(pod))
+    if any(context.get("runAsUser", default) != user for context in contexts):
+        text = (
+            f"Kubernetes would give the next token in volume {request.volume['name']} to root, "
+            "because an ephemeral container has another user"
+        )
+        request.services.warn(pod, differences.REASON, text)
 
 
 async def _project_certificate(

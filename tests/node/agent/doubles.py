@@ -239,6 +239,9 @@ class FakeVolumes:
     def devices(self, pod: Object, container: Object) -> list[Device]:
         return []
 
+    def groups(self, pod_uid: str) -> list[int]:
+        return []
+
     async def usage(self, pod: Object) -> list[Object]:
         return []
 
@@ -286,7 +289,7 @@ class FakeEvents:
     def __init__(self) -> None:
         self.events: list[tuple[str, str, str]] = []
 
-    def event(self, obj: Object, type: str, reason: str, message: str, *, field_path: str = "") -> None:
+    def event(self, obj: Object, type: str, reason: str, message: str, **_: object) -> None:
         self.events.append((type, reason, message))
 
     def reasons(self) -> list[str]:

@@ -11,7 +11,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from node.agent import container_files, image_pulls, pod_ground
+from control_plane.api import differences
+from node.agent import container_files, image_pulls, leniency, pod_ground, unsupported
 from node.agent.errors import VolumeError, VolumeErrors
 from node.agent.handlers import Handlers
 from node.agent.manager import PodManager
@@ -828,3 +829,145 @@ async def test_the_wait_for_an_image_survives_an_error_of_the_runtime(life):
     life.tasks.append(following)
     await asyncio.sleep(60)
     assert not following.done()
+
+
+# ---- restarts of the agent, and warnings where a kubelet is stricter
+
+
+async def test_a_restarted_agent_begins_the_backoff_anew(life):
+    await life.start()
+    await life.end("main", 1)
+    await life.end("main", 1)
+    await life.stop()
+    life.run(life.pod, tuple(life.runtime.sandboxes))
+    await asyncio.sleep(1)
+    await life.end("main", 1)
+    assert life.message(life.pod, "main").startswith("back-off 10s")
+
+
+async def test_a_pod_that_was_removed_without_the_agent_gets_its_pre_stop_hook(life, manager):
+    await life.start(containers=main(lifecycle={"preStop": run("drain")}))
+    await life.stop()
+    await manager.start()
+    manager.synced()
+    await asyncio.sleep(5)
+    assert [command for _, command in life.execs] == ["drain"]
+    assert not life.runtime.sandboxes
+
+
+@pytest.mark.parametrize(("selector", "warnings"), [({}, 0), ({"label": "removed"}, 1)])
+async def test_a_running_pod_that_no_longer_fits_gets_a_warning(life, manager, selector, warnings):
+    await life.start(nodeSelector=selector)
+    await life.stop()
+    await manager.start()
+    manager.adopt(life.pod)
+    await asyncio.sleep(60)
+    assert life.phase(life.pod) == "Running"
+    assert len(life.messages(differences.REASON)) == warnings
+
+
+@pytest.mark.parametrize(
+    ("hook", "init", "expected"),
+    [
+        (run("true"), [], []),
+        ({"sleep": {"seconds": 99}}, [], []),
+        (run("sleep", "99"), [], ["Kubernetes would not stop this pod"]),
+        (run("sleep", "3"), [], ["Kubernetes would not report status.podIP"]),
+        (run("sleep", "3"), [sidecar("proxy")], []),
+    ],
+)
+async def test_the_warnings_about_a_post_start_hook(life, hook, init, expected):
+    await life.start(9, init=init, containers=main(lifecycle={"postStart": hook}))
+    await life.edit(deleted(30))
+    assert [text.partition(" until")[0] for text in life.messages(differences.REASON)] == expected
+
+
+async def test_a_shortened_stop_gets_a_warning(life):
+    life.runtime.stubborn = True
+    await life.start()
+    await life.edit(deleted(30))
+    assert not life.messages(differences.REASON)
+    await life.edit(deleted(3))
+    assert "longer grace period" in life.messages(differences.REASON)[0]
+
+
+async def test_a_container_that_is_left_out_of_a_new_sandbox_gets_a_warning(life):
+    await life.start(containers=["main", {"name": "once", "restartPolicy": "Never"}])
+    await life.runtime.stop_pod_sandbox(*life.runtime.sandboxes)
+    await asyncio.sleep(5)
+    (warning,) = life.messages(differences.REASON)
+    assert "run container once again" in warning
+
+
+@pytest.mark.parametrize(("reason", "warnings"), [("Completed", 0), ("OOMKilled", 1)])
+async def test_an_init_container_that_survives_a_lack_of_memory_gets_a_warning(life, reason, warnings):
+    await life.start(init=["first"])
+    first = life.runtime.running("first").id
+    life.runtime.exit(first, 0)
+    life.runtime.containers[first] = replace(life.runtime.containers[first], reason=reason)
+    await asyncio.sleep(5)
+    assert life.phase(life.pod) == "Running"
+    assert len(life.messages(differences.REASON)) == warnings
+
+
+@pytest.mark.parametrize(("attempt", "is_held", "warnings"), [(0, False, 1), (1, False, 0), (1, True, 1)])
+async def test_reading_a_log_that_a_kubelet_removes_gets_a_warning(life, attempt, is_held, warnings):
+    await life.start(init=["first"])
+    await life.end("first", 1)
+    await life.end("first", 0)
+    if is_held:
+        await life.edit(lambda pod: pod["metadata"].update(deletionTimestamp="now", finalizers=["a/b"]))
+    runs = life.worker.containers
+    (read,) = (status for status in runs if status.config.log_path == f"first/{attempt}.log")
+    leniency.log_is_read(life.parts, life.pod, read, runs, life.worker.is_released)
+    assert len(life.messages(differences.REASON)) == warnings
+
+
+@pytest.mark.parametrize(("on_loopback", "expected"), [(False, []), (True, ["net.ipv4.tcp_syncookies"])])
+async def test_a_skipped_network_sysctl_is_reported(life, on_loopback, expected):
+    sysctls = [{"name": name, "value": "1"} for name in ("kernel.shm_rmid_forced", "net.ipv4.tcp_syncookies")]
+    unsupported.report(
+        replace(life.parts, says_pod_ip=on_loopback), make_pod(securityContext={"sysctls": sysctls})
+    )
+    assert [text.split()[0] for text in life.messages("UnsupportedField")] == expected
+
+
+@pytest.mark.parametrize(("policy", "state"), [("Always", "waiting"), ("Never", "terminated")])
+async def test_the_state_of_an_ephemeral_container_that_cannot_start(life, policy, state):
+    async def fail(container_id):
+        life.runtime.exit(container_id, 128)
+        raise StartError("no such program")
+
+    await life.start(restartPolicy=policy)
+    life.runtime.start_container = fail
+    debug = {"name": "debug", "image": "busybox", "command": ["missing"]}
+    await life.edit(lambda pod: pod["spec"].update(ephemeralContainers=[debug]))
+    life.worker.volumes_changed()
+    await asyncio.sleep(90)
+    assert list(life.of(life.pod)["ephemeralContainerStatuses"][0]["state"]) == [state]
+
+
+async def test_an_edit_of_an_ended_pod_is_not_acknowledged(life):
+    await life.start(restartPolicy="Never")
+    await life.end("main", 0)
+    await life.edit(image_of("containers", "other"))
+    status = life.of(life.pod)
+    assert {part["observedGeneration"] for part in (status, *status["conditions"])} == {1}
+
+
+async def test_a_volume_in_memory_is_bounded_by_allocatable_memory(life):
+    volumes = [{"name": "v", "emptyDir": {"medium": "Memory"}}]
+    await life.start(containers=main(volumeMounts=[{"name": "v", "mountPath": "/v"}]), volumes=volumes)
+    (sandbox,) = life.runtime.sandboxes.values()
+    assert sandbox.config.memory_volumes[0].size_bytes == 4 * 2**30
+
+
+async def test_a_container_gets_the_groups_of_its_volumes(life):
+    life.volumes.groups = lambda _: [5, 7]
+    await life.start(securityContext={"supplementalGroups": [5]})
+    assert life.runtime.running("main").config.security.supplemental_groups == (5, 7)
+
+
+async def test_a_hook_with_a_tcp_socket_fails_in_a_kubelets_words(life):
+    await life.start(containers=main(lifecycle={"postStart": {"tcpSocket": {"port": 80}}}))
+    assert "TCPSocket:&TCPSocketAction{Port:{0 80 },Host:,}" in life.message(life.pod, "main")

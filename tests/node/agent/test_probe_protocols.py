@@ -14,6 +14,7 @@ import h2.connection
 import h2.events
 import pytest
 
+from component_base.transport.http2_frames import literal
 from node.agent import handlers, http_get
 from node.agent.handlers import Handlers, Result, Target
 from node.runtime.interface import ExecResult
@@ -169,6 +170,10 @@ def frame(kind: int, flags: int = 0, payload: bytes = b"", stream: int = 1) -> b
     return len(payload).to_bytes(3) + bytes([kind, flags]) + stream.to_bytes(4) + payload
 
 
+def trailers(code: bytes) -> bytes:
+    return frame(1, 5, literal(b"grpc-status", code) + literal(b"grpc-message", b"no%20shop"))
+
+
 def status(number: int) -> bytes:
     return frame(0, 0, b"\0\0\0\0\2\x08" + bytes([number]))
 
@@ -191,6 +196,10 @@ def status(number: int) -> bytes:
             id="not serving",
         ),
         pytest.param(status(3), (False, '"SERVICE_UNKNOWN"'), id="unknown service"),
+        pytest.param(trailers(b"5"), (False, "rpc error: code = NotFound desc = no shop"), id="not found"),
+        pytest.param(trailers(b"12"), (False, "(grpc.health.v1.Health): no shop"), id="unimplemented"),
+        pytest.param(trailers(b"4"), (False, "health rpc did not complete within"), id="too late"),
+        pytest.param(trailers(b"99"), (False, "code = Code(99)"), id="a new code"),
         pytest.param(status(9), (False, '"9"'), id="a new status"),
         pytest.param(frame(0, 0, bytes(5)), (False, '"UNKNOWN"'), id="the default"),
         pytest.param(frame(1, 5) + status(1), (False, "answered with an error"), id="only trailers"),

@@ -212,6 +212,7 @@ async def test_one_pod_is_evicted_at_a_time(
     parts = SimpleNamespace(
         clock=clock,
         log_root=None,
+        events=SimpleNamespace(event=lambda *_, **__: None),
         warn=lambda *_: None,
         runtime=SimpleNamespace(writable_layer=AsyncMock(return_value=DiskUsage(6))),
     )

@@ -137,3 +137,62 @@ async def test_an_ephemeral_container_gets_a_volume_that_nobody_has_mounted(clus
     await cluster.manager.tear_down(pod["metadata"]["uid"])
     await cluster.manager.refresh(pod)
     assert not (cluster.manager.pod_directory(pod["metadata"]["uid"]) / "volumes").exists()
+
+
+def claim_local_volume(cluster: Cluster, path: Path, annotations: Object) -> Object:
+    """Return a pod whose claim is bound to a new `local` volume."""
+    path.mkdir()
+    cluster.claims["c"] = {
+        "metadata": {"uid": "c"},
+        "spec": {"volumeName": "v"},
+        "status": {"phase": "Bound"},
+    }
+    spec = {"claimRef": {"uid": "c"}, "local": {"path": str(path)}}
+    cluster.persistent["v"] = {"metadata": {"name": "v", "annotations": annotations}, "spec": spec}
+    return pod_with({"persistentVolumeClaim": {"claimName": "c"}})
+
+
+@pytest.fixture
+def all_ids_exist(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(ownership, "exists", lambda number: number is not None)
+    monkeypatch.setattr(ownership, "may_chown", lambda: False)
+
+
+@pytest.mark.usefixtures("all_ids_exist")
+@pytest.mark.parametrize(("text", "groups"), [("1234", [1234]), ("staff", []), ("-1", [])])
+async def test_a_volume_names_a_group(cluster: Cluster, tmp_path: Path, text: str, groups: list[int]) -> None:
+    await cluster.manager.set_up(
+        claim_local_volume(cluster, tmp_path / "v", {"pv.beta.kubernetes.io/gid": text})
+    )
+    assert cluster.manager.groups("uid-web") == groups
+
+
+@pytest.mark.usefixtures("all_ids_exist")
+@pytest.mark.parametrize(("offset", "reasons"), [(0, []), (1, ["AlreadyMountedVolume"])])
+async def test_a_second_group_for_a_local_volume(
+    cluster: Cluster, tmp_path: Path, offset: int, reasons: list[str]
+) -> None:
+    pod = claim_local_volume(cluster, tmp_path / "v", {})
+    await cluster.manager.set_up(pod)
+    pod["metadata"]["uid"] = "second"
+    pod["spec"]["securityContext"] = {"fsGroup": (tmp_path / "v").stat().st_gid + offset}
+    await cluster.manager.set_up(pod)
+    assert [reason for reason, _ in cluster.events] == reasons
+
+
+async def test_each_failed_source_of_a_projected_volume_is_named_once(cluster: Cluster) -> None:
+    sources = [{"secret": {"name": "x"}}, {"configMap": {"name": "y"}}, {"secret": {"name": "x"}}]
+    with pytest.raises(VolumeError, match=r': \[secret "x" not found, configmap "y" not found\]$'):
+        await cluster.mount({"projected": {"sources": sources}})
+
+
+@pytest.mark.usefixtures("all_ids_exist")
+@pytest.mark.parametrize(("mode", "debugger", "warnings"), [(0o400, 0, 1), (0o400, 7, 0), (0o644, 0, 0)])
+async def test_a_token_that_a_kubelet_would_lock_away(
+    cluster: Cluster, mode: int, debugger: int, warnings: int
+) -> None:
+    pod = pod_with({"projected": {"defaultMode": mode, "sources": [{"serviceAccountToken": {"path": "t"}}]}})
+    pod["spec"]["securityContext"] = {"runAsUser": 7}
+    pod["spec"]["ephemeralContainers"] = [{"name": "debug", "securityContext": {"runAsUser": debugger}}]
+    await cluster.manager.set_up(pod)
+    assert [reason for reason, _ in cluster.events] == ["DiffersFromKubernetes"] * warnings

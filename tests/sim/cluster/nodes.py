@@ -86,6 +86,7 @@ class Runtime(FakeRuntime):
         self.on_stop: Callable[[str, Run, float], None] = lambda *_: None
         self._node, self._note = node, note
         self._addresses = 0
+        self.inherited: set[str] = set()  # These containers are older than the agent, which forgets backoffs.
 
     def running(self, uid: str) -> list[Run]:
         return [each for each in self.runs.values() if each.uid == uid and each.code is None]
@@ -96,6 +97,7 @@ class Runtime(FakeRuntime):
 
     async def start(self) -> None:
         self.queue = asyncio.Queue()  # a killed agent still waits at the old one
+        self.inherited = set(self.containers)
 
     async def run_pod_sandbox(self, config: SandboxConfig) -> str:
         made = await super().run_pod_sandbox(config)

@@ -124,7 +124,11 @@ class PodRules:
             self._violate("a restart policy holds", f"{what} after the exit code {last.code}, under {policy}")
         # A kubelet restarts in the step in which it kills, also if the container crashes in its grace period.
         unkilled = [each for each in earlier[-2:] if "alive" not in each.failing]
-        if [(each.code, each.sandbox) for each in unkilled] == [(CRASH, run.sandbox)] * 2:
+        is_inherited = last.id in self._runtimes[node_of(pod)].inherited
+        if (
+            not is_inherited
+            and [(each.code, each.sandbox) for each in unkilled] == [(CRASH, run.sandbox)] * 2
+        ):
             self._facts.reach("a container backs off")
             if now.time_s < last.ended_s + BACKOFF_S - _SLACK_S and not self._facts.has_skew:
                 self._violate("a crashing container backs off", what)

@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -91,7 +91,7 @@ class Node:
     def __init__(self, root: Path, *flags: str, **more: Any) -> None:
         self.machine, self.now_s, self.outcomes = MACHINE, 0.0, []
         pod = make_pod(terminationGracePeriodSeconds=3)
-        worker = SimpleNamespace(
+        self.worker = worker = SimpleNamespace(
             pod=pod,
             containers=[container("main", 0)],
             occupies=True,
@@ -103,7 +103,8 @@ class Node:
                 monotonic=lambda: self.now_s, sleep=AsyncMock(side_effect=asyncio.CancelledError)
             ),
             log_root=root,
-            warn=lambda *_: None,
+            warn=Mock(),
+            events=Mock(),
             runtime=SimpleNamespace(writable_layer=AsyncMock(return_value=DiskUsage())),
         )
         self.manager = EvictionManager(
@@ -149,3 +150,23 @@ async def test_a_measurement_that_fails_is_tried_again(tmp_path: Path, error: Ex
     node.parts.runtime.writable_layer.side_effect = error
     with pytest.raises(asyncio.CancelledError):  # it has reached its sleep
         await node.manager.run()
+
+
+async def test_the_event_names_the_offenders(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    node = Node(tmp_path, "memory.available<1Ti")
+    monkeypatch.setattr(usage, "measure", lambda *_: [PodUse(node.worker.pod, {"main": ContainerUse(2048)})])
+    await node.manager.round()
+    assert node.parts.events.event.call_args.kwargs["annotations"] == {
+        "offending_containers": "main",
+        "offending_containers_usage": "2Ki",
+        "starved_resource": "memory",
+    }
+    node.parts.warn.assert_not_called()
+
+
+async def test_a_pod_without_containers_is_spared_with_a_warning(tmp_path: Path) -> None:
+    node = Node(tmp_path, "memory.available<1Ti")
+    node.worker.containers = []
+    await node.manager.round()
+    assert not node.outcomes
+    assert node.parts.warn.call_args.args[1] == "DiffersFromKubernetes"

@@ -1,0 +1,107 @@
+"""Records a Warning Event when the agent spares a pod something that a kubelet would do to it.
+
+Earlier releases behaved in these ways, so programs may rely on them. See `control_plane.api.differences`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from control_plane.api.differences import REASON
+from control_plane.api.meta import Object
+from node.agent import hooks
+from node.agent.parts import Parts
+from node.agent.pod_spec import (
+    containers_by_role,
+    host_network,
+    init_containers,
+    is_deleting,
+    is_sidecar,
+    main_containers,
+)
+from node.agent.stopper import QUICK_STOP_ANNOTATION
+from node.agent.view import View, has_exited, is_running
+from node.runtime.interface import ContainerStatus
+
+_WAITING_HOOK_S = 2.0  # A hook that takes this long has probably waited for something.
+
+
+def pod_stops(parts: Parts, view: View) -> None:
+    """Warn if the pod's stop interrupts a postStart hook."""
+    for _, container in containers_by_role(view.pod):
+        name = container["name"]
+        if name in view.starting and is_running(view.latest(name)) and _has_active_post_start(container):
+            text = (
+                f"Kubernetes would not stop this pod until the postStart hook of container {name} has ended"
+            )
+            parts.warn(view.pod, REASON, text, name)
+
+
+def first_post_start_ended(parts: Parts, pod: Object, container: Object, took_s: float) -> None:
+    """Warn if a hook may have waited for the pod's address. A kubelet reports it only after its first starts."""
+    if took_s < _WAITING_HOOK_S or host_network(pod) or not _has_active_post_start(container):
+        return
+    if container in (init_containers(pod)[:1] or main_containers(pod)):
+        name = container["name"]
+        text = (
+            f"Kubernetes would not report status.podIP until the postStart hook of container {name} has ended, "
+            "so the hook must not wait for anything that needs that field"
+        )
+        parts.warn(pod, REASON, text, name)
+
+
+def _has_active_post_start(container: Object) -> bool:
+    hook = hooks.of(container, "postStart") or {}
+    return "exec" in hook or "httpGet" in hook
+
+
+def stop_shortened(parts: Parts, pod: Object, name: str) -> None:
+    if QUICK_STOP_ANNOTATION not in (pod["metadata"].get("annotations") or {}):
+        text = f"Kubernetes would let container {name} use the longer grace period with which its stop began"
+        parts.warn(pod, REASON, text, name)
+
+
+def sandbox_begins(parts: Parts, view: View) -> None:
+    """Warn of containers that only a kubelet runs again in a new sandbox. After init containers, it does not."""
+    if init_containers(view.pod):
+        return
+    for container in main_containers(view.pod):
+        name = container["name"]
+        if container.get("restartPolicy") == "Never" and has_exited(view.latest(name)):
+            text = (
+                f"Kubernetes would run container {name} again in a new sandbox, despite restartPolicy: Never"
+            )
+            parts.warn(view.pod, REASON, text, name)
+
+
+def container_ended(parts: Parts, pod: Object, ended: ContainerStatus) -> None:
+    """Warn if an init container has succeeded although one of its processes ran out of memory."""
+    name = ended.config.name
+    if (
+        ended.reason == "OOMKilled"
+        and ended.exit_code == 0
+        and any(container["name"] == name and not is_sidecar(container) for container in init_containers(pod))
+    ):
+        text = (
+            f"Kubernetes would count init container {name} as failed, since a process in it ran out of memory"
+        )
+        parts.warn(pod, REASON, text, name)
+
+
+def log_is_read(
+    parts: Parts, pod: Object, read: ContainerStatus, runs: Sequence[ContainerStatus], has_pod_ended: bool
+) -> None:
+    """Warn if a kubelet would have removed the container whose log is read. `runs` are the pod's containers."""
+    name = read.config.name
+    is_superseded = any(
+        run.config.name == name and run.config.attempt > read.config.attempt and has_exited(run)
+        for run in runs
+    )
+    if has_pod_ended:
+        is_removed = is_superseded or (is_deleting(pod) and bool(pod["metadata"].get("finalizers")))
+    else:
+        is_removed = is_superseded and any(container["name"] == name for container in init_containers(pod))
+    if is_removed:
+        parts.warn(
+            pod, REASON, f"A log of container {name} was read that Kubernetes would have removed", name
+        )
