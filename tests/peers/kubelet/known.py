@@ -18,21 +18,23 @@ class Known(NamedTuple):
     """A pattern that has to be found in the scenario, or in the picture of the kubelet's pod."""
 
 
-# These are replaced on both sides before the comparison, so that the rest of a message still counts.
-WORDINGS = (
+# These are replaced only in the kubelet's messages, so Balsa's must equal the result.
+KUBELET_WORDINGS = (
     # images/image_manager.go and kuberuntime/kuberuntime_container.go have new words.
-    (r" and can be accessed by the pod$", ""),
+    (r"already present on machine$", r"\g<0> and can be accessed by the pod"),
     (r"^(Normal Created \S+) Created container: \w+$", r"\1 Container created"),
     (r"^(Normal Started \S+) Started container \w+$", r"\1 Container started"),
-    # containerd and runc wrap the cause of an error in their own calls, which have IDs that make events merge.
-    (r"\(combined from similar events\): ", ""),
+    # containerd and runc wrap the cause of an error in their own calls.
     (r"rpc error: code = \w+ desc = ", ""),
     (r'failed to generate container "<id>" spec: failed to generate spec: ', ""),
     (r"failed to create containerd task: failed to create shim task: OCI runtime create failed: ", ""),
     (r'failed to exec in container: failed to start exec "<id>": OCI runtime exec failed: ', ""),
     (r"(runc create|exec) failed: (unable to start container process: )?(.*): unknown", r"\3"),
-    (r"Cannot run handler: (invalid|missing) handler: .*", "Cannot run handler"),
     (r'failed to generate container "<id>" spec: ', ""),
+)
+# These are replaced on both sides. Each runtime has its own words for these causes, which decide when events merge.
+WORDINGS = (
+    (r"\(combined from similar events\): ", ""),
     (
         r"error during container init: mkdir \S+: not a directory|cannot enter the working directory .*",
         "<bad cwd>",
@@ -54,6 +56,11 @@ OF_VERSION = (
         when=_REPLACED,
     ),
     Known(
+        r"^\.container\.debug\.lastState\.terminated: absent ≠ |^\.log\.debug\.previous=true: 400 .* ≠ 200 ",
+        "kubelet_pods.go also keeps the last state of an ephemeral container that could not start",
+        when=r"debug\(\('no-such-program",
+    ),
+    Known(
         r"^\.status\.conditions\.Initialized\.(status: False ≠ True|\w+: .* ≠ absent)$",
         "status/generate.go: a pod that was initialized stays so when a sidecar ends",
         when=r"^(?=.*'restartCount': [1-9]|.*'terminated')(?=.*incomplete status: \[(s|t|s t)\])",
@@ -69,35 +76,13 @@ OF_VERSION = (
         when="grpc: error while marshaling: string field contains invalid UTF-8",
     ),
 )
-ON_PURPOSE = (
+# Balsa shows the same as a kubelet, but sooner.
+OF_SPEED = (
     Known(
         r"^\.container\.\w\.state\.waiting\.(reason: \w*Image\w* ≠ PodInitializing|message: .*image.* ≠ absent)$"
         r"|^\.log\..* ≠ 400 .* is waiting to start: PodInitializing$",
         "a kubelet shows the error of a corrected image until its next try, which a sidecar that is down delays",
         when=r"^(?=.*set_image\(\w, (box:1500|example))(?=.*(Warning Failed|Warning BackOff) \[[st]\])",
-    ),
-    Known(
-        r"^\.event\.Warning BackOff .* Back-off restarting failed container .*: seen ≠ absent$",
-        "a kubelet announces the backoff after a failed probe, and only then sees that exit code 0 is the end",
-        when=r"'terminated': \{'containerID': '<id>', 'exitCode': 0.*probe, will be restarted",
-    ),
-    Known(
-        r"^\.event\.Warning BackOff .* Back-off restarting failed container .*: absent ≠ seen$",
-        "a kubelet that restarts forgets its backoffs; Balsa keeps them with the containers",
-        when=r"restart\(.*order_exit|restart\(.*set_sick",
-    ),
-    Known(
-        r"^\.status\.(podIPs?: absent ≠ |conditions\.PodReadyToStartContainers\.status: False ≠ True)"
-        r"|^\.container\.\w\.state\.waiting\.(reason: ContainerCreating|message: absent) ≠ "
-        r"|^\.log\..*ContainerCreating ≠ 400 .* is waiting to start",
-        "a kubelet reports nothing while a postStart hook runs; from 1.36 on, only that the sandbox is ready",
-        when=r'^(?!.*release\(\)).*"hold"',
-    ),
-    Known(
-        r"^\.container\.[ab]\.state\.(waiting: .*PodInitializing.* ≠ absent|terminated: absent ≠ .*StatusUnknown)"
-        r"|^\.log\.[ab]\..*PodInitializing ≠ .* is terminated$",
-        "a kubelet asks if the last init container was up or done when the stop began; Balsa asks the condition",
-        when=rf"{_ENDED}.*(Warning BackOff \[[st]\]|'[ij]': 'start [^']*TERM, end 0')",
     ),
     Known(
         r"^\.container\.\w+\.(started: True ≠ False|ready: \w+ ≠ \w+|state\.running: .* ≠ absent"
@@ -107,10 +92,48 @@ ON_PURPOSE = (
         when=r"'deletion': 600",
     ),
     Known(
-        r"^\.container\.debug\.(lastState\.terminated|state\.\w+): .*(StartError|RunContainerError)"
-        r"|^\.log\.debug\.previous=true: 200  ≠ 400 ",
-        "a kubelet shows an ephemeral container that could not start as waiting for a restart, which never comes",
-        when=r"debug\(\('no-such-program",
+        r"^\.event\.Warning FailedMount .*configmap .* not found: absent ≠ seen$",
+        "a kubelet notices that a mounted ConfigMap is gone at its next sync, after a minute; Balsa does at once",
+        when=r"delete_settings\(\)",
+    ),
+    Known(
+        r"^\.status\.|^\.container\.\w\.state\.|^\.log\..*is waiting to start: .* ≠ 400 .* is terminated$",
+        "a kubelet waits two minutes for a volume that cannot be mounted, before it looks at the pod's deadline",
+        when=r"^(?=.*set_deadline\(1\))(?=.*'phase': 'Pending')(?=.*Warning FailedMount)",
+    ),
+)
+WITH_A_WARNING = (
+    Known(r"^\.event\.Warning DiffersFromKubernetes .*: absent ≠ seen$", "this is the warning itself"),
+    Known(
+        r"^\.status\.(podIPs?: absent ≠ |conditions\.PodReadyToStartContainers\.status: False ≠ True)"
+        r"|^\.container\.\w\.state\.waiting\.(reason: ContainerCreating|message: absent) ≠ "
+        r"|^\.log\..*ContainerCreating ≠ 400 .* is waiting to start",
+        "a kubelet reports nothing while a postStart hook runs; from 1.36 on, only that the sandbox is ready",
+        when=r'^(?!.*release\(\)).*"hold"',
+    ),
+    Known(
+        r"^\.log\.\w+\.previous=true: (400 previous .* not found|200 unable to retrieve .*) ≠ 200 ",
+        "a kubelet removes a previous run early, such as that of an init container; Balsa keeps its log",
+        when=_REPLACED,
+    ),
+    Known(
+        r"^\.log\.\S+: 200 (unable to retrieve container logs|failed to try resolving symlinks) .* ≠ 200 ",
+        "Balsa also keeps the logs of a deleted pod that a finalizer holds",
+        when="'deletion': 0",
+    ),
+)
+# docs/maintainers/differences.md lists these as known gaps.
+OPEN = (
+    Known(
+        r"^\.event\.Warning BackOff .* Back-off restarting failed container .*: seen ≠ absent$",
+        "a kubelet announces the backoff after a failed probe, and only then sees that exit code 0 is the end",
+        when=r"'terminated': \{'containerID': '<id>', 'exitCode': 0.*probe, will be restarted",
+    ),
+    Known(
+        r"^\.container\.[ab]\.state\.(waiting: .*PodInitializing.* ≠ absent|terminated: absent ≠ .*StatusUnknown)"
+        r"|^\.log\.[ab]\..*PodInitializing ≠ .* is terminated$",
+        "a kubelet asks if the last init container was up or done when the stop began; Balsa asks the condition",
+        when=rf"{_ENDED}.*(Warning BackOff \[[st]\]|'[ij]': 'start [^']*TERM, end 0')",
     ),
     Known(
         r"^\.event\.Warning BackOff .* Back-off restarting failed container .*: seen ≠ absent$"
@@ -133,29 +156,9 @@ ON_PURPOSE = (
         when=r"'phase': 'Failed'.*'deletion': 0",
     ),
     Known(
-        r"^\.log\.\w+\.previous=true: (400 previous .* not found|200 unable to retrieve .*) ≠ 200 ",
-        "a kubelet removes a previous run early, such as that of an init container; Balsa keeps its log",
-        when=_REPLACED,
-    ),
-    Known(
-        r"^\.log\.\S+: 200 (unable to retrieve container logs|failed to try resolving symlinks) .* ≠ 200 ",
-        "Balsa also keeps the logs of a deleted pod that a finalizer holds",
-        when="'deletion': 0",
-    ),
-    Known(
         r"^\.status\.(conditions\.\w+\.)?observedGeneration: \d ≠ \d$",
-        "Balsa also acknowledges the edits of a pod that has ended",
-        when=_ENDED,
-    ),
-    Known(
-        r"^\.event\.Warning FailedMount .*configmap .* not found: absent ≠ seen$",
-        "a kubelet notices that a mounted ConfigMap is gone at its next sync, after a minute; Balsa does at once",
-        when=r"delete_settings\(\)",
-    ),
-    Known(
-        r"^\.status\.|^\.container\.\w\.state\.|^\.log\..*is waiting to start: .* ≠ 400 .* is terminated$",
-        "a kubelet waits two minutes for a volume that cannot be mounted, before it looks at the pod's deadline",
-        when=r"^(?=.*set_deadline\(1\))(?=.*'phase': 'Pending')(?=.*Warning FailedMount)",
+        "a kubelet acknowledges no edit while it stops a pod, and those of an ended pod when it restarts",
+        when=rf"(restart|set_deadline)\(.*{_ENDED}",
     ),
 )
 BY_CHANCE = (
@@ -198,4 +201,8 @@ def unexplained(lines: Iterable[str], situation: str) -> list[str]:
 
 @lru_cache(maxsize=10_000)
 def _matching(line: str) -> list[Known]:
-    return [each for each in (*OF_VERSION, *ON_PURPOSE, *BY_CHANCE) if re.search(each.line, line)]
+    return [
+        each
+        for each in (*OF_VERSION, *OF_SPEED, *WITH_A_WARNING, *OPEN, *BY_CHANCE)
+        if re.search(each.line, line)
+    ]

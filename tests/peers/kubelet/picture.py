@@ -31,8 +31,7 @@ _CHANCE = [
         (r"\b10\.(244|88)\.\d+\.\d+", "<pod-ip>"),
         (r"\b(172\.30\.0|192\.0\.2)\.\d+", "<node-ip>"),
         (r"\b(kubelet|node)-\d\b", "<node>"),
-        (r"(\w+://|\S*sha256:)?\b[0-9a-f]{64}\b|process://[\w-]+", "<id>"),
-        *known.WORDINGS,
+        (r"(\w+://)?(?<!sha256:)\b[0-9a-f]{64}\b|process://[\w-]+", "<id>"),
     )
 ]
 _LONG_RUN = re.compile(r"x{50,}")
@@ -55,7 +54,10 @@ def at_a_glance(actor: Actor, pod: Object, events: list[Object]) -> Object:
             "journal": _journal((actor.journal / "all").read_text().splitlines()),
             "file": {name: dict.fromkeys(lines, "seen") for name, lines in seen.items()},
             "event": dict.fromkeys(map(_event, events), "seen"),
-        }
+            "form": sorted({_form(event) for event in events}),
+            "order": " ".join(condition["type"] for condition in status.get("conditions", ())),
+        },
+        actor,
     )
 
 
@@ -70,7 +72,7 @@ def on_request(actor: Actor, pod: Object) -> Object:
         found["log"][name] = {urlencode(options): _log(actor, name, options) for options in _LOG_OPTIONS}
         if "running" in each["state"] and "/mnt/" in str(specs.get(name)):
             found["mounted"][name] = _output(actor, name, _FILES)
-    return _steady(found)
+    return _steady(found, actor)
 
 
 def of_the_end(actor: Actor, pod: Object) -> Object:
@@ -135,7 +137,22 @@ def _journal(lines: list[str]) -> dict[str, str]:
 
 def _event(event: Object) -> str:
     container = event["involvedObject"].get("fieldPath", "").partition("{")[2].rstrip("}")
+    field = {"a": "containers", "b": "containers", "debug": "ephemeralContainers"}.get(
+        container, "initContainers"
+    )
+    if (path := event["involvedObject"].get("fieldPath", "")) != f"spec.{field}{{{container}}}":
+        container = path  # Only the expected path is abbreviated.
     return f"{event['type']} {event['reason']} [{container}] {event.get('message', '')}"
+
+
+def _form(event: Object) -> str:
+    """Describe an event without what `_event` shows, and without the values that depend on timing."""
+    form = event | dict.fromkeys(event.keys() & {"type", "reason", "message", "count"}, "*")
+    form["metadata"] = sorted(event["metadata"])
+    form["involvedObject"] = {
+        key: value for key, value in event["involvedObject"].items() if key != "fieldPath"
+    }
+    return json.dumps(plain(form), sort_keys=True)
 
 
 def _log(actor: Actor, container: str, options: dict[str, str]) -> str:
@@ -159,18 +176,20 @@ def _output(actor: Actor, container: str, script: str) -> str:
     return b"".join(each[1:] for each in messages if each[:1] == b"\x01").decode("latin-1")
 
 
-def _steady(value: Any) -> Any:
+def _steady(value: Any, actor: Actor) -> Any:
     if isinstance(value, dict):
-        return {_steady(key): _steady(inner) for key, inner in value.items()}
+        return {_steady(key, actor): _steady(inner, actor) for key, inner in value.items()}
     if isinstance(value, list):
-        return [_steady(each) for each in value]
-    return _steady_text(value) if isinstance(value, str) else value
+        return [_steady(each, actor) for each in value]
+    return _steady_text(value, is_kubelet=actor.name.endswith("k")) if isinstance(value, str) else value
 
 
 @lru_cache(maxsize=10_000)
-def _steady_text(text: str) -> str:
+def _steady_text(text: str, is_kubelet: bool) -> str:
     text = _LONG_RUN.sub(lambda run: f"<{len(run[0])} x>", plain(text))
     text = text.encode("unicode_escape").decode()
     for pattern, word in _CHANCE:
         text = pattern.sub(word, text)
+    for wording, word in (*(known.KUBELET_WORDINGS if is_kubelet else ()), *known.WORDINGS):
+        text = re.sub(wording, word, text)
     return text

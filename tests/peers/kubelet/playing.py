@@ -127,7 +127,7 @@ class _Play:
             if verbs[count - 1 : count] == ["shorten"]:
                 return self._end_differs(scenario)
             if verbs[count - 1 : count] == ["restart"] and was_looping:
-                self._shorten(3)  # a kubelet has forgotten its backoffs, so the counts of restarts part
+                self._shorten(3)  # The restart meets the two crash loops at different points.
                 return self._end_differs(so_far)
             if lines := self._lasting(so_far):
                 return Difference(so_far, lines)
