@@ -41,6 +41,9 @@ class CustomKind(Protocol):
     def cells(self, obj: Mapping[str, Any], now_s: float) -> list[Any]:
         """Return the cells of an object's row in a Table."""
 
+    def warnings(self, obj: Object) -> list[str]:
+        """Return warnings about the values that only Kubernetes refuses, for an object that is not decoded yet."""
+
     def decode(self, obj: Object) -> Decoded:
         """Decode an object's metadata, and drop and report the fields that the schema does not know.
 
@@ -58,10 +61,16 @@ class CustomKind(Protocol):
     def normalize(self, obj: Object) -> None:
         """Apply the current schema's metadata decoding, pruning and defaults to an object read from the store."""
 
-    def validate(self, new: Object, old: Object | None, subresource: str = "") -> Sequence[FieldError]:
+    def validate(
+        self,
+        new: Object,
+        old: Object | None,
+        subresource: str = "",
+        metadata_errors: Sequence[FieldError] = (),
+    ) -> Sequence[FieldError]:
         """Validate an object by its schema, list types and rules.
 
-        On an update, unchanged invalid values may stay.
+        On an update, unchanged invalid values may stay. Some `metadata_errors` keep the rules from being evaluated.
         """
 
     def scale_of(self, obj: Object) -> Object:

@@ -9,6 +9,13 @@ from __future__ import annotations
 from control_plane.api import meta
 from control_plane.api.meta import Object
 
+_WORKLOADS = ("DaemonSet", "Deployment", "Job", "ReplicaSet", "ReplicationController", "StatefulSet")
+_POD_PATHS: dict[str, tuple[str, ...]] = {
+    "Pod": (),
+    "PodTemplate": ("template",),
+    "CronJob": ("spec", "jobTemplate", "spec", "template"),
+    **dict.fromkeys(_WORKLOADS, ("spec", "template")),
+}
 _OF_EPHEMERAL = ("ports", "resizePolicy", "restartPolicyRules")
 _OF_RESOURCES = ("limits", "requests", "claims")
 _OF_ROOT_SCHEMA = (
@@ -28,10 +35,26 @@ def restore(kind: str, given: Object, decoded: Object) -> None:
         for before, after in _paired_items(given, decoded, "versions"):
             if meta.nested(after, "subresources", "status") is not None:
                 _copy_empty_values(before, after, ("schema", "openAPIV3Schema"), _OF_ROOT_SCHEMA)
-    elif kind == "Pod" and "ephemeralContainers" in decoded.get("spec", ()):
-        for before, after in _paired_items(given, decoded, "ephemeralContainers"):
+    elif (path := _POD_PATHS.get(kind)) is not None and meta.nested(
+        decoded, *path, "spec", "ephemeralContainers"
+    ):
+        given_pod, decoded_pod = meta.nested(given, *path), meta.nested(decoded, *path)
+        for before, after in _paired_items(given_pod, decoded_pod, "ephemeralContainers"):
             _copy_empty_values(before, after, (), _OF_EPHEMERAL)
             _copy_empty_values(before, after, ("resources",), _OF_RESOURCES)
+
+
+def without_restored(container: Object) -> Object:
+    """Return an ephemeral container without the empty values that `restore` has put back."""
+    stripped = {key: value for key, value in container.items() if value or key not in _OF_EPHEMERAL}
+    if resources := container.get("resources"):
+        stripped["resources"] = {key: value for key, value in resources.items() if value}
+    return stripped
+
+
+def restore_managed_fields(given: Object, decoded: Object) -> None:
+    """Copy an empty `managedFields`, with which an update resets the field managers, to the decoded object."""
+    _copy_empty_values(given, decoded, ("metadata",), ("managedFields",))
 
 
 def restore_overhead(given: Object, decoded: Object) -> None:

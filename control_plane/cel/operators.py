@@ -116,7 +116,7 @@ def equal(one: Any, other: Any) -> bool:
 
 def _lists_equal(one: list[Any], other: list[Any]) -> bool:
     if isinstance(one, SetList):
-        return all(any(equal(item, each) for each in other) for item in one)
+        return all(any(equal(item, each) for each in one) for item in other)
     if isinstance(one, KeyedList):
         theirs = {one.key(item): item for item in other}
         return all(one.key(item) in theirs and equal(item, theirs[one.key(item)]) for item in one)

@@ -57,7 +57,8 @@ _UNOWNED = {  # by resource and subresource, where it is not the status alone
         ("metadata", key) for key in _OWN_METADATA
     ),
     ("csinodes.storage.k8s.io", ""): (("status",),),
-    ("persistentvolumes", "status"): (("status", "lastPhaseTransitionTime"),),
+    ("persistentvolumes", "status"): (("spec",),),
+    ("daemonsets.apps", "status"): (("spec",),),
     (_REQUESTS, ""): (("spec",), ("status",)),
     (_REQUESTS, "status"): (("status", "conditions"),),
     (_REQUESTS, "approval"): (("spec",), ("status", "certificate")),

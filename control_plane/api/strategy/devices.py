@@ -9,11 +9,11 @@ from control_plane.api.meta import Object
 
 
 def create_slice(slice_: Object) -> None:
-    _stamp(slice_, {})
+    _stamp(slice_)
 
 
 def update_slice(new: Object, old: Object) -> None:
-    _stamp(new, {key: since for key, since in _taint_times(old) if since})
+    _stamp(new)
 
 
 def create_rule(rule: Object) -> None:
@@ -51,36 +51,20 @@ def update_claim_status(new: Object, old: Object) -> None:
         del status["devices"]
 
 
-def _stamp(slice_: Object, known: dict[tuple[str, ...], str]) -> None:
-    """Fill in `timeAdded` of a ResourceSlice's device taints where the driver omits it.
-
-    A taint keeps its time for as long as it stays.
-    """
+def _stamp(slice_: Object) -> None:
+    """Fill in `timeAdded` of a ResourceSlice's device taints where the driver omits it."""
     spec, now = slice_["spec"], meta.now_rfc3339()
     if not any(device.get("taints") for device in spec.get("devices") or ()):
         return
     spec["devices"] = [
-        {**device, "taints": [_with_time_added(device, taint, known, now) for taint in device["taints"]]}
+        {
+            **device,
+            "taints": [{**taint, "timeAdded": taint.get("timeAdded") or now} for taint in device["taints"]],
+        }
         if device.get("taints")
         else device
         for device in spec["devices"]
     ]
-
-
-def _with_time_added(device: Object, taint: Object, known: dict[tuple[str, ...], str], now: str) -> Object:
-    return {**taint, "timeAdded": taint.get("timeAdded") or known.get(_taint_key(device, taint), now)}
-
-
-def _taint_times(slice_: Object) -> list[tuple[tuple[str, ...], str]]:
-    return [
-        (_taint_key(device, taint), taint.get("timeAdded") or "")
-        for device in meta.nested(slice_, "spec", "devices", default=())
-        for taint in device.get("taints") or ()
-    ]
-
-
-def _taint_key(device: Object, taint: Object) -> tuple[str, ...]:
-    return device["name"], taint["key"], taint.get("value") or "", taint["effect"]
 
 
 def _device_id(of: Object) -> tuple[str, str, str]:

@@ -273,8 +273,10 @@ def _update_definition(new: Object, old: Object) -> None:
     status = new["status"] = dict(old.get("status") or {})
     stored = list(status.get("storedVersions") or ())
     for version in (new.get("spec") or {}).get("versions") or ():
-        if version.get("storage") and version.get("name") not in stored:
-            stored.append(version["name"])
+        if version.get("storage"):
+            if version.get("name", "") not in stored:
+                stored.append(version.get("name", ""))
+            break  # Validation refuses a second storage version.
     status["storedVersions"] = stored
 
 

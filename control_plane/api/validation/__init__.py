@@ -90,7 +90,7 @@ def validate_create(resource: Resource, obj: Object, api_version: str = "") -> l
     """Validate a new object. `api_version` is that of the request, if it is not the resource's."""
     found = list(metadata.validate(resource, obj))
     if resource.custom_kind is not None:
-        return [*found, *resource.custom_kind.validate(obj, None)]
+        return [*found, *resource.custom_kind.validate(obj, None, metadata_errors=found)]
     if resource.resource == "events":
         return [*found, *events.validate(obj, None, api_version or resource.api_version)]
     if resource.group not in _WITH_ANY_FINALIZER:

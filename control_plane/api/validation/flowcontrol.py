@@ -38,10 +38,8 @@ def flow_schema(obj: Object) -> Errors:
         why = "only the schema named 'exempt' may have matchingPrecedence 1"
         yield errors.invalid_value(path, precedence, why)
     method = spec.get("distinguisherMethod")
-    if method is not None:
-        yield from supported(
-            "spec.distinguisherMethod.type", method.get("type", ""), ("ByNamespace", "ByUser")
-        )
+    if method is not None and method.get("type") not in (methods := ("ByNamespace", "ByUser")):
+        yield errors.not_supported("spec.distinguisherMethod.type", {"Type": method.get("type", "")}, methods)
     path, level = (
         "spec.priorityLevelConfiguration.name",
         (spec.get("priorityLevelConfiguration") or {}).get("name"),

@@ -124,6 +124,14 @@ def validate_update(new: Object, old: Object) -> Errors:
         )
 
 
+def references(metadata: Object) -> Errors:
+    """Validate the namespace, owners and finalizers of an object of unknown scope."""
+    if namespace := metadata.get("namespace"):
+        yield from problems("metadata.namespace", namespace, names.dns_label(namespace))
+    yield from _validate_owners(metadata.get("ownerReferences") or [])
+    yield from _validate_finalizers(metadata.get("finalizers") or [])
+
+
 def _validate_namespace(resource: Resource, namespace: str | None) -> Errors:
     if not resource.namespaced:
         if namespace:

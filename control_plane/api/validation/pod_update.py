@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from control_plane.api import errors, meta, names
+from control_plane.api import empty_values, errors, meta, names
 from control_plane.api.meta import Object
 from control_plane.api.validation import pod as pods
 from control_plane.api.validation import pod_annotations, pod_steering
@@ -83,6 +83,8 @@ def _neutral(spec: dict[str, Any], before: dict[str, Any]) -> dict[str, Any]:
         if key in spec:
             pairs = zip(spec[key], before.get(key) or (), strict=False)
             same[key] = [c | {"image": was.get("image", "")} for c, was in pairs]
+    if ephemeral := spec.get("ephemeralContainers"):
+        same["ephemeralContainers"] = [empty_values.without_restored(container) for container in ephemeral]
     for key in ("activeDeadlineSeconds", "tolerations", "schedulingGates"):
         _copy_or_clear(same, before, key)
     if same.get("terminationGracePeriodSeconds") == 1 and before.get("terminationGracePeriodSeconds", 0) < 0:

@@ -58,7 +58,7 @@ def service(obj: Object) -> Errors:
     yield from metadata.labels("spec.selector", spec.get("selector"))
     yield from _validate_affinity(spec)
     if kind != "ExternalName":
-        yield from _validate_cluster_ips(spec)
+        yield from cluster_ip_errors(spec)
     for index, external in enumerate(spec.get("externalIPs") or ()):
         yield from networking.address(f"spec.externalIPs[{index}]", external, on_loopback=False)
     yield from one_of("spec.type", kind, _TYPES)
@@ -139,7 +139,8 @@ def _validate_affinity(spec: Mapping[str, Any]) -> Errors:
         yield errors.forbidden_field(where, "must not be set when session affinity is None")
 
 
-def _validate_cluster_ips(spec: Mapping[str, Any]) -> Errors:
+def cluster_ip_errors(spec: Mapping[str, Any]) -> Errors:
+    """Validate a Service's cluster IPs, IP families and their policy."""
     first, given, path = spec.get("clusterIP"), spec.get("clusterIPs") or [], "spec.clusterIPs"
     if first and not given:
         yield errors.required(path)

@@ -7,7 +7,7 @@ it has a limit, that number is the product of the limits. Otherwise it is as man
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -61,10 +61,13 @@ class _Place:
         return _Place(f"{self.path}.{step}", times, self.uncorrelated)
 
 
-def check(schema: Schema, path: str) -> list[FieldError]:
-    """Check the CEL rules of a valid root schema and their total estimated cost, and return the errors."""
+def check(schema: Schema, path: str, invalid: Sequence[str] = ()) -> list[FieldError]:
+    """Check the CEL rules of a structural root schema and their total estimated cost, and return the errors.
+
+    The rules of a subschema are skipped if it contains one of the `invalid` paths.
+    """
     total = _Total()
-    found = list(_walk(schema, _Place(path, is_root=True), total))
+    found = list(_walk(schema, _Place(path, is_root=True), total, invalid))
     if total.cost > TOTAL_COST_LIMIT:
         why = "contributed to estimated rule cost total exceeding cost limit for entire OpenAPIv3 schema"
         found += [errors.forbidden_field(where, why) for _, where in total.dearest]
@@ -73,20 +76,22 @@ def check(schema: Schema, path: str) -> list[FieldError]:
     return found
 
 
-def _walk(schema: Schema, place: _Place, total: _Total) -> Errors:
+def _walk(schema: Schema, place: _Place, total: _Total, invalid: Sequence[str]) -> Errors:
     """Yield the errors of the CEL rules in a schema and below it, and add their costs to `total`."""
     additional, items = schema.get("additionalProperties"), schema.get("items")
     if isinstance(additional, Mapping):
-        yield from _walk(additional, place.below("additionalProperties", schema.get("maxProperties")), total)
+        yield from _walk(
+            additional, place.below("additionalProperties", schema.get("maxProperties")), total, invalid
+        )
     for name, child in (schema.get("properties") or {}).items():
         if not is_plain_leaf(child):
-            yield from _walk(child, place.below(f"properties[{name}]"), total)
+            yield from _walk(child, place.below(f"properties[{name}]"), total, invalid)
     if isinstance(items, Mapping):
         below = place.below("items", schema.get("maxItems"))
         if schema.get("x-kubernetes-list-type") != "map":
             below = replace(below, uncorrelated=place.uncorrelated or place.path)
-        yield from _walk(items, below, total)
-    if schema.get(RULES):
+        yield from _walk(items, below, total, invalid)
+    if schema.get(RULES) and not any(path.startswith(f"{place.path}.") for path in invalid):
         yield from _validate_rules(schema, place, total)
 
 

@@ -52,6 +52,22 @@ def definition(obj: Object) -> Errors:
         why = "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in "
         why += "spec.versions[*].schema instead"
         yield errors.invalid_value("spec.preserveUnknownFields", True, why)
+        if any(_has_defaults(_schema_of(version)) for version in spec.get("versions") or ()):
+            why = "must be false in order to use defaults in the schema"
+            yield errors.invalid_value("spec.preserveUnknownFields", True, why)
+
+
+def _has_defaults(schema: Any) -> bool:
+    """Tell whether a schema, or a list of schemas, has a default at any depth."""
+    if isinstance(schema, list):
+        return any(map(_has_defaults, schema))
+    if not isinstance(schema, dict):
+        return False
+    children = [
+        schema.get(key) for key in ("items", "additionalProperties", "allOf", "anyOf", "oneOf", "not")
+    ]
+    children += (schema.get("properties") or {}).values()
+    return schema.get("default") is not None or _has_defaults(children)
 
 
 @on_update(DEFINITIONS)
@@ -234,7 +250,7 @@ def _validate_selectable_fields(fields: list[dict[str, Any]], schema: Mapping[st
 
 
 def _validate_selectable_field(given: str, schema: Mapping[str, Any], where: str) -> Errors:
-    steps = field_paths.steps(given) or []
+    steps = field_paths.steps(given.removesuffix(".")) or []
     if steps[:1] == ["metadata"]:
         yield errors.invalid_value(where, given, "must not point to fields in metadata")
     found: Any = schema
@@ -244,7 +260,9 @@ def _validate_selectable_field(given: str, schema: Mapping[str, Any], where: str
         if not isinstance(found, Mapping):
             yield errors.invalid_value(where, given, "is an invalid path: does not refer to a valid field")
             return
-    if found.get("type") not in ("string", "boolean", "integer"):
+    if given.endswith("."):
+        yield errors.invalid_value(where, given, "is an invalid path: unexpected end of JSON path")
+    elif found.get("type") not in ("string", "boolean", "integer"):
         why = "must point to a field of type string, boolean or integer. "
         why += "Enum string fields and strings with formats are allowed."
         yield errors.invalid_value(where, given, why)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
+from itertools import islice
 from types import NoneType
 from typing import Any
 
@@ -14,7 +15,15 @@ from control_plane.api.decode import Decoded
 from control_plane.api.errors import FieldError, FieldErrorType
 from control_plane.api.meta import Object
 from control_plane.api.schema import Node
-from control_plane.apiserver.crd import defaulting, jsonpath, listtypes, numbers, objectmeta, validate
+from control_plane.apiserver.crd import (
+    defaulting,
+    jsonpath,
+    listtypes,
+    numbers,
+    objectmeta,
+    tolerated,
+    validate,
+)
 from control_plane.apiserver.crd.columns import Columns
 from control_plane.apiserver.crd.conversion import Converter
 from control_plane.apiserver.crd.correlation import NEW
@@ -32,6 +41,7 @@ _BLOCKING = {
     FieldErrorType.TOO_MANY,
     FieldErrorType.TYPE_INVALID,
 }
+_MAX_WARNINGS = 10
 _UNCHECKED = (
     "some validation rules were not checked because the object was invalid; "
     "correct the existing errors to complete validation"
@@ -95,6 +105,13 @@ class CustomVersion:
     def cells(self, obj: Mapping[str, Any], now_s: float) -> list[Any]:
         return self._columns.cells(obj, now_s)
 
+    def warnings(self, obj: Object) -> list[str]:
+        if not (schema := self._parsed.with_tolerated):
+            return []
+        return [
+            f"{error}; {tolerated.WARNING}" for error in islice(tolerated.find(obj, schema), _MAX_WARNINGS)
+        ]
+
     def decode(self, obj: Object) -> Decoded:
         """Decode a custom object's metadata and prune its unknown fields, in place, and return it with a message
         for each of them. Raises DecodeError."""
@@ -117,7 +134,13 @@ class CustomVersion:
         prune(obj, self.schema)
         self.default(obj)
 
-    def validate(self, new: Object, old: Object | None, subresource: str = "") -> Sequence[FieldError]:
+    def validate(
+        self,
+        new: Object,
+        old: Object | None,
+        subresource: str = "",
+        metadata_errors: Sequence[FieldError] = (),
+    ) -> Sequence[FieldError]:
         parsed = self._parsed
         found = list(self._validate_against_schema(new, old, subresource))
         if subresource != "status":  # as in Kubernetes
@@ -129,7 +152,7 @@ class CustomVersion:
         rules = parsed.rules
         if rules.empty:
             return found
-        if any(each.type in _BLOCKING for each in found):
+        if any(each.type in _BLOCKING for each in (*metadata_errors, *found)):
             return [*found, errors.invalid_value("<nil>", None, _UNCHECKED)]
         return [*found, *rules.validate(new, old)]
 

@@ -56,11 +56,23 @@ def _validate_multiple_of(value: float, schema: Schema, path: str) -> Errors:
         shown = number(factor)
         words = f"factor MultipleOf declared for {path} must be positive: {shown}"
         yield errors.invalid_value(path, factor, words)
-    elif not (
-        value % factor == 0 if whole else _is_whole(1 / factor * value if factor < 1 else value / factor)
-    ):
+    elif not (value % factor == 0 if whole else _is_whole(_quotient(value, factor))):
         words = f"{path} in body should be a multiple of {number(factor, value)}"
         yield errors.invalid_value(path, value, words)
+
+
+def is_tolerated_multiple(value: float, factor: float) -> bool:
+    """Tell whether a number passes `multipleOf` here, but not in Kubernetes.
+
+    That forgives a rounding error only just above a positive whole quotient, so 0.29 is no multiple of 0.01.
+    """
+    if factor <= 0 or not _is_whole(quotient := _quotient(value, factor)):
+        return False
+    return not quotient.is_integer() and not 0 < round(quotient) < quotient
+
+
+def _quotient(value: float, factor: float) -> float:
+    return 1 / factor * value if factor < 1 else value / factor
 
 
 def _is_whole(quotient: float) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from functools import lru_cache
 from typing import Any
 
@@ -35,6 +36,8 @@ def coerce(obj: Object, schema: Schema) -> list[str]:
     dropped: list[str] = []
     _coerce_metadata(obj, "", dropped)
     for embedded, path in list(embedded_in(obj, schema)):
+        if embedded.get("metadata", {}) is None:
+            embedded["metadata"] = {}
         _coerce_metadata(embedded, path, dropped)
     return dropped
 
@@ -107,6 +110,16 @@ def _validate_object_meta(embedded: Object, path: str) -> Iterator[FieldError]:
     yield from metadata.annotations(f"{where}.annotations", held.get("annotations"))
 
 
+def tolerated_errors(embedded: Object, path: str) -> Iterator[FieldError]:
+    """Yield the errors in an embedded resource's namespace, owners and finalizers, which only cause warnings."""
+    try:
+        decoded = decode(_holder(), {"metadata": embedded.get("metadata")}).object.get("metadata", {})
+    except DecodeError:
+        return  # `coerce` refuses it.
+    for error in metadata.references(decoded):
+        yield replace(error, field=f"{path}.{error.field}")
+
+
 def is_valid_metadata(value: Any, fields: tuple[str, ...]) -> bool:
     """Tell whether a value is valid metadata at this place of an embedded resource, such as `metadata.labels`."""
     if fields[:1] != ("metadata",):
@@ -116,4 +129,11 @@ def is_valid_metadata(value: Any, fields: tuple[str, ...]) -> bool:
     return not any(_validate_object_meta(value, "")) and not coerce(value, {})
 
 
-__all__ = ["DecodeError", "coerce", "embedded_in", "is_valid_metadata", "validate_embedded"]
+__all__ = [
+    "DecodeError",
+    "coerce",
+    "embedded_in",
+    "is_valid_metadata",
+    "tolerated_errors",
+    "validate_embedded",
+]

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any
 
 from control_plane import cel
 from control_plane.api import errors
 from control_plane.api.errors import FieldError
-from control_plane.apiserver.crd import field_paths
+from control_plane.apiserver.crd import field_paths, tolerated
 from control_plane.apiserver.crd.correlation import NEW
 from control_plane.apiserver.crd.costs import Sizes
 from control_plane.apiserver.crd.places import Place
@@ -51,6 +52,15 @@ class Case:
     def seen_old(self) -> Any:
         return None if self.is_new else cel_types.value_of(self.place.old, self.place.schema)
 
+    @cached_property
+    def strict(self) -> Case | None:
+        """Return this case as Kubernetes reads it, or None if that is the same."""
+        place = self.place
+        value, old = (tolerated.strict_value(side, place.schema) for side in (place.value, place.old))
+        return (
+            None if (value, old) == (place.value, place.old) else Case(replace(place, value=value, old=old))
+        )
+
 
 class _CostExceeded(Exception):
     def __init__(self, is_call: bool) -> None:
@@ -83,6 +93,7 @@ class Rule:
             "oldSelf": optional_of(self_type) if self.optional else self_type,
         }
         self._compile()
+        self._may_differ = tolerated.affects_rule(schema, self.uses_old_self)
 
     def _compile(self) -> None:
         if not self.text.strip():
@@ -135,6 +146,21 @@ class Rule:
         except cel.EvaluationError as error:
             return Finding(case.invalid(self._evaluation_error(str(error))))
         return None if holds is True else self._failure_finding(case, budget)
+
+    def warning(self, case: Case, budget: cel.Budget) -> FieldError | None:
+        """Return a warning if this rule, which holds for the value, would fail in Kubernetes."""
+        if not self._may_differ or budget.left <= 0 or case.strict is None:
+            return None
+        # These exceptions mean that the rule has used the placeholder for bytes that Kubernetes cannot decode.
+        with suppress(TypeError, AttributeError):
+            finding = self.evaluate(case.strict, budget)
+            if finding is None or finding.stops:
+                return None
+        why = (
+            f"failed rule: {self._message_or_text()}; {tolerated.WARNING}, since its rules count null fields, "
+            "tell an undeclared 1.0 from 1, and cannot read base64 with + or /"
+        )
+        return replace(case.invalid(" ".join(why.split())), may_stay=True)
 
     def _evaluate(self, program: cel.Program, case: Case, budget: cel.Budget) -> Any:
         limit = min(cel.PER_CALL_LIMIT, budget.left)

@@ -41,7 +41,7 @@ class Rules:
         """
         from control_plane.cel import Budget  # imported late: it loads the CEL compiler
 
-        walk = _Walk(self, Budget(RUNTIME_COST_BUDGET))
+        walk = _Walk(self, Budget(RUNTIME_COST_BUDGET), warning_budget=Budget(RUNTIME_COST_BUDGET))
         try:
             with patterns.Allowance():
                 walk.object(Place(new, NEW if old is None else old, self._schema))
@@ -101,9 +101,10 @@ class _Stop(Exception):
 class _Walk:
     """One pass that evaluates the rules on one object."""
 
-    def __init__(self, rules: Rules, budget: Budget) -> None:
+    def __init__(self, rules: Rules, budget: Budget, warning_budget: Budget | None = None) -> None:
         self._rules = rules
         self._budget = budget
+        self._warning_budget = warning_budget  # Without one, no warnings are looked for.
         self.found: list[FieldError] = []
 
     def object(self, place: Place, is_root: bool = True) -> None:
@@ -142,6 +143,8 @@ class _Walk:
         for rule in rules:
             finding = rule.evaluate(case, self._budget)
             if finding is None:
+                if self._warning_budget is not None and (warning := rule.warning(case, self._warning_budget)):
+                    self.found.append(warning)
                 continue
             may_stay = finding.may_stay and place.is_unchanged()
             self.found.append(replace(finding.error, may_stay=may_stay))

@@ -26,6 +26,9 @@ LIST_TYPE, LIST_KEYS, MAP_TYPE = (
     "x-kubernetes-map-type",
 )
 _UNSUPPORTED = ("id", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref")
+_NO_SCHEMA_KEYWORD = "OpenAPIV3Schema 'schema' is not supported"  # It is reported only if nothing else is.
+# After an error that ends in one of these, Kubernetes does not check a schema's structure, defaults or rules.
+_WITHOUT_STRUCTURE = (" is not supported", " and not an array", "must be true or undefined")
 _AT_ROOT = (
     "Description Type Format Title Maximum ExclusiveMaximum Minimum ExclusiveMinimum MaxLength MinLength Pattern "
     "MaxItems MinItems UniqueItems MultipleOf Required Items Properties ExternalDocs Example "
@@ -54,14 +57,13 @@ class Where:
 def validate(schema: Schema, path: str, status_enabled: bool) -> list[FieldError]:
     found = list(_validate_root(schema, path, status_enabled))
     keywords = list(_validate_schema(schema, Where(path, is_root=True, root=path)))
-    if not any(each.detail.endswith(" is not supported") for each in keywords):  # else it is not structural
-        found += structural.validate(schema, path) or _defaults(schema, path, is_root=True)
-    found += keywords
-    if not found:
-        from control_plane.apiserver.crd.cel_checks import check  # loads the CEL compiler
+    if any(error.detail.endswith(_WITHOUT_STRUCTURE) for error in keywords):
+        return [error for error in found + keywords if error.detail != _NO_SCHEMA_KEYWORD] or keywords
+    if malformed := structural.validate(schema, path) or list(_defaults(schema, path, is_root=True)):
+        return found + malformed + keywords
+    from control_plane.apiserver.crd.cel_checks import check  # loads the CEL compiler
 
-        found += check(schema, path)
-    return found
+    return found + keywords + check(schema, path, [error.field for error in keywords])
 
 
 def _validate_root(schema: Schema, path: str, status_enabled: bool) -> Errors:
@@ -122,7 +124,7 @@ def _validate_keywords(schema: Schema, where: Where) -> Errors:
         if schema.get(key) not in (None, "", {}):
             yield errors.forbidden_field(f"{path}.{key}", f"{key} is not supported")
     if schema.get("$schema"):
-        yield errors.invalid_value(where.root, "", "OpenAPIV3Schema 'schema' is not supported")
+        yield errors.invalid_value(where.root, "", _NO_SCHEMA_KEYWORD)
     if kind == "null":
         why = "type cannot be set to null, use nullable as an alternative"
         yield errors.forbidden_field(f"{path}.type", why)
@@ -182,6 +184,10 @@ def _validate_map_keys(schema: Schema, items: Schema | None, path: str) -> Error
         return
     if not keys:
         yield errors.required(f"{path}.{LIST_KEYS}", "must not be empty if x-kubernetes-list-type is map")
+    if isinstance(schema.get("items"), list):
+        why = "must only have a single schema if x-kubernetes-list-type is map"
+        yield errors.invalid_value(f"{path}.items", schema["items"], why)
+        return
     if items is None:
         yield errors.required(f"{path}.items", "must have a schema if x-kubernetes-list-type is map")
         return

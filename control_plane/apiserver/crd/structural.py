@@ -167,6 +167,8 @@ def _nested(nested: Schema, path: str, skip_any_of: bool = False) -> Errors:
         yield from _nested(child, f"{path}.properties[{name}]")
     for key, why in _FORBIDDEN_WHEN_NESTED:
         declared = nested.get(key)
+        if key == "additionalProperties" and declared is False:
+            continue
         if declared if key not in ("default", "additionalProperties") else declared is not None:
             yield errors.forbidden_field(f"{path}.{key}", why)
     if "metadata" in (nested.get("properties") or {}):

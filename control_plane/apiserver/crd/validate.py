@@ -7,13 +7,14 @@ corresponding value of the old object, or NEW.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence, Sized
+from dataclasses import replace
 from typing import Any
 
 import orjson
 
 from control_plane.api import errors, formats, patterns
 from control_plane.api.errors import FieldError, FieldErrorType
-from control_plane.api.schema_extensions import INT_OR_STRING
+from control_plane.api.schema_extensions import INT_OR_STRING, PRESERVE
 from control_plane.apiserver.crd import number_rules
 from control_plane.apiserver.crd.correlation import NEW, equal, old_elements, value_of
 
@@ -29,7 +30,8 @@ def findings(value: Any, schema: Schema, path: str = "", old: Any = NEW) -> list
 
     An error from several alternatives is reported once.
     """
-    return list({str(each): each for each in validate(value, schema, path, old)}.values())
+    distinct = {str(each): each for each in validate(value, schema, path, old)}.values()
+    return [replace(error, field=error.field.removeprefix(".")) for error in distinct]
 
 
 def validate(value: Any, schema: Schema, path: str = "", old: Any = NEW) -> Errors:
@@ -141,7 +143,18 @@ def _validate_children(value: dict[str, Any], schema: Schema, path: str, old: An
     if isinstance(additional, Mapping):
         for key, item in value.items():
             if key not in properties:
-                yield from validate(item, additional, _child_path(path, key), value_of(old, key))
+                # At the root, Kubernetes' messages show this path with its leading dot.
+                yield from validate(item, additional, f"{path}.{key}", value_of(old, key))
+    elif additional is False and not schema.get("type") and not schema.get(PRESERVE):
+        # This is inside allOf, anyOf, oneOf or not. Elsewhere, `tolerated` only warns of such fields.
+        yield from forbidden_properties(value, schema, path)
+
+
+def forbidden_properties(value: dict[str, Any], schema: Schema, path: str) -> Errors:
+    """Yield an error for each field that `additionalProperties: false` forbids."""
+    for key in value:
+        if key not in (schema.get("properties") or ()):
+            yield errors.invalid_value(path, key, f"{path}.{key} in body is a forbidden property")
 
 
 def _validate_required(value: dict[str, Any], names: Sequence[str], schema: Schema, path: str) -> Errors:

@@ -77,6 +77,8 @@ def normalized(ctx: Context, obj: Object, gvk: GVK) -> tuple[Object, list[str]]:
     """Decode an object by its kind's schema, and return it with the unknown fields. Raises DecodeError."""
     custom = ctx.resource.custom_kind
     if custom is not None and gvk == ctx.resource.gvk:
+        for warning in custom.warnings(obj):
+            ctx.warn(warning)
         found = custom.decode(obj)
         found.object.setdefault("metadata", {})
         return found.object, found.unknown
@@ -91,6 +93,8 @@ def normalized(ctx: Context, obj: Object, gvk: GVK) -> tuple[Object, list[str]]:
         empty_values.restore(gvk[2], obj, decoded.object)
         for warning in differences.in_body(gvk[2], obj, ctx.info.verb == "create"):
             ctx.warn(warning)
+        if ctx.info.verb != "create" and not ctx.info.subresource:
+            empty_values.restore_managed_fields(obj, decoded.object)
         obj, unknown = decoded.object, decoded.unknown
     elif not isinstance(obj.get("metadata", {}), dict):
         raise DecodeError("json: cannot unmarshal into Go struct field .metadata of type v1.ObjectMeta")

@@ -16,7 +16,7 @@ from control_plane.apiserver.admission.interface import Operation
 from control_plane.apiserver.authz.forbidden import forbidden_error
 from control_plane.apiserver.authz.interface import Attributes, Decision
 from control_plane.apiserver.core import Context
-from control_plane.apiserver.handlers import body, lifecycle, managers, respond, write
+from control_plane.apiserver.handlers import body, lifecycle, managers, refusals, respond, write
 from control_plane.apiserver.handlers.options import WriteOptions, write_options
 from control_plane.apiserver.messages import Response
 from control_plane.apiserver.storage.objects import Also, AlsoFailed, Changed, with_parents
@@ -104,7 +104,7 @@ async def create_object(ctx: Context, obj: Object, options: WriteOptions) -> Obj
     rules.prepare_for_create(ctx.stored_resource, obj, ctx.user)  # a job selects by its uid
     nulls.fill(obj)
     request.name = metadata.get("name", "")
-    rules.check(ctx, await rules.validate_create(ctx, obj), metadata.get("name", ""))
+    refusals.check(ctx, request, await rules.validate_create(ctx, obj))
     for warning in rules.warnings(ctx, obj):
         ctx.warn(warning)
     allocated = await _allocate(ctx, obj)

@@ -96,6 +96,8 @@ def checked(
         problem = errors.invalid_value("patch", strategic_errors.shown(sent), strategic_errors.reason(error))
         raise errors.invalid("", "", "", [problem]) from error
     found.update(untouched)
+    if isinstance(sent, dict) and not ctx.resource.custom:
+        unknown = sorted(unknown)  # Kubernetes sorts the keys of what it merges.
     problems = [*problems, *unknown]
     if problems and options.field_validation == STRICT:
         raise _invalid_patch_error(result, "strict decoding error: " + ", ".join(problems))

@@ -15,7 +15,7 @@ from control_plane.api.meta import Object
 from control_plane.apiserver import hooks, rules
 from control_plane.apiserver.admission.interface import Operation
 from control_plane.apiserver.core import Context
-from control_plane.apiserver.handlers import body, lifecycle, managers, respond, write
+from control_plane.apiserver.handlers import body, lifecycle, managers, refusals, respond, write
 from control_plane.apiserver.handlers.create import check_may_create, create_object, repeat_if_name_taken
 from control_plane.apiserver.handlers.options import WriteOptions, write_options
 from control_plane.apiserver.messages import Response
@@ -24,6 +24,8 @@ from control_plane.apiserver.storage.objects import Stored
 
 Prepare = Callable[[Object, Object], None]
 
+# The strategy of their status sets a time or an annotation, which the writer owns only if it changed that itself.
+_STATUS_TRACKED_AS_SENT = ("daemonsets.apps", "persistentvolumes")
 _TAINT_RULES = ("resource.k8s.io", "v1", "devicetaintrules")  # its beta version needs no resourceVersion
 
 
@@ -89,7 +91,7 @@ async def plan(
     write.drop_repeated_owners(ctx, new)
     if prepare is not None:
         prepare(new, old)
-    is_whole = ctx.info.subresource in ("", "scale")
+    is_whole = ctx.info.subresource in ("", "scale") or resource.group_resource in _STATUS_TRACKED_AS_SENT
     if is_whole:  # What admission and the strategy add does not belong to the writer's manager.
         await managers.record(ctx, new, old, options)
     await ctx.core.admission.mutate(request)
@@ -100,7 +102,7 @@ async def plan(
     if not is_whole:  # only the strategy knows what a subresource lets through
         await managers.record(ctx, new, old, options)
     field_order.put_in_order(new)
-    rules.check(ctx, await _problems(ctx, new, old, other_uid), ctx.info.name)
+    refusals.check(ctx, request, await _problems(ctx, new, old, other_uid))
     for warning in rules.warnings(ctx, new, old):
         ctx.warn(warning)
     settle = hooks.on_update(resource)

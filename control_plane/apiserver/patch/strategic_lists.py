@@ -100,6 +100,8 @@ def in_order(merged: list[Any], order: list[Any], server_order: list[Any], merge
             server_only.append(item)
         else:
             named.append((rank, item))
+    # This moves items with the same key together, such as environment variables with one name.
+    server_only.sort(key=lambda item: _index_of(server, key_of(item, merge_key)))
     named.sort(key=lambda pair: pair[0])
     return _interleave(server_only, [item for _, item in named], server, merge_key)
 

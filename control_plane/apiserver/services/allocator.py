@@ -74,6 +74,15 @@ class ServiceAllocator:
         self._choose_ports(service, held_ports)
         return self._difference(service, held_addresses, held_ports)
 
+    def check_addresses(self, service: Object, old: Object | None) -> None:
+        """Raise StatusError if a service cannot have its IP families, or a new one its cluster IPs."""
+        if families.is_settled(service, old):
+            return
+        trial = service | {"spec": dict(service["spec"])}
+        families.complete(trial, old, [f"IPv{network.version}" for network in self.networks])
+        if old is None:
+            self._choose_addresses(trial, set())
+
     def held(self, service: Object) -> set[str]:
         """Return a service's addresses and node ports, by the names of their allocation records."""
         return {*_held_addresses(service), *map(str, _held_ports(service))}

@@ -67,6 +67,8 @@ async def patch(ctx: Context) -> Response:
         given = apply_patch(ctx.request.content_type(), patch_body, before, patch_schema.of_kind(SCALE_GVK))
         body.fill_kind(given, SCALE_GVK)
         given = patching.checked(ctx, given, SCALE_GVK, {}, patch_body, options)
+        if meta.name_of(given) != ctx.info.name:
+            ctx.warn("Kubernetes refuses a patch that changes the name of a Scale")
         return await _plan_rescale(ctx, given, current, options)
 
     outcome = await write.guaranteed_update(ctx, change, options.dry_run)
@@ -78,7 +80,11 @@ async def _apply_scale(ctx: Context, patch_body: bytes, options: WriteOptions) -
     server_side.check_manager(options)
     write.check_identity(ctx, {"metadata": {**config.get("metadata", {})}})
     sent_spec = config.get("spec")
+    sent = deepcopy(config)
     config = body.checked(ctx, config, SCALE_GVK, options.field_validation, [])
+    _, unknown = body.normalized(ctx, sent, SCALE_GVK)
+    if unknown:
+        ctx.warn("Kubernetes refuses a server-side apply of a Scale with unknown fields")
     if sent_spec and sent_spec.get("replicas") == 0:
         config["spec"] = {"replicas": 0}  # Decoding has dropped it as an empty value.
 

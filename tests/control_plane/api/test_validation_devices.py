@@ -168,14 +168,14 @@ def taint_times(slice_: Object) -> list[str]:
     ]
 
 
-def test_a_taint_keeps_the_time_when_it_came() -> None:
+def test_a_taint_without_a_time_gets_the_time_of_the_write() -> None:
     plain = {"key": "k", "effect": "NoExecute"}
     old = slice_({"name": "d", "taints": [{**plain, "timeAdded": "2024-01-01T00:00:00Z"}]}, {"name": "e"})
     new = slice_({"name": "d", "taints": [plain]}, {"name": "e", "taints": [plain]})
     devices.update_slice(new, old)
-    kept, added = taint_times(new)
-    assert kept == "2024-01-01T00:00:00Z"
-    assert added > kept
+    renewed, added = taint_times(new)
+    assert renewed > "2024-01-01T00:00:00Z"
+    assert added == renewed
     dated = slice_({"name": "d", "taints": [{**plain, "timeAdded": "2020-01-01T00:00:00Z"}]})
     devices.create_slice(dated)
     assert taint_times(dated) == ["2020-01-01T00:00:00Z"]

@@ -88,6 +88,37 @@ v1 ConfigMap:
   answer: ['409 Operation cannot be fulfilled on configmaps "sample": the object has been modified; please apply your changes to the latest version and try again']
 - strategic: {binaryData: {b: '!'}}
   answer: ['patch: Invalid value: "map[binaryData:map[b:!]]": error decoding from json: illegal base64 data at input byte 0']
+- merge: {metadata: {managedFields: []}}
+  look: metadata.managedFields
+  answer:
+  - 'shows null'
+- merge: {metadata: {managedFields: [{manager: a, apiVersion: v1, operation: Other, fieldsType: FieldsV1, fieldsV1: {"f:data": {}}}]}}
+  look: metadata.managedFields.0.manager
+  answer:
+  - 'shows "creator"'
+- merge: {metadata: {managedFields: [{manager: a, apiVersion: v1, operation: Update, fieldsV1: {"f:data": {}}}]}}
+  look: metadata.managedFields.0.manager
+  answer:
+  - 'shows "creator"'
+- merge: {metadata: {managedFields: [{manager: a, apiVersion: v1, operation: Update, fieldsType: FieldsV1, fieldsV1: {"k:x": {}}}]}}
+  look: metadata.managedFields.0.manager
+  answer:
+  - 'shows "creator"'
+- merge: {z: 1, metadata: {z: 1, b: 1, ownerReferences: [{apiVersion: v1, kind: K, name: a, uid: u, z: 1, b: 1}]}, b: 1}
+  answer:
+  - 'accepted'
+  - '299 - "unknown field \"b\""'
+  - '299 - "unknown field \"metadata.b\""'
+  - '299 - "unknown field \"metadata.ownerReferences[0].b\""'
+  - '299 - "unknown field \"metadata.ownerReferences[0].z\""'
+  - '299 - "unknown field \"metadata.z\""'
+  - '299 - "unknown field \"z\""'
+- strategic: {z: 1, metadata: {z: 1}, b: 1}
+  answer:
+  - 'accepted'
+  - '299 - "unknown field \"b\""'
+  - '299 - "unknown field \"metadata.z\""'
+  - '299 - "unknown field \"z\""'
 
 v1 Pod:
 - list: fieldSelector=spec.host=a
@@ -269,6 +300,9 @@ v1 Pod:
 - via: status
   strategic: {metadata: {uid: other}, status: {message: m}}
   answer: ['metadata.uid: Invalid value: "other": field is immutable']
+- with: {spec: {serviceAccountName: a/b}}
+  answer:
+  - '403 pods "sample" is forbidden: error looking up service account recorded/a/b: invalid resource name "a/b": [may not contain ''/'']'
 
 v1 PodTemplate:
 - with: {template: {spec: {volumes: [{name: s, image: {}}]}}}
@@ -385,6 +419,16 @@ v1 PodTemplate:
 - apply: {template: {spec: {priority: 2.0}}}
   look: template.spec.priority
   answer: ['shows 2']
+- with: {template: {spec: {ephemeralContainers: [{name: e, image: i, ports: []}]}}}
+  answer:
+  - 'template.spec.ephemeralContainers: Forbidden: ephemeral containers not allowed in pod template'
+  - 'template.spec.ephemeralContainers[0].ports: Forbidden: cannot be set for an Ephemeral Container'
+- with: {template: {spec: {containers: [{name: c, image: i, env: [{name: a}, {name: b}, {name: a}]}]}}}
+  strategic: {template: {spec: {containers: [{name: c, env: [{name: c}]}]}}}
+  look: template.spec.containers.0.env
+  answer:
+  - 'shows [{"name": "c"}, {"name": "a"}, {"name": "a"}, {"name": "b"}]'
+  - '299 - "template.spec.containers[0].env[2]: hides previous definition of \"a\", which may be dropped when using apply"'
 
 v1 Service:
 - with: {spec: {clusterIP: None, clusterIPs: [None, a]}}
@@ -426,6 +470,15 @@ v1 Service:
   answer: [accepted]
 - merge: {metadata: {generateName: ..}}
   answer: [accepted]
+- with: {spec: {sessionAffinity: a, ipFamilies: [a]}}
+  answer:
+  - 'spec.ipFamilies[0]: Unsupported value: "a": supported values: "IPv4", "IPv6"'
+- with: {spec: {sessionAffinity: a, ipFamilies: [IPv4, IPv6]}}
+  answer:
+  - 'spec.ipFamilyPolicy: Invalid value: "SingleStack": must be ''RequireDualStack'' or ''PreferDualStack'' when multiple IP families are specified'
+- merge: {spec: {clusterIP: a, clusterIPs: [a]}}
+  answer:
+  - 'spec.clusterIPs[0]: Invalid value: "a": must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)'
 
 v1 ServiceAccount:
 - with: {secrets: [{name: a, kind: Pod}]}
@@ -538,6 +591,16 @@ v1 PersistentVolume:
 - with: {spec: {nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: beta.kubernetes.io/os, operator: Exists}]}]}}}}
   merge: {spec: {nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/os, operator: Exists}]}]}}}}
   answer: [accepted]
+- via: status
+  merge: {status: {lastPhaseTransitionTime: "2020-01-01T00:00:00Z"}}
+  look: metadata.managedFields.-1.fieldsV1
+  answer:
+  - 'shows {"f:status": {"f:lastPhaseTransitionTime": {}}}'
+- via: status
+  merge: {status: {phase: Failed}}
+  look: metadata.managedFields.-1.fieldsV1
+  answer:
+  - 'shows {"f:status": {"f:phase": {}}}'
 
 v1 PersistentVolumeClaim:
 - merge: {metadata: {annotations: {volume.beta.kubernetes.io/storage-class: a}}}
@@ -594,6 +657,11 @@ apps/v1 DaemonSet:
 - with: {metadata: {annotations: {deprecated.daemonset.template.generation: '-7'}}}
   look: metadata.annotations
   answer: ['shows {"deprecated.daemonset.template.generation": "1"}']
+- via: status
+  merge: {metadata: {annotations: null}}
+  look: metadata.managedFields.0.fieldsV1.f:metadata
+  answer:
+  - 'shows {"f:annotations": {}}'
 
 apps/v1 Deployment:
 - with: {spec: {template: {spec: {topologySpreadConstraints: [{maxSkew: 1, topologyKey: a, whenUnsatisfiable: DoNotSchedule}]}}}}
@@ -892,6 +960,11 @@ admissionregistration.k8s.io/v1 ValidatingAdmissionPolicy:
 - via: status
   merge: {status: {typeChecking: {expressionWarnings: [{fieldRef: 'spec.a[', warning: w}, {fieldRef: 'spec.validations[0].expression', warning: w}, {fieldRef: 'a/b', warning: w}]}}}
   answer: ['status.typeChecking.expressionWarnings[0].fieldRef: Invalid value: "spec.a[": invalid JSONPath: unterminated array']
+- with: {spec: {failurePolicy: a, validations: [{expression: "1"}, {expression: ""}]}}
+  answer:
+  - 'spec.failurePolicy: Unsupported value: "a": supported values: "Fail", "Ignore"'
+  - 'spec.validations[0].expression: Invalid value: "1": must evaluate to bool but got int'
+  - 'spec.validations[1].expression: Required value: expression is not specified'
 
 authorization.k8s.io/v1 SubjectAccessReview:
 - with: {metadata: {name: null}, spec: {resourceAttributes: {labelSelector: {rawSelector: /}, fieldSelector: {requirements: [{key: a, operator: Exists}, {key: a, operator: In, values: [a]}]}}}}
@@ -974,6 +1047,10 @@ resource.k8s.io/v1 ResourceClaim:
   first: {status: {allocation: {}}}
   merge: {status: {allocation: {devices: {results: [{request: r, driver: d, pool: p, device: d}]}}}}
   answer: ['status.allocation: …field is immutable']
+- with: {spec: {devices: {requests: [{name: a, exactly: {adminAccess: true}}]}}}
+  answer:
+  - 'spec.devices.requests[0].adminAccess: Forbidden: admin access to devices requires the `resource.kubernetes.io/admin-access: true` label on the containing namespace'
+  - 'spec.devices.requests[0].exactly.deviceClassName: Required value'
 
 resource.k8s.io/v1 ResourceClaimTemplate:
 - with: {spec: {metadata: {name: a}}}
@@ -1078,6 +1155,42 @@ apiextensions.k8s.io/v1 CustomResourceDefinition:
   new: true
   look: spec.versions.0.subresources
   answer: ['shows {"status": {}}']
+- merge: {spec: {names: {plural: others}}}
+  answer:
+  - 'spec.names.plural: Invalid value: "others": field is immutable'
+- merge: {spec: {versions: [{name: v1, storage: true, schema: {openAPIV3Schema: {type: object}}}, {name: v2, storage: true, schema: {openAPIV3Schema: {type: object}}}]}}
+  answer:
+  - 'spec.versions: Invalid value: …: must have exactly one version marked as storage version'
+  - 'status.storedVersions: Invalid value: ["v1"]: must have the storage version v2'
+- with: {spec: {preserveUnknownFields: true, versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, properties: {a: {type: string, default: b}}}}}]}}
+  answer:
+  - 'spec.preserveUnknownFields: Invalid value: true: cannot set to true, set x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead'
+  - 'spec.preserveUnknownFields: Invalid value: true: must be false in order to use defaults in the schema'
+- with: {spec: {versions: [{name: v1, served: true, storage: true, selectableFields: [{jsonPath: .}, {jsonPath: .a.}], schema: {openAPIV3Schema: {type: object, properties: {a: {type: string}}}}}]}}
+  answer:
+  - 'spec.selectableFields[0].jsonPath: Invalid value: ".": is an invalid path: unexpected end of JSON path'
+  - 'spec.selectableFields[1].jsonPath: Invalid value: ".a.": is an invalid path: unexpected end of JSON path'
+- with: {spec: {versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, properties: {a: {type: array, x-kubernetes-list-type: map, x-kubernetes-list-map-keys: [k], items: [{type: object}]}}}}}]}}
+  answer:
+  - 'spec.validation.openAPIV3Schema.properties[a].items: Forbidden: items must be a schema object and not an array'
+  - 'spec.validation.openAPIV3Schema.properties[a].items: Invalid value: …: must only have a single schema if x-kubernetes-list-type is map'
+- with: {spec: {versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, allOf: [{type: object, properties: {b: {}}, items: [{}]}]}}}]}}
+  answer:
+  - 'spec.validation.openAPIV3Schema.allOf[0].items: Forbidden: items must be a schema object and not an array'
+- with: {spec: {versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, allOf: [{type: object, properties: {b: {}}, x-kubernetes-preserve-unknown-fields: false}]}}}]}}
+  answer:
+  - 'spec.validation.openAPIV3Schema.allOf[0].x-kubernetes-preserve-unknown-fields: Invalid value: false: must be true or undefined'
+- with: {spec: {versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, not: {$schema: a, id: b}}}}]}}
+  answer:
+  - 'spec.validation.openAPIV3Schema.not.id: Forbidden: id is not supported'
+- with: {spec: {versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, properties: {a: {type: string, uniqueItems: true, x-kubernetes-validations: [{rule: "1"}]}, b: {type: string, x-kubernetes-validations: [{rule: "1"}]}, c: {x-kubernetes-preserve-unknown-fields: true, x-kubernetes-validations: [{rule: "true"}]}}}}}]}}
+  answer:
+  - 'spec.validation.openAPIV3Schema.properties[a].uniqueItems: Forbidden: uniqueItems cannot be set to true since the runtime complexity becomes quadratic'
+  - 'spec.validation.openAPIV3Schema.properties[b].x-kubernetes-validations[0].rule: Invalid value: …: cel expression must evaluate to a bool'
+  - 'spec.validation.openAPIV3Schema.properties[c].x-kubernetes-validations: Internal error: internal error: failed to construct type information for x-kubernetes-validations rules: unable to convert structural schema to CEL declarations'
+- with: {spec: {versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, properties: {a: {type: object, additionalProperties: {type: integer, minimum: 2}, default: {b: 1}}}}}}]}}
+  answer:
+  - 'spec.validation.openAPIV3Schema.properties[a].default.b: Invalid value: 1: .b in body should be greater than or equal to 2'
 
 coordination.k8s.io/v1 Lease:
 - with: {metadata: {finalizers: [mine]}}
@@ -1148,3 +1261,50 @@ Thing:
 - schema: {type: object, x-kubernetes-embedded-resource: true, x-kubernetes-preserve-unknown-fields: true}
   apply: {spec: {apiVersion: v1, kind: Pod, metadata: {name: a, other: 1}}}
   answer: ['500 failed to create typed patch object …): .spec.metadata.other: field not declared in schema']
+- schema: {type: object, properties: {a: {type: string}, b: {type: string}}, allOf: [{additionalProperties: false}]}
+  with: {spec: {a: b}}
+  answer:
+  - '<nil>: Invalid value: "": "spec" must validate all the schemas (allOf). None validated'
+  - 'spec: Invalid value: "a": spec.a in body is a forbidden property'
+- schema: {type: object, additionalProperties: {type: integer, minimum: 2}}
+  via: status
+  merge: {status: {a: 1}}
+  answer:
+  - 'status.a: Invalid value: 1: .a in body should be greater than or equal to 2'
+- schema: {type: array, maxItems: 3, x-kubernetes-list-type: set, items: {type: integer}, x-kubernetes-validations: [{rule: self == oldSelf}]}
+  with: {spec: [1, 2]}
+  merge: {spec: [1, 1]}
+  answer:
+  - 'spec: Invalid value: …failed rule: self == oldSelf'
+  - 'spec[1]: Duplicate value: 1'
+- schema: {type: string, x-kubernetes-validations: [{rule: "false"}]}
+  with: {metadata: {name: ""}, spec: a}
+  answer:
+  - '<nil>: Invalid value: null: some validation rules were not checked because the object was invalid; correct the existing errors to complete validation'
+  - 'metadata.name: Required value: name or generateName is required'
+- schema: {type: object, x-kubernetes-embedded-resource: true, x-kubernetes-preserve-unknown-fields: true}
+  apply: {spec: {apiVersion: v1, kind: Pod, metadata: null}}
+  look: spec
+  answer:
+  - 'shows {"apiVersion": "v1", "kind": "Pod", "metadata": {}}'
+- schema: {type: string}
+  with: {spec: a}
+  merge: {metadata: {managedFields: []}}
+  look: metadata.managedFields.0.manager
+  answer:
+  - 'shows "creator"'
+- schema: {type: object, x-kubernetes-preserve-unknown-fields: true}
+  with: {spec: {a: 1}}
+  merge: {spec: {a: true}}
+  look: metadata.managedFields.1.fieldsV1
+  answer:
+  - 'shows {"f:spec": {"f:a": {}}}'
+- schema: {type: number, multipleOf: 0.01}
+  with: {spec: 0.07}
+  answer:
+  - 'accepted'
+
+flowcontrol.apiserver.k8s.io/v1 FlowSchema:
+- with: {spec: {distinguisherMethod: {type: a}}}
+  answer:
+  - 'spec.distinguisherMethod.type: Unsupported value: {"Type":"a"}: supported values: "ByNamespace", "ByUser"'

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from control_plane.api import meta, pod_references
+from control_plane.api import errors, meta, names, pod_references
 from control_plane.api.meta import Object
 from control_plane.apiserver.admission.interface import AdmissionRequest, Operation
 from control_plane.apiserver.admission.plugin import PODS, Dependencies, Plugin, forbidden, is_resource
@@ -85,6 +85,9 @@ class ServiceAccount(Plugin):
                     raise forbidden(request, f"{what} is not allowed because {why}")
 
     async def _wait_for_account(self, request: AdmissionRequest, name: str) -> Object:
+        if problems := names.path_segment(name):
+            why = f"invalid resource name {errors.quote(name)}: [{' '.join(problems)}]"
+            raise forbidden(request, f"error looking up service account {request.namespace}/{name}: {why}")
         attempts = DEFAULT_ACCOUNT_ATTEMPTS if name == DEFAULT_ACCOUNT else 1
         for attempt in range(attempts):
             if attempt:

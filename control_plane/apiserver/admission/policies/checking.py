@@ -24,21 +24,25 @@ def check(request: AdmissionRequest) -> None:
 
     Expressions that were there before an update may stay.
     """
+    if problems := expression_errors(request):
+        raise errors.invalid(request.group, request.kind, request.name, problems)
+
+
+def expression_errors(request: AdmissionRequest) -> list[FieldError]:
+    """Return an error for each new expression of a policy or webhook configuration that does not compile."""
     obj, old = request.object or {}, request.old_object or {}
     if request.resource.endswith("webhookconfigurations"):
         found = list(_webhook_errors(obj))
     elif request.resource.endswith("policies"):
         found = list(_policy_errors(obj))
     else:
-        return
+        return []
     known = (
         {error.value for error in (_webhook_errors(old) if "webhooks" in old else _policy_errors(old))}
         if old
         else set()
     )
-    problems = [error for error in found if error.value not in known]
-    if problems:
-        raise errors.invalid(request.group, request.kind, request.name, problems)
+    return [error for error in found if error.value not in known]
 
 
 def _webhook_errors(obj: Object) -> Iterator[FieldError]:

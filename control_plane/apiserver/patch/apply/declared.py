@@ -129,6 +129,8 @@ def _is_well_typed(value: Any, node: Node) -> bool:
     if node.declared_type not in _DECLARED_AS.get(type(value), ()):
         return False
     if type(value) is list:
+        if node.list_type == "map" and not all(type(item) is dict for item in value):
+            return False
         return node.element is None or all(_is_well_typed(each, node.element) for each in value)
     for key, inner in value.items() if type(value) is dict else ():
         below = node.child(key)

@@ -45,6 +45,11 @@ def applied_before(live: Object, manager: str, node: Node | None) -> Paths:
         return NOTHING
 
 
+def is_of_other_version(live: Object) -> bool:
+    """Tell whether the last-applied annotation, which must be a JSON object, names another API version."""
+    return bool(orjson.loads(meta.annotations(live)[ANNOTATION]).get("apiVersion") != live.get("apiVersion"))
+
+
 def keep(new: Object, config: Object, manager: str) -> Object:
     """Return the object with its last-applied annotation, if it has one, updated to the configuration that kubectl
     applies.
@@ -60,6 +65,9 @@ def keep(new: Object, config: Object, manager: str) -> Object:
 
 
 def _without_annotation(config: Object) -> Object:
+    metadata = dict(meta.metadata(config))
+    if metadata.pop("annotations", {}) is None:
+        return {**config, "metadata": metadata}
     if ANNOTATION not in meta.annotations(config):
         return config
     annotations = {key: value for key, value in meta.annotations(config).items() if key != ANNOTATION}

@@ -88,6 +88,8 @@ async def apply(
         if schema_changes and node is not None:
             # A free-form map of a custom object is owned itself, so that replacing it by a value is a conflict.
             wanted |= _paths_outside(unowned, fields.undeclared_maps(config, node))
+            if any(path[-1].startswith(("v:{", "v:[")) for path in wanted):
+                warn("Kubernetes refuses a server-side apply of a set whose items are maps or lists")
         return await _apply_and_prune(
             live or {}, config, wanted, node, manager, force, now, managers, versions, schema_changes, warn
         )
@@ -131,6 +133,10 @@ async def _apply_and_prune(
                     "but Kubernetes stores it as null and reports a conflict"
                 )
                 conflicts = {other: paths & allowed for other, paths in conflicts.items()}
+            elif last_applied.is_of_other_version(present):
+                warn(
+                    "Kubernetes reports a conflict, since it ignores a last-applied annotation of another version"
+                )
         for other, paths in conflicts.items():
             managers.give_up(other, paths)
         _forget_missing(managers, differences)

@@ -1,5 +1,5 @@
 """Removes the fields that a manager no longer applies. A field stays if someone owns it or, unless it is a list
-item, anything inside it.
+item or a free-form map, anything inside it.
 
 This is decided in the version of the last configuration, and in each version that an owner used, so that fields
 which only those versions can name are restored.
@@ -15,6 +15,7 @@ from control_plane.apiserver.patch.apply import fields
 from control_plane.apiserver.patch.apply.fields import Path, Paths
 from control_plane.apiserver.patch.apply.merge import remove
 from control_plane.apiserver.patch.apply.owners import Managers, Owned
+from control_plane.apiserver.patch.apply.tracking import APPLY
 from control_plane.apiserver.patch.apply.versions import Versions
 
 
@@ -32,6 +33,8 @@ async def prune(merged: Object, last: Owned, managers: Managers, versions: Versi
     there, node = shown
     applied = fields.with_containers(last.paths) - {("f:metadata",)}  # the name and the UID have no owner
     gone = applied - _kept(owned.pop(last.api_version, frozenset()))
+    if node is not None and not owned:
+        gone |= _abandoned_maps(there, node, last, managers)
     pruned = remove(there, gone, node)
     if owned:
         pruned = await _with_owned(merged, pruned, owned.items(), versions)
@@ -43,6 +46,17 @@ async def prune(merged: Object, last: Owned, managers: Managers, versions: Versi
     back = await versions.one(pruned, merged.get("apiVersion", ""))
     assert back is not None, "the version of the request is served"
     return back[0]
+
+
+def _abandoned_maps(obj: Object, node: Node, last: Owned, managers: Managers) -> Paths:
+    """Return the free-form maps that have lost their last owner. They go with what updates have put into them.
+
+    An applier of anything inside counts as an owner, since earlier releases did not record it as one.
+    """
+    dropped = last.paths
+    for manager, owned in managers.owned.items():
+        dropped -= fields.with_containers(owned.paths) if manager.operation == APPLY else owned.paths
+    return dropped.intersection(fields.undeclared_maps(obj, node))
 
 
 async def _with_owned(

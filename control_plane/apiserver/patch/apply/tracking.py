@@ -117,12 +117,12 @@ async def track(
     metadata = new["metadata"]
     sent = metadata.pop("managedFields", None)
     entries = meta.metadata(live).get("managedFields") or []
-    if not subresource and sent is not None and (_is_reset(sent) or _is_list_of_entries(sent)):
+    if not subresource and sent not in (None, entries) and (_is_reset(sent) or _is_list_of_entries(sent)):
         entries = [] if _is_reset(sent) else sent
     if not entries:
         return
     try:
-        change = trees.difference(_managed(live), _managed(new), node)
+        change = trees.difference(_managed(live), _managed(new), node, untyped=schema_changes)
         if any(change):
             identity = (manager, UPDATE, new["apiVersion"], subresource)
             changes = await _changes(live, new, node, change, entries, show)
@@ -243,6 +243,8 @@ def _is_list_of_entries(sent: Any) -> bool:
             and bool(sent)
             and all(isinstance(each, dict) and trees.is_tree(each.get("fieldsV1")) for each in sent)
             and all(entry.get("apiVersion") for entry in sent)
+            and all(entry.get("operation") in (APPLY, UPDATE) for entry in sent)
+            and all(entry.get("fieldsType") == "FieldsV1" for entry in sent)
         )
     except RecursionError:
         return False

@@ -7,12 +7,16 @@ change nothing in place.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any
+
+import orjson
 
 from control_plane.api import native
 from control_plane.api.meta import Object
 from control_plane.api.schema import EMPTY, Node
 from control_plane.api.schema_types import Type
+from control_plane.apiserver.crd.correlation import equal
 from control_plane.apiserver.patch.apply.fields import by_key, child, element_key, is_atomic
 
 Tree = dict[str, Any]
@@ -58,8 +62,11 @@ def _tree_of_created(value: Object, node: Node | None) -> Tree:
     return found
 
 
-def difference(old: Object, new: Object, node: Node | None) -> tuple[Tree, Tree]:
-    """Return the fields that `new` adds or changes, and those that it removes. Raises MalformedPatch."""
+def difference(old: Object, new: Object, node: Node | None, untyped: bool = False) -> tuple[Tree, Tree]:
+    """Return the fields that `new` adds or changes, and those that it removes. Raises MalformedPatch.
+
+    With `untyped`, a field may change between a number and a boolean, which Python takes for equal.
+    """
     changed: Tree = {}
     removed: Tree = {}
     for key, value in new.items():
@@ -67,12 +74,20 @@ def difference(old: Object, new: Object, node: Node | None) -> tuple[Tree, Tree]
             changed[FIELD + key] = _added(value, child(node, key))
             continue
         before = old[key]
-        if before is not value and before != value:
-            _compare(FIELD + key, before, value, child(node, key), changed, removed)
+        if before is not value and (before != value or (untyped and _differ_in_type(before, value))):
+            _compare(FIELD + key, before, value, child(node, key), changed, removed, untyped)
     for key in old:
         if key not in new:
             removed[FIELD + key] = {}
     return changed, removed
+
+
+def _differ_in_type(old: Any, new: Any) -> bool:
+    """Tell whether two values that are equal in Python differ as JSON. Encoding them is the quick test."""
+    with suppress(orjson.JSONEncodeError):
+        if orjson.dumps(old) == orjson.dumps(new):
+            return False
+    return not equal(old, new)
 
 
 def united(one: Tree, other: Tree) -> Tree:
@@ -127,7 +142,16 @@ def _members_by_key(value: Any, node: Node | None) -> dict[str, tuple[Any, Node 
 
 def is_tree(value: Any) -> bool:
     """Tell whether a client's value is a well-formed field set. Raises RecursionError."""
-    return isinstance(value, dict) and all(map(is_tree, value.values()))
+    return isinstance(value, dict) and all(_is_path_element(key) and is_tree(value[key]) for key in value)
+
+
+def _is_path_element(key: str) -> bool:
+    if expected := {"k:": dict, "v:": object, "i:": int}.get(key[:2]):
+        try:
+            return isinstance(orjson.loads(key[2:]), expected)
+        except orjson.JSONDecodeError:
+            return False
+    return key == SELF or key[1:2] == ":"
 
 
 def holds(tree: Tree, wanted: Tree) -> bool:
@@ -157,7 +181,9 @@ def _added(value: Any, node: Node | None) -> Tree:
     return found
 
 
-def _compare(name: str, old: Any, new: Any, node: Node | None, changed: Tree, removed: Tree) -> None:
+def _compare(
+    name: str, old: Any, new: Any, node: Node | None, changed: Tree, removed: Tree, untyped: bool
+) -> None:
     """Record the difference between two unequal values in `changed` and `removed`."""
     if type(old) is not type(new):
         changed[name] = _added(new, node)
@@ -171,26 +197,26 @@ def _compare(name: str, old: Any, new: Any, node: Node | None, changed: Tree, re
         changed[name] = {}
         return
     if isinstance(new, dict):
-        more, less = difference(old, new, node)
+        more, less = difference(old, new, node, untyped)
     else:
         assert node is not None
-        more, less = _diff_elements(old, new, node)
+        more, less = _diff_elements(old, new, node, untyped)
     if more:
         changed[name] = more
     if less:
         removed[name] = less
 
 
-def _diff_elements(old: list[Any], new: list[Any], node: Node) -> tuple[Tree, Tree]:
+def _diff_elements(old: list[Any], new: list[Any], node: Node, untyped: bool) -> tuple[Tree, Tree]:
     changed: Tree = {}
     removed: Tree = {}
     before = by_key(old, node)
     for key, alike in by_key(new, node).items():
         known = before.pop(key, [])
-        if known == alike:
+        if known == alike and not (untyped and _differ_in_type(known, alike)):
             continue
         if len(known) == len(alike) == 1:
-            _compare(key, known[0], alike[0], node.element, changed, removed)
+            _compare(key, known[0], alike[0], node.element, changed, removed, untyped)
             continue
         changed[key] = _of_alike(alike, node)
         if members := {name: Tree() for name in _of_alike(known, node) if name != SELF}:

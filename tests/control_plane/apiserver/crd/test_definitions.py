@@ -72,7 +72,8 @@ DEFINITION_CASES = [
         changed(preserveUnknownFields=True),
         [
             "spec.preserveUnknownFields: Invalid value: true: cannot set to true, set "
-            "x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead"
+            "x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead",
+            "spec.preserveUnknownFields: Invalid value: true: must be false in order to use defaults in the schema",
         ],
     ),
     ("conversion without a strategy", changed(conversion={}), ["spec.conversion.strategy: Required value"]),

@@ -79,6 +79,12 @@ version:
     line: '^Thing \w+/status\S* object\.managedFields\[[^]]*\] /metadata/'
   - why: 'pkg/apis/core/validation/validation.go of 1.37: a resize may not change a container''s claims'
     line: '^Pod \w+/resize\S* (cause|code 200 ≠ 422:) spec FieldValueForbidden Forbidden: only cpu and memory resources are mutable'
+  - why: 'pkg/apis/storage/validation/validation.go: an update validates the name of the volume too'
+    line: '^VolumeAttachment (?!create)\S+ cause spec\.source\.persistentVolumeName FieldValueInvalid .*: absent ≠ seen$'
+  - why: 'pkg/apis/storage/validation/validation.go: an update validates the attacher too'
+    line: '^VolumeAttachment (?!create)\S+ cause spec\.attacher FieldValueInvalid .*: absent ≠ seen$'
+  - why: 'apiextensions-apiserver/pkg/apiserver/validation/validation_test.go: a fraction for an integer has a second cause'
+    line: '^Thing \S+ cause <nil> .*Checked value must be of type integer \(default format\) in \S+\](\.port)?: absent ≠ seen$'
 
 # An earlier release accepted these requests, so Balsa still does, with a warning.
 warned:
@@ -177,59 +183,11 @@ gaps:
 
 # Balsa's faults.
 open:
-  - why: the writer of a volume's status does not own a time that the server overwrites
-    line: '^PersistentVolume \w+/status\S* object\.managedFields\[[^]]*\] /status/lastPhaseTransitionTime: owned ≠ absent$'
   - why: the words for a value of the wrong type, which name Go's types
     line: '(message:|text patch|text \S+\.default\b\S*\.metadata) .*(cannot unmarshal|cannot restore|unrecognized type|cannot convert|parsing time).* ≠ .*(cannot unmarshal|parsing time)'
-  - why: expressions of admission are compiled only once all else is valid
-    line: 'cause \S+[eE]xpression FieldValueInvalid .*(compilation failed|must evaluate to).*: seen ≠ absent$'
-  - why: and so is the label for admin access looked at
-    line: 'cause \S+\.adminAccess FieldValueForbidden .*: seen ≠ absent$'
-  - why: an ephemeral container in a template, where none may be, is not told of its empty lists
-    line: '^(?!Pod )\S+ \S+\+empty\S* cause \S+\.(resources|restartPolicyRules|ports|resizePolicy) FieldValueForbidden .*Ephemeral Container: seen ≠ absent$'
-  - why: the value is printed otherwise
-    line: '^(FlowSchema \S+ text spec\.distinguisherMethod\.type|CertificateSigningRequest \S+ text spec\.request) \S+: \w+ value: …'
-  - why: all causes come at once; Kubernetes reports those of a service's addresses first and alone
-    line: '^Service \S+\+addresses cause .*: absent ≠ seen$'
-  - why: a definition whose group or plural changes is also told that its name is wrong
-    line: '^CustomResourceDefinition (?!create)\S+ cause metadata\.name .*must be spec\.names\.plural.*: absent ≠ seen$'
-  - why: a name of a volume is validated in an update too
-    line: '^VolumeAttachment (?!create)\S+ cause spec\.source\.persistentVolumeName FieldValueInvalid .*: absent ≠ seen$'
-  - why: unknown fields are named in another order
-    line: 'text patch \S+ .*strict decoding error: unknown field \S+, unknown field .* ≠ .*strict decoding error: unknown field \S+, unknown'
-  - why: an attacher's name is validated in an update too
-    line: '^VolumeAttachment (?!create)\S+ cause spec\.attacher FieldValueInvalid .*: absent ≠ seen$'
-  - why: a definition is not told that a storage version with a wrong name is not stored
-    line: '^CustomResourceDefinition \S+ cause status\.storedVersions .*must have the storage version .*: seen ≠ absent$'
-  - why: what is wrong in a junctor of a schema has more causes
-    line: '^CustomResourceDefinition \S+ cause \S+\.(allOf|anyOf|oneOf|not)\b\S* .*(to be structural|not supported): absent ≠ seen$'
-  - why: and so has a field that only a junctor names
-    line: '^CustomResourceDefinition \S+ cause \S+ FieldValueRequired .*because it is defined in .*: absent ≠ seen$'
-  - why: whether rules are evaluated depends on the schema's causes alone, not on those of the metadata
-    line: '^Thing (create|apply)\S* cause <nil> .*some validation rules were not checked[^≠]*≠ absent$'
+  - why: a missing request is printed as an empty string, not as null
+    line: '^CertificateSigningRequest \S+ text spec\.request \S+: \w+ value: …'
+  - why: the unknown fields of a JSON patch are named in another order
+    line: ' json\S* text patch \S+ .*strict decoding error: unknown field \S+, unknown field .* ≠ .*strict decoding error: unknown field \S+, unknown'
   - why: other causes for a default that fails a junctor or a format
     line: '^CustomResourceDefinition \S+ (cause|text) \S+\.default\b\S* \S+ .*(must validate|must not validate|in body must be of type)'
-  - why: the rules of a definition are compiled only once its whole schema is valid
-    line: '^CustomResourceDefinition \S+ cause \S+\.(rule|messageExpression) FieldValueInvalid .*(uncorrelatable portion|compilation failed).*: seen ≠ absent$'
-  - why: the annotation that a write of the status cannot remove keeps its owner
-    line: '^DaemonSet \w+/status\S* object\.managedFields\[[^]]*\] /metadata/annotations(/deprecated\.daemonset\.template\.generation)?: '
-  - why: a fraction for an integer in an item of a list has a second cause
-    line: '^Thing \S+ cause <nil> .*Checked value must be of type integer \(default format\) in \S+\](\.port)?: absent ≠ seen$'
-  - why: preserveUnknownFields is refused without a second word about the schema's defaults
-    line: '^CustomResourceDefinition \S+ cause spec\.preserveUnknownFields .*in order to use defaults in the schema: seen ≠ absent$'
-  - why: a set that has an item twice may be equal to the old one for a rule, which Kubernetes names as a further cause
-    line: '^Thing \S+\+keys\S* cause \S+ \S+ \w+ value: "array": failed rule: self == oldSelf: seen ≠ absent$'
-  - why: the path within a default begins without a dot
-    line: '^CustomResourceDefinition \S+ text \S+\.default\.\S+ \S+ [^≠]*: \.(\S+ in body .*) ≠ [^≠]*: \1$'
-  - why: a service account whose name could be none is only not found
-    line: '^Pod \S+ message: .*error looking up service account .*invalid resource name .* ≠ .* not found$'
-  - why: other words for a selectable field whose path is a lone dot
-    line: '^CustomResourceDefinition \S+ text \S+\.jsonPath FieldValueInvalid: Invalid value: "\.": is an invalid path'
-  - why: a definition that is invalid anyway is not told that a rule's field has no type
-    line: '^CustomResourceDefinition \S+ cause \S+ InternalError .*failed to construct type information.*: seen ≠ absent$'
-  - why: a service that is invalid anyway is not told that it needs another policy for two families
-    line: '^Service \S+\+addresses cause spec\.ipFamilyPolicy .*when multiple IP families are specified: seen ≠ absent$'
-  - why: other words for a keyed list with several schemas for its items
-    line: '^CustomResourceDefinition \S+ cause \S+\.items .*(must only have a single schema|must have a schema) if x-kubernetes-list-type is map: '
-  - why: an update that is refused for an empty list of an ephemeral container is also told that it changes the pod
-    line: '^Pod \w+\+empty\S* cause spec FieldValueForbidden Forbidden: pod updates may not change fields .*: absent ≠ seen$'

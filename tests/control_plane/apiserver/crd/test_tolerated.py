@@ -1,0 +1,70 @@
+"""Custom objects that only Kubernetes refuses are accepted with a warning, and similar ones without."""
+
+import pytest
+
+from control_plane.apiserver.crd.tolerated import WARNING
+from tests.control_plane.apiserver.crd import samples
+from tests.control_plane.apiserver.local import Local
+
+FREE = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
+EMBEDDED = FREE | {"x-kubernetes-embedded-resource": True}
+NULLABLE = {"type": "string", "nullable": True}
+IMMUTABLE = {"x-kubernetes-validations": [{"rule": "self == oldSelf"}]}
+POD = {"apiVersion": "v1", "kind": "Pod"}
+APPLY = {"Content-Type": "application/apply-patch+yaml"}
+KEYS = {
+    "type": "object",
+    "properties": {name: {"type": "string", "format": "byte"} for name in ("read", "unread")},
+    "x-kubernetes-validations": [{"rule": "size(self.read) == 3"}],
+}
+
+
+@pytest.fixture(scope="module")
+def api(tmp_path_factory):
+    with Local(tmp_path_factory.mktemp("tolerated")) as local:
+        yield local
+
+
+def serve(api, spec_schema):
+    """Define a kind with this spec, and return the path of its collection and an object named `a`."""
+    definition = samples.with_schema({"type": "object", "properties": {"spec": spec_schema}}, scope="Cluster")
+    api.create("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
+    path = f"/apis/{definition['spec']['group']}/v1/crontabs"
+    api.until(lambda: api.request("GET", path).status == 200)
+    return path, samples.cron_tab(definition)
+
+
+def warnings_of(answer):
+    assert answer.status < 300, answer.body
+    return " ".join(answer.warnings)
+
+
+@pytest.mark.parametrize(
+    ("schema", "valid", "tolerated"),
+    [
+        ({"type": "object", "additionalProperties": False}, {}, {"a": 1}),
+        (FREE | {"additionalProperties": False}, {}, {"a": 1}),
+        (EMBEDDED, POD | {"metadata": {"namespace": "a"}}, POD | {"metadata": {"namespace": "A_B"}}),
+        (EMBEDDED, POD, POD | {"metadata": {"finalizers": ["a b"]}}),
+        (EMBEDDED, POD, POD | {"metadata": {"ownerReferences": [{}]}}),
+        ({"type": "array", "items": NULLABLE | {"enum": ["a", None]}}, ["a"], [None]),
+        ({"type": "number", "multipleOf": 0.1}, 0.3, 1e-12),
+        ({"type": "number", "multipleOf": 0.01}, 0.07, 0.29),
+        (KEYS, {"read": "YWJj", "unread": "++++"}, {"read": "++++"}),
+        (FREE | IMMUTABLE, {"a": 1}, {"a": 1.0}),
+        (FREE | IMMUTABLE, {"a": None}, {}),
+        ({"type": "object", "properties": {"a": NULLABLE}} | IMMUTABLE, {"a": None}, {}),
+    ],
+)
+def test_only_a_tolerated_value_gets_a_warning(api, schema, valid, tolerated):
+    path, obj = serve(api, schema)
+    stored = api.create(path, obj | {"spec": valid})
+    assert warnings_of(api.request("PUT", f"{path}/a", stored)) == ""
+    assert WARNING in warnings_of(api.request("PUT", f"{path}/a", stored | {"spec": tolerated}))
+
+
+def test_applying_a_set_of_maps_gets_a_warning(api):
+    items = FREE | {"x-kubernetes-map-type": "atomic"}
+    path, obj = serve(api, {"type": "array", "x-kubernetes-list-type": "set", "items": items})
+    answer = api.request("PATCH", f"{path}/a?fieldManager=m", obj | {"spec": [{"a": 1}]}, APPLY)
+    assert "a set whose items are maps" in warnings_of(answer)
