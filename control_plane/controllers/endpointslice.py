@@ -186,8 +186,8 @@ def _slice(service: Object, ports: Ports, endpoints: list[Object], current: Obje
         "kind": "EndpointSlice",
         "metadata": metadata,
         "addressType": current["addressType"],
-        "endpoints": endpoints,
-        "ports": [_endpoint_port(port) for port in ports],
+        "endpoints": endpoints or None,  # The API returns an empty list as null.
+        "ports": [_endpoint_port(port) for port in ports] or None,
     }
 
 

@@ -122,7 +122,7 @@ def planned(count: int, current: Sequence[Object], of: Object | None = None) -> 
 
 def sizes(made: Plan) -> tuple[list[int], list[int], int]:
     """Created, updated, deleted."""
-    return *([len(each["endpoints"]) for each in part] for part in (made.create, made.update)), len(
+    return *([len(each["endpoints"] or ()) for each in part] for part in (made.create, made.update)), len(
         made.delete
     )
 
