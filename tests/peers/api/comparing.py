@@ -10,7 +10,8 @@ Object = dict[str, Any]
 
 ABSENT = "absent"
 _DRAWN = (
-    (re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z"), "<time>"),
+    (re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ"), "<time>"),
+    (re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d+Z"), "<time with a fraction>"),
     (re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}"), "<uid>"),
     (re.compile(r"kube-api-access-\w{5}"), "kube-api-access-*"),
     (re.compile(r"SHA256=\w{64}|^eyJ[\w.-]+$"), "<credential>"),
@@ -35,6 +36,20 @@ def plain(value: Any, key: str = "") -> Any:
         for pattern, word in _DRAWN:
             value = pattern.sub(word, value)
     return value
+
+
+def event_form(event: Object) -> str:
+    """Describe which fields an Event has, and which of those are null or empty. Only a repeat has a series."""
+    fields = {
+        **event,
+        **{
+            f"{part}.{key}": value
+            for part in ("source", "involvedObject")
+            for key, value in event[part].items()
+        },
+    }
+    names = sorted(fields.keys() - {"series", "apiVersion", "kind"})
+    return ",".join(name if fields[name] else f"{name}={fields[name]!r}" for name in names)
 
 
 def _manager(entry: Object) -> str:

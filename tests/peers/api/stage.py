@@ -9,7 +9,7 @@ from typing import Any
 
 from control_plane.api import meta
 from tests.conformance.client import Client, Resource
-from tests.peers.api.comparing import plain
+from tests.peers.api.comparing import event_form, plain
 from tests.waiting import until
 
 Object = dict[str, Any]
@@ -144,4 +144,4 @@ def _told(event: Object) -> str:
     about = f"{event['involvedObject']['kind']}/{event['involvedObject']['name']}"
     source = event["source"].get("component") or event["reportingComponent"]
     manager = next(iter(event["metadata"]["managedFields"])).split()[0]
-    return f"{about} {event['type']} {event['reason']} from {source} by {manager}: {event['message']}"
+    return f"{about} {event['type']} {event['reason']} from {source} by {manager} with {event_form(event)}: {event['message']}"

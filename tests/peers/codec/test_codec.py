@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from control_plane.api import protobuf, sources
+from control_plane.api import nulls, protobuf, sources
 from tests.peers.codec.filled import VARIANTS, ZEROS, Filler
 
 pytestmark = [
@@ -69,9 +69,9 @@ def go() -> Iterator[Reader]:
 
 
 def leaves(value: Any, path: str = "") -> dict[str, Any]:
-    """Return the scalars by their paths. Balsa leaves out what Go writes as null."""
-    if not isinstance(value, dict | list):
-        return {} if value is None else {path: value}
+    """Return the scalars, nulls and empty containers by their paths."""
+    if not value or not isinstance(value, dict | list):
+        return {path: value}
     pairs = value.items() if isinstance(value, dict) else enumerate(value)
     return {where: leaf for key, each in pairs for where, leaf in leaves(each, f"{path}.{key}").items()}
 
@@ -81,10 +81,17 @@ def test_both_codecs_read_what_the_other_writes(go: Reader, definition: str, hea
     for variant in VARIANTS:
         obj = head | Filler(DEFINITIONS, variant, UNKNOWN_FIELDS).struct(definition)
         theirs = go(text := json.dumps(obj).encode())
-        expected = leaves(theirs.json)
+        expected = leaves(go(theirs.protobuf).json)
         if variant != ZEROS:
             assert {path for path, leaf in leaves(obj).items() if leaf} <= expected.keys(), "Go lacks a field"
         from_text = protobuf.encode_json(head["apiVersion"], head["kind"], text)
         for ours in (protobuf.encode(obj), protobuf.enveloped(head["apiVersion"], head["kind"], from_text)):
             assert leaves(go(ours).json) == expected, "Go reads another object than Balsa has written"
-        assert leaves(protobuf.decode(theirs.protobuf)[2]) == expected, "Balsa reads another object"
+        assert leaves(as_served(theirs.protobuf)) == expected, "Balsa reads another object"
+
+
+def as_served(message: bytes) -> Any:
+    """Decode a message as the API server does with one that kube-apiserver has stored."""
+    obj = protobuf.decode(message)[2]
+    nulls.fill(obj)
+    return obj

@@ -11,7 +11,7 @@ from typing import Any
 
 from control_plane.api import meta
 from tests.conformance.client import ApiError, Client, Resource
-from tests.peers.api.comparing import plain
+from tests.peers.api.comparing import event_form, plain
 from tests.peers.api.scenarios import CLAIM, CONTAINERS
 from tests.peers.api.stage import HASH_LABELS, START_TIMEOUT_S
 from tests.peers.controllers.drawing import LABELS, WORKLOADS, Step
@@ -32,7 +32,7 @@ _SUFFIX = re.compile(r"(?<=-)([bcdfghjklmnpqrstvwxz2456789]{5}|[0-9a-f]{8})\b")
 _ADDRESS = re.compile(r"\b(10\.96|192\.0)\.\d+\.\d+")
 _OF_A_STALE_CACHE = re.compile(r'the object has been modified|" already exists|" not found|unbound immediate')
 _NOT_SHOWN = ("Node", "ServiceAccount", "ConfigMap", "Event")
-_BY_CHANCE = ("managedFields", "generateName", "volumeMounts", "volumes", "observedGeneration", _WOKEN)
+_BY_CHANCE = ("managedFields", "observedGeneration", _WOKEN)
 _COUNTS = ("currentHealthy", "desiredHealthy", "expectedPods")  # of a budget
 
 
@@ -222,7 +222,7 @@ class Actor:
             found[key] = obj
         passed = self._passed_reasons()
         return found | {
-            f"Event/{each['involvedObject']['kind']} {each['type']} {each['reason']}": "seen"
+            f"Event/{each['involvedObject']['kind']} {each['type']} {each['reason']} with {event_form(each)}": "seen"
             for each in self._objects("Event")
             if not _OF_A_STALE_CACHE.search(each.get("message", "")) and each["reason"] not in passed
         }
