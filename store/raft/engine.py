@@ -87,6 +87,7 @@ class RaftNode:
         self._rng = rng or random.Random(os.urandom(16))  # noqa: S311  # timeouts and names, no secrets
         self._failure: BaseException | None = None
         self._stopping = False
+        self._stop_lock = asyncio.Lock()
         self._stopped = asyncio.Event()
         self._lock: int | None = None
         self._tasks: list[asyncio.Task[None]] = []
@@ -187,9 +188,11 @@ class RaftNode:
             self._lock = None
 
     async def stop(self) -> None:
-        if self._stopping:
-            await self._stopped.wait()
-            return
+        async with self._stop_lock:
+            if not self._stopping:
+                await self._stop()
+
+    async def _stop(self) -> None:
         with suppress(TimeoutError, Stopped):
             if self._failure is None:
                 async with asyncio.timeout(DRAIN_S + self._config.election_timeout_s):

@@ -59,6 +59,12 @@ async def test_stopping_the_leader_hands_over_at_once(cluster: Cluster) -> None:
     assert await cluster.converged() == [b"x"]
 
 
+async def test_a_leader_can_be_stopped_by_two_callers_at_once(cluster: Cluster) -> None:
+    await cluster.start()
+    leader = await cluster.leader()
+    assert await asyncio.gather(leader.stop(), leader.stop(), return_exceptions=True) == [None, None]
+
+
 async def test_without_a_quorum_proposals_and_reads_time_out_with_the_right_error(cluster: Cluster) -> None:
     await cluster.start("a")
     with pytest.raises(NotLeader):
