@@ -114,8 +114,13 @@ class Repairer:
         """Fetch missing log entries from the other members for as long as that brings something new, and return
         whether the damaged log can now be rebuilt.
         """
+        # An attempt keeps the first usable end of each log, because a busy member has a new one in every answer.
+        later_ends: dict[str, Position] = {}
         while self._whole is None:
-            ends = [self._own_end, *sorted({end for end in self._ends.values() if end > self._own_end})]
+            for name, end in self._ends.items():
+                if end > self._own_end:
+                    later_ends.setdefault(name, end)
+            ends = [self._own_end, *sorted(set(later_ends.values()))]
             tried = [self._found.pool.assemble(self._base.position, end) for end in ends]
             self._whole = next((each for each in tried if not each.wanted), None)
             if self._whole is None and not (yield from self._fetch([each.wanted for each in tried])):

@@ -219,6 +219,41 @@ def test_a_damaged_entry_that_was_never_committed_is_replaced_by_the_log_of_anot
     store.assert_whole()
 
 
+def repair_during_writes(store: Store, name: str) -> None:
+    """Repair and start a member while the others commit a write before each of their answers."""
+    repairer = Repairer(store.configs[name], store.disks[name])
+    steps, reply = repairer.attempt(), None
+    with suppress(StopIteration):
+        for _ in range(40):
+            peer, request = steps.send(reply)
+            store.write(1)
+            reply = answers.of_running(store.cluster.members[peer].storage, request)
+        pytest.fail("the repair keeps asking for newer entries")
+    repairer.finish()
+    store.cluster.boot(name, store.disks[name])
+
+
+def test_an_uncommitted_entry_is_replaced_while_the_others_keep_writing(store: Store) -> None:
+    name = diverge(store)
+    store.stop(name)
+    store.cluster.heal()
+    disk, last = store.disks[name], store.files(name, "wal")[-1]
+    disk.corrupt(last, disk.read(last).rindex(b"lost"))
+    repair_during_writes(store, name)
+    store.assert_whole()
+
+
+def test_a_damaged_snapshot_is_replaced_while_the_others_keep_writing(store: Store) -> None:
+    for name in "AB":
+        store.cluster.members[name].take_snapshot()
+    store.write(30)
+    store.cluster.members["C"].take_snapshot()
+    store.stop("C")
+    store.damage("C", 5, "snap")
+    repair_during_writes(store, "C")
+    store.assert_whole()
+
+
 def test_entries_that_were_overwritten_do_not_come_back_when_the_truncation_is_damaged(store: Store) -> None:
     name = diverge(store)
     store.cluster.heal()
