@@ -21,6 +21,7 @@ import itertools
 import re
 import struct
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -248,7 +249,8 @@ class Wal:
         """Delete obsolete WAL segment files, oldest first. This may run in a thread. Raises DiskFailed."""
         try:
             for path in obsolete:
-                self._disk.remove(path)
+                with suppress(FileNotFoundError):  # A snapshot covers the segment, so nothing is lost.
+                    self._disk.remove(path)
             if obsolete:
                 self._disk.sync_dir(self._directory)
         except OSError as error:

@@ -271,6 +271,18 @@ def test_a_failing_disk_is_an_error_that_says_so(tmp_path: Path) -> None:
     wal.close()
 
 
+def test_compaction_skips_an_obsolete_segment_that_has_disappeared(tmp_path: Path) -> None:
+    directory = tmp_path / "wal"
+    with contextlib.closing(Wal.create(OsDisk(), directory, b"", FIRST, segment_bytes=1)) as wal:
+        for index in (2, 3):
+            wal.append(entry(index))
+            wal.sync()
+        oldest, _, newest = sorted(directory.iterdir())
+        oldest.unlink()
+        wal.remove(wal.detach(3))
+    assert list(directory.iterdir()) == [newest]
+
+
 def test_on_a_real_disk(tmp_path: Path) -> None:
     wal = Wal.create(OsDisk(), tmp_path / "wal", b"", FIRST, SEGMENT_BYTES)
     for index in range(2, 100):
