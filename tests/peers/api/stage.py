@@ -144,4 +144,5 @@ def _told(event: Object) -> str:
     about = f"{event['involvedObject']['kind']}/{event['involvedObject']['name']}"
     source = event["source"].get("component") or event["reportingComponent"]
     manager = next(iter(event["metadata"]["managedFields"])).split()[0]
-    return f"{about} {event['type']} {event['reason']} from {source} by {manager} with {event_form(event)}: {event['message']}"
+    origin = f"from {source} by {manager} with {event_form(event)}"
+    return f"{about} {event['type']} {event['reason']} {origin}: {event['message']}"

@@ -222,7 +222,7 @@ class Actor:
             found[key] = obj
         passed = self._passed_reasons()
         return found | {
-            f"Event/{each['involvedObject']['kind']} {each['type']} {each['reason']} with {event_form(each)}": "seen"
+            f"Event/{each['involvedObject']['kind']} {each['type']} {each['reason']} {event_form(each)}": "seen"
             for each in self._objects("Event")
             if not _OF_A_STALE_CACHE.search(each.get("message", "")) and each["reason"] not in passed
         }

@@ -15,7 +15,7 @@ OF_VERSION: dict[str, str] = {
         "pkg/controller/job/job_controller.go of 1.37: a Job counts its active pods during a backoff too"
     ),
     # A preemption that only one side makes still shows in the pod's deletionTimestamp.
-    r"DisruptionTarget: .*'PreemptionByScheduler'.* ≠ absent$|^\.Event/Pod Normal Preempted with \S+: seen ≠ absent$": (
+    r"DisruptionTarget: .*'PreemptionByScheduler'.* ≠ absent$|^\.Event/Pod Normal Preempted \S+: seen ≠ absent$": (
         "pkg/scheduler/framework/preemption/executor.go: a victim that is terminating already is left alone"
     ),
 }
