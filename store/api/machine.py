@@ -472,8 +472,8 @@ class MachineView:
                 yield _VERSION + _encode((self._version, self._session_clock))
             for session in self._sessions:
                 yield _SESSION + _encode(session)
-            for start in range(0, len(self._leases), LEASES_PER_CHUNK):
-                yield _LEASES + _encode(self._leases[start : start + LEASES_PER_CHUNK])
+            for leases in _lease_groups(self._leases):
+                yield _LEASES + _encode(leases)
             if self._version >= c.CONDITIONS_VERSION:
                 serials = iter(self._serials.items())
                 for _ in range(len(self._serials) // LEASES_PER_CHUNK + 1):
@@ -484,6 +484,20 @@ class MachineView:
 
     def close(self) -> None:
         self._keys.close()
+
+
+def _lease_groups(leases: Iterable[Lease]) -> Iterator[list[Lease]]:
+    """Group leases into chunks by their number and the size of their keys. The format cannot split one lease."""
+    group: list[Lease] = []
+    size_bytes = 0
+    for lease in leases:
+        group.append(lease)
+        size_bytes += sum(map(len, lease.keys))
+        if len(group) == LEASES_PER_CHUNK or size_bytes >= snapshot.CHUNK_BYTES:
+            yield group
+            group, size_bytes = [], 0
+    if group:
+        yield group
 
 
 class _Head:

@@ -47,7 +47,9 @@ RECEIVING_SUFFIX = ".part"
 _NAME = re.compile(rf"[0-9a-f]{{16}}-[0-9a-f]{{16}}\{SUFFIX}")
 _HEADER = struct.Struct("<8sHHII")
 _FRAME = struct.Struct("<II")
-MAX_FRAME_BYTES = 64 * 1024 * 1024
+MAX_FRAME_BYTES = 2**32 - 1
+"""This is the limit of the format. Most pieces are small, but a lease is in one piece with all its keys."""
+_MAX_READ_BYTES = 64 * 1024 * 1024  # A damaged length must not allocate much more than the file holds.
 MAX_META_BYTES = 1024 * 1024
 _SEARCHED_BYTES = 4096  # a header lists the members, with some 100 bytes each
 SYNC_EVERY_BYTES = 2 * 1024 * 1024
@@ -252,7 +254,7 @@ def _first_piece(reader: Reader, damage: Corrupted) -> tuple[int, bytes]:
     for offset in range(_HEADER.size, len(head) - _FRAME.size):
         length, crc = _FRAME.unpack_from(head, offset)
         reader.seek(offset + _FRAME.size)
-        if 0 < length <= MAX_FRAME_BYTES and crc32(data := reader.read(length)) == crc:
+        if 0 < length <= _MAX_READ_BYTES and crc32(data := reader.read(length)) == crc:
             return offset, data
     raise damage
 
@@ -339,10 +341,10 @@ class SnapshotWriter(_Draft):
         """
         if not data:
             return
+        assert len(data) <= MAX_FRAME_BYTES, f"a piece of {len(data)} bytes"
         if self._compressed:
             self._plain_bytes += len(data)
             data = zstandard.compress(data, level=1)
-        assert len(data) <= MAX_FRAME_BYTES, f"a piece of {len(data)} bytes"
         self._file.write(_FRAME.pack(len(data), crc32(data)))
         self._file.write(data)
         self._crc = crc32(data, self._crc)
@@ -423,7 +425,7 @@ def _decompress_piece(path: Path, offset: int, data: bytes) -> bytes:
 
 
 def _read_exactly(path: Path, reader: Reader, offset: int, size: int) -> bytes:
-    data = reader.read(size)
+    data = b"".join(reader.read(min(left, _MAX_READ_BYTES)) for left in range(size, 0, -_MAX_READ_BYTES))
     if len(data) != size:
         raise Corrupted(path, offset, "the file is cut off")
     return data

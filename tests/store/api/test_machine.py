@@ -9,7 +9,7 @@ from store.auth import errors
 from store.auth import messages as auth
 from store.mvcc import errors as kv_errors
 from store.mvcc.messages import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
-from store.mvcc.snapshot import Damaged
+from store.mvcc.snapshot import CHUNK_BYTES, Damaged
 from store.raft.codec import LATEST_VERSION
 from tests.store.mvcc.test_requests import ops, txn
 
@@ -160,3 +160,13 @@ def test_members_agree_on_stamps_after_the_switch_whatever_they_counted_before(m
         apply(member, c.EnableConditions(), c.LeaseGrant(4, 60))
         assert [member.leases.stamp(id) for id in (OWN, 3, 4)] == [(0, 0), (1, 0), (3, 0)]
         assert member.leases.has_agreed_stamps
+
+
+def test_leases_with_many_bytes_of_keys_are_spread_over_several_chunks(machine):
+    for lease_id in range(3, 13):
+        key = bytes([lease_id]) * (CHUNK_BYTES // 4)
+        apply(machine, c.LeaseGrant(lease_id, 60), PutRequest(key, b"", lease_id))
+    chunks = list(machine.snapshot().chunks())
+    assert max(map(len, chunks)) < 2 * CHUNK_BYTES
+    (restored := new_machine()).restore(chunks)
+    assert list(restored.leases) == list(machine.leases)

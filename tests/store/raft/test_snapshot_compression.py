@@ -80,3 +80,13 @@ def test_a_piece_that_is_no_zstd_is_damage(tmp_path: Path) -> None:
     )
     with pytest.raises(Corrupted, match="cannot be decompressed"):
         next(store.chunks(path))
+
+
+@pytest.mark.parametrize("may_compress", [False, True], ids=["plain", "compressed"])
+def test_a_piece_can_hold_a_lease_with_a_million_keys(tmp_path: Path, may_compress: bool) -> None:
+    size_bytes = 1_000_000 * 70
+    store = SnapshotStore(OsDisk(), tmp_path)
+    with store.write(SnapshotMeta(5, 1, Membership({})), may_compress, size_bytes) as writer:
+        writer.write(bytes(size_bytes))
+        writer.finish()
+    assert [len(piece) for piece in store.chunks(writer.path)] == [size_bytes]

@@ -36,6 +36,7 @@ def read(data):
 @pytest.fixture(autouse=True)
 def small_bounds(monkeypatch):
     monkeypatch.setattr(snapshot, "MAX_FRAME_BYTES", 20)
+    monkeypatch.setattr(snapshot, "_MAX_READ_BYTES", 20)
     monkeypatch.setattr(snapshot, "MAX_META_BYTES", len(META.pack()))
 
 
