@@ -480,6 +480,8 @@ class StoreService:
         await self._update_size()
         self.auth.require_user()
         if self.machine.store.size_bytes + quota.cost_bytes(command) >= self.limits.quota_bytes:
+            if self.machine.store.holds_compacted_history:
+                raise NoSpace  # An alarm would outlast the snapshot or read that keeps this space in use.
             await self._raise_no_space()
         return await self.propose(command, name, check)
 

@@ -85,6 +85,11 @@ class MvccStore:
         """Return whether a snapshot view is open, or a read that runs in slices is in progress."""
         return bool(self.pins or self._read_floors)
 
+    @property
+    def holds_compacted_history(self) -> bool:
+        """Return whether `release_some` has yet to process some of the compacted changes."""
+        return self._released < self.log.position(self.compact_revision + 1)
+
     def take_events(self) -> list[Event]:
         """Return and clear the watch events of the changes since the last call, in order. The caller that applies
         requests collects them.

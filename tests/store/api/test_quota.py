@@ -102,3 +102,23 @@ async def test_an_alarm_that_a_compaction_has_overtaken_is_void(service):
     with pytest.raises(NoSpace):
         await service.put(PUT)
     assert not service.machine.alarms
+
+
+async def test_writes_resume_when_a_snapshot_no_longer_holds_the_compacted_history(service):
+    await service.put(PUT)
+    view = service.machine.snapshot()
+    from_another_member(service, DeleteRangeRequest(b"k"), CompactionRequest(3))
+    await service.defragment()
+    with pytest.raises(NoSpace):
+        await service.put(PUT)
+    view.close()
+    assert (await service.put(PUT)).revision == 4
+
+
+async def test_a_store_that_is_really_full_raises_the_alarm_during_a_snapshot(service):
+    await service.put(PUT)
+    await service.compact(CompactionRequest(2, physical=True))
+    service.machine.snapshot()
+    with pytest.raises(NoSpace):
+        await service.put(PUT)
+    assert service.machine.alarms == {(MEMBER_ID, "NOSPACE")}
