@@ -14,6 +14,8 @@ from component_base.program.exits import EXIT_REMOVED
 # Only this timeout detects a leader whose machine is lost. On one machine, closed connections reveal a dead leader.
 ELECTION_TIMEOUT_MS = 600
 _CRASHES = 3  # after this many crashes, `balsa up` names the reason
+# A full store has to start and restart too, or nobody could turn compaction on or raise the quota.
+_HEALTH = "/health?exclude=NOSPACE"
 
 
 def _port_names(process: str) -> tuple[str, str]:
@@ -83,7 +85,7 @@ def _leader_elected_stage(client: ClusterClient) -> Stage:
     def missing() -> str:
         reason = ""
         for name in client.spec.store_names():
-            answer, reason = client.store(f"{client.spec.store_members()[name]}/health")
+            answer, reason = client.store(f"{client.spec.store_members()[name]}{_HEALTH}")
             if answer and str(answer.get("health")) == "true":
                 return ""
         if client.spec.other_servers() and _keeps_crashing(client) and other_servers.store_leader(client):
@@ -104,7 +106,7 @@ def _not_back(client: ClusterClient, process: str) -> str:
     """Return why a restarted member is not healthy yet, or "". Until it is, no other member may be stopped, since a
     majority has to run.
     """
-    answer, reason = client.store(f"https://127.0.0.1:{client.spec.ports[f'{process}/client']}/health")
+    answer, reason = client.store(f"https://127.0.0.1:{client.spec.ports[f'{process}/client']}{_HEALTH}")
     return "" if answer and str(answer.get("health")) == "true" else reason or "it does not know a leader yet"
 
 

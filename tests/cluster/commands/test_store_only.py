@@ -4,6 +4,7 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 
 from certs.ca import private_pem
+from cluster.client import ClusterClient
 from cluster.commands import parser
 from cluster.commands.store import connection
 from cluster.health import store_quota
@@ -156,3 +157,15 @@ def test_the_variables_of_etcdctl_count_only_without_a_cluster(sim, monkeypatch)
     assert connection.find(parser._parse(["store", "get", "a", "--endpoints", "127.0.0.1:2"])).urls == [
         "http://127.0.0.1:2"
     ]
+
+
+def test_a_full_store_starts_and_can_have_compaction_turned_on(sim, monkeypatch):
+    def answer_with_alarm(client, url):
+        if "/health" in url and "exclude=NOSPACE" not in url:
+            return None, "HTTP 503"
+        return answer(client, url)
+
+    answer = ClusterClient.store
+    monkeypatch.setattr(ClusterClient, "store", answer_with_alarm)
+    assert "the store is ready" in sim.balsa("up --store-only")
+    assert "the store is ready" in sim.balsa("up --auto-compaction-retention 10m")
