@@ -35,7 +35,14 @@ _NEEDLESS = {
 }
 OF_KUBECTL = ("get", "apply", "describe", "exec", "scale", "rollout", "port-forward")
 HELP_FLAGS = ("-h", "--help")
-_STORE_SWITCHES = ("--hex", "--insecure-skip-tls-verify", "--cluster")
+_STORE_SWITCHES = (
+    "--hex",
+    "--insecure-skip-tls-verify",
+    "--cluster",
+    "--debug",
+    "--insecure-transport",
+    "--insecure-discovery",
+)
 _ONLY_IN_ETCDCTL = (
     "auth",
     "user",
@@ -69,6 +76,8 @@ def with_flags_for_words(words: list[str]) -> list[str]:
 
 def with_store_action_first(words: list[str]) -> list[str]:
     """Move the flags that stand before an action of `balsa store` behind it, since etcdctl takes them there too."""
+    if words[:2] in (["store", "help"], ["help", "store"]):
+        words = ["store", *words[2:], "--help"]
     if words[:1] != ["store"] or not (position := store_command_position(words[1:])):
         return words
     if (name := words[position + 1]) in HELP_FLAGS:

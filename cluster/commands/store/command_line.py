@@ -18,7 +18,7 @@ _DASHES = f"\0{os.urandom(16).hex()}"
 _TRUE = ("1", "t", "T", "true", "True", "TRUE")
 _FALSE = ("0", "f", "F", "false", "False", "FALSE")
 # Unlike etcdctl, Balsa has always accepted `put counter -1` and `put note "- a b"`.
-_LIKE_NO_FLAG = re.compile(r"-|-\d*\.?\d+|[^=]* .*", re.DOTALL)
+_LIKE_NO_FLAG = re.compile(r"-|-\d*\.?\d+|[^ ]* .*", re.DOTALL)
 
 
 def parse(parser: ArgumentParser, words: Sequence[str], args: Namespace) -> Namespace:
@@ -71,7 +71,8 @@ def _split(parser: ArgumentParser, words: Iterator[str]) -> tuple[list[str], lis
     for word in words:
         if word == "--":
             return flags, positionals, list(words)
-        if not word.startswith("-") or _LIKE_NO_FLAG.fullmatch(word):
+        is_known_flag = word.partition("=")[0] in parser._option_string_actions
+        if not word.startswith("-") or (_LIKE_NO_FLAG.fullmatch(word) and not is_known_flag):
             positionals.append(word)
         else:
             flags = _with_flag(parser, flags, word, words)

@@ -85,7 +85,7 @@ async def _run_for_event(command: list[str], revision: int, event: t.Event) -> N
         "ETCD_WATCH_VALUE": go_strings.quote(event.kv.value),
     }
     process = await asyncio.create_subprocess_exec(
-        *command, env=os.environ | variables, stdin=subprocess.DEVNULL
+        *command, env=os.environ | variables, stdin=subprocess.DEVNULL, close_fds=False
     )
     if status := await process.wait():
         raise ClusterError(f"the watch ends, because {command[0]} has exited with status {status}")

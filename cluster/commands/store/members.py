@@ -27,7 +27,8 @@ def find(members: Sequence[MemberInfo], text: str) -> MemberInfo:
 
 async def list_all(store: StoreClient, args: Namespace, _: Guard) -> None:
     members = sorted(await store.members(linearizable=args.consistency == "l"), key=lambda member: member.id)
-    show_rows(args, {"members": list(map(_document, members))}, _COLUMNS, list(map(_row, members)))
+    documents = [_document(member, args.hex) for member in members]
+    show_rows(args, {"members": documents}, _COLUMNS, list(map(_row, members)))
 
 
 async def move_leader(store: StoreClient, args: Namespace, _: Guard) -> None:
@@ -65,9 +66,9 @@ def _show_alarms(args: Namespace, alarms: Sequence[Alarm]) -> None:
     show(args, filled(alarms=documents), map(str, alarms))
 
 
-def _document(member: MemberInfo) -> dict[str, object]:
+def _document(member: MemberInfo, as_hex: bool) -> dict[str, object]:
     return filled(
-        ID=member.id,
+        ID=f"{member.id:x}" if as_hex else member.id,
         name=member.name,
         peerURLs=member.peer_urls,
         clientURLs=member.client_urls,

@@ -44,7 +44,8 @@ class _Tree:
         linux.prctl(linux.PR_SET_CHILD_SUBREAPER, 1)
         # A shell can leave children to the program that replaces it, for example for `> >(tee log)`.
         self._inherited = process_table.descendants(os.getpid())
-        self._first = subprocess.Popen(command, env={**os.environ, **variables})
+        # An argument such as `<(sort list)` names a descriptor of the shell. Python's own are not inherited.
+        self._first = subprocess.Popen(command, env={**os.environ, **variables}, close_fds=False)
 
     def living(self) -> list[int]:
         """Reap the processes that have ended, and list the others."""

@@ -143,6 +143,8 @@ def test_wrong_usage(line, capsys):
     [
         ("put k -- --", {"value": b"--"}),
         ("put k -1", {"value": b"-1"}),
+        ("put k '-Da=b -Xmx1g'", {"value": b"-Da=b -Xmx1g"}),
+        ("put k --password='a b'", {"value": None, "password": "a b"}),
         ("lock l -- echo a -- b", {"command": ["echo", "a", "--", "b"]}),
         ("watch k -- reload -- -x", {"range_end": None, "command": ["reload", "--", "-x"]}),
         ("watch -- -k", {"key": b"-k", "command": []}),
@@ -215,3 +217,19 @@ async def test_members_and_their_state(shell):
     assert (await shell.run(f"move-leader {name}")).decode().endswith(f" to {name}\n")
     with pytest.raises(ClusterError, match="there is no member 'nobody'"):
         await shell.run("move-leader nobody")
+
+
+async def test_member_ids_can_be_hexadecimal_in_json(shell):
+    member_id = (await shell.run("member list")).decode().partition(",")[0]
+    assert json.loads(await shell.run("member list --hex -w json"))["members"][0]["ID"] == member_id
+
+
+@pytest.mark.parametrize("line", ["store help serve", "help store serve"])
+def test_the_word_help_shows_the_flags_of_a_member(line):
+    assert suggestions.with_store_action_first(line.split()) == ["store", "serve", "--help"]
+
+
+def test_an_unsupported_switch_before_the_command_is_named(capsys):
+    with pytest.raises(SystemExit, match="2"):
+        parse("--debug get a")
+    assert "unrecognized arguments: --debug" in capsys.readouterr().err

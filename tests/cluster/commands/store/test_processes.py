@@ -86,3 +86,12 @@ def test_the_keys_of_a_kubernetes_in_another_store_are_guarded(etcd):
     for expected in (0, 1):
         with balsa(etcd, "put", "/registry/namespaces/default", "{}") as writing:
             assert writing.wait() == expected
+
+
+@pytest.mark.parametrize("words", [("lock", "l"), ("watch", "descriptors", "--rev=1")], ids=["lock", "watch"])
+def test_a_command_inherits_the_open_files_of_the_shell(etcd, tmp_path, words):
+    etcd.ctl("put", "descriptors", "1")
+    with (tmp_path / "log").open("w+") as log:
+        script = f"echo written >&{log.fileno()}; exit 1"
+        balsa(etcd, *words, "--", "bash", "-c", script, pass_fds=[log.fileno()]).communicate()
+    assert (tmp_path / "log").read_text() == "written\n"
