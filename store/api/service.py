@@ -25,6 +25,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import chain
 from typing import Any, NoReturn, TypeVar
 
 from component_base.program.histogram import Histogram, exponential
@@ -363,9 +364,11 @@ class StoreService:
     async def lease_list(self) -> LeasesResponse:
         await self.linearize()
         self.auth.require_user()
-        for lease in self.machine.leases if self.machine.auth.enabled else ():
-            self._authorize_reading(lease.keys)
-        return LeasesResponse(self.machine.leases.ids())
+        ids = self.machine.leases.ids()
+        if self.machine.auth.enabled:
+            keys = list(chain.from_iterable(lease.keys for lease in self.machine.leases))
+            await self.paced(slices.mapping(self._authorize_reading, keys))
+        return LeasesResponse(ids)
 
     # -- maintenance --
 

@@ -1,6 +1,7 @@
 """What the service checks before it proposes a change of users, and what it tells whom."""
 
 import argparse
+import asyncio
 import ssl
 from base64 import b64encode
 
@@ -18,6 +19,7 @@ from store.auth import messages as m
 from store.auth.passwords import hash_password
 from store.auth.tokens import digest
 from store.mvcc.errors import RequestError
+from store.mvcc.messages import PutRequest
 from store.raft import ReadTimeout
 from tests.store.api.test_service import Fixture
 from tests.store.auth.test_table import table
@@ -134,3 +136,14 @@ async def test_a_malformed_hash_leaves_the_password_unchanged(service, root, mal
     with pytest.raises(e.NoPassword):
         await change_password(root, hashed_password=malformed)
     assert await service.auth.authenticate("root", "old")
+
+
+async def test_other_calls_are_served_while_the_keys_of_all_leases_are_checked(root, monkeypatch):
+    monkeypatch.setattr("store.mvcc.slices.SLICE_KEYS", 1)
+    await root.lease_grant(1, 60)
+    for number in range(50):
+        await root.put(PutRequest(b"%d" % number, lease=1))
+    listing = asyncio.create_task(root.lease_list())
+    await asyncio.create_task(root.lease_grant(2, 60))
+    assert not listing.done()
+    assert (await listing).ids == [1]
