@@ -48,7 +48,7 @@ def expanded(argv: Sequence[str]) -> list[str]:
         print(f"warning: beside {_FLAG}, these are ignored: {', '.join(others)}", file=sys.stderr)
     if passed_over:
         print(f"warning: {path}: these have no effect: {', '.join(passed_over)}", file=sys.stderr)
-    return words
+    return [*words, f"{_FLAG}={path}"]
 
 
 def _translated(document: Any) -> tuple[list[str], list[str]]:
@@ -57,10 +57,13 @@ def _translated(document: Any) -> tuple[list[str], list[str]]:
     """
     known, words, passed_over = flags.parser().flag_names(), list[str](), list[str]()
     for key, value in _settings(document):
-        if value in (None, "", [], {}) or key in _IMPLIED:
+        if value in (None, "", [], {}):
             continue
         meant = yaml_text.resolve(value) if isinstance(value, str) else value
-        if f"--{key}" in known and key not in _REFUSED:
+        if key in _IMPLIED:
+            if key == "client-cert-auth" and meant is False:  # A certificate then names no user.
+                words.append("--client-cert-auth=false")
+        elif f"--{key}" in known and key not in _REFUSED:
             words.append(f"--{key}={_spelled(key, value, meant)}")
         elif meant and key in _REFUSED:
             raise ValueError(f"Balsa's store has no {key}; remove that key")

@@ -337,7 +337,8 @@ def check(args: argparse.Namespace) -> None:
             "--initial-cluster-state=existing needs to know whom to ask: name the other members in "
             "--initial-cluster, or give their client URLs in --join-endpoints"
         )
-    if not args.client_cert_auth or not args.peer_client_cert_auth:
+    # In a configuration file, false only keeps certificates from naming users. They are still required.
+    if not (args.client_cert_auth or args.config_file) or not args.peer_client_cert_auth:
         raise FatalError("client certificates cannot be turned off")
     retention(args)
     args.max_request_bytes = min(args.max_request_bytes, _LARGEST_REQUEST_BYTES)

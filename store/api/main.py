@@ -164,7 +164,7 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     server.extra_request_bytes = flags.extra_request_bytes(args)
     server.keepalive_min_time_s = args.grpc_keepalive_min_time
     server.upgrades[channel_frames.PROTOCOL] = partial(ChannelConnection, server, service, calls)
-    methods = GrpcMethods(service, tokens, calls)
+    methods = GrpcMethods(service, tokens, calls, certificates_name_users=args.client_cert_auth)
     listeners: list[asyncio.Server] = []
     tasks = [asyncio.create_task(_until_failed(engine, args))]
     try:

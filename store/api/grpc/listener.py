@@ -62,10 +62,13 @@ def offer(context: ssl.SSLContext) -> None:
 class GrpcMethods:
     """The handlers of the gRPC methods by path. Each serves a call in its caller's name."""
 
-    def __init__(self, service: StoreService, tokens: TokenKeeper, calls: Calls) -> None:
+    def __init__(
+        self, service: StoreService, tokens: TokenKeeper, calls: Calls, certificates_name_users: bool = True
+    ) -> None:
         self._service = service
         self._tokens = tokens
         self._calls = calls
+        self._certificates_name_users = certificates_name_users
         self._for_name = lru_cache(_CACHED_NAMES)(service.on_behalf_of)
         methods: dict[bytes, Method] = {path: partial(self._unary, row) for path, row in UNARY.items()}
         for path in MAY_BLOCK:
@@ -107,7 +110,7 @@ class GrpcMethods:
             return self._service
         if token := head.headers.get(b"token") or head.headers.get(b"authorization"):
             return self._service.with_token(Token.from_header(self._tokens, token))
-        return self._for_name(peer_name)
+        return self._for_name(peer_name) if self._certificates_name_users else self._service
 
 
 class ProtocolSelector(asyncio.Protocol):

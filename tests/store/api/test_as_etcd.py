@@ -67,7 +67,7 @@ def test_the_file_replaces_all_flags(tmp_path: Path, capsys) -> None:
         "force_new_cluster": False,
         "watch_progress_notify_interval": 5,
         "cert_file": "c",
-        "client_cert_auth": True,
+        "client_cert_auth": False,
         "peer_key_file": "k",
     }
     assert {name: getattr(args, name) for name in expected} == expected

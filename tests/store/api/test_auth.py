@@ -12,7 +12,7 @@ from typing import Any
 import orjson
 import pytest
 
-from store.api import main
+from store.api import config_file, main
 from store.api.auth import TokenKeeper
 from store.api.commands import encode
 from store.auth.errors import InvalidToken, UserEmpty
@@ -22,6 +22,7 @@ from store.client.login import Login
 from store.mvcc.messages import PutRequest
 from store.raft.applier import Applier
 from tests.ports import free_port
+from tests.store.api.grpc.peer import Peer, Refused
 from tests.store.members import Cluster, Member, client_context_of, running_cluster
 from tests.store.tls_files import TlsFiles
 from tests.waiting import eventually
@@ -382,3 +383,29 @@ async def test_a_watch_that_cannot_log_in_does_not_stop_serializable_reads(
             with pytest.raises(TimeoutError):
                 await asyncio.wait_for(anext(watch), TIMEOUT_S)
             assert (await client.range(b"k", serializable=True)).kvs[0].value == b"1"
+
+
+@pytest.mark.parametrize(
+    ("security", "refusal"),
+    [
+        ("{client-cert-auth: false}", UserEmpty.message),
+        ("{client-cert-auth: true}", None),
+        ("{}", None),
+    ],
+)
+async def test_the_configuration_file_decides_whether_a_certificate_names_a_user(
+    tls: TlsFiles, tmp_path: Path, security: str, refusal: str | None
+) -> None:
+    (path := tmp_path / "etcd.yml").write_text(f"client-transport-security: {security}")
+    flags = config_file.expanded([f"--config-file={path}"])
+    async with running_cluster(tmp_path, tls, flags=flags) as cluster:
+        gateway = Gateway(cluster.urls[0], tls)
+        await gateway.post("/v3/auth/user/add", {"name": "client", "password": "pw"})
+        await gateway.post("/v3/auth/user/grant", {"user": "client", "role": "root"})
+        await _prepare(gateway)
+        peer = await Peer.connect(cluster.members[0].port, tls.client_context())
+        if refusal is None:
+            assert (await peer.call("Put", key=b"k")).header.revision == 2
+        else:
+            with pytest.raises(Refused, match=refusal):
+                await peer.call("Put", key=b"k")
