@@ -76,7 +76,7 @@ def _value(hint: Any, value: Any) -> Any:
 
 def _bytes(text: str) -> bytes:
     """Decode base64 in the standard or the URL alphabet, padded or not, as protojson takes it."""
-    standard = text.replace("-", "+").replace("_", "/").rstrip("=")
+    standard = text.replace("-", "+").replace("_", "/").replace("\r", "").replace("\n", "").rstrip("=")
     try:
         return base64.b64decode(standard + "=" * (-len(standard) % 4), validate=True)
     except ValueError as error:  # this includes binascii.Error

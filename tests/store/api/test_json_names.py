@@ -28,6 +28,7 @@ ACCEPTED: dict[str, tuple[type[Request], bytes, Request]] = {
     "enumeration by number": (RangeRequest, b'{"sortTarget":3}', RangeRequest(sort_target="MOD")),
     "null is unset": (RangeRequest, b'{"key":null,"limit":null}', RangeRequest()),
     "URL-safe base64": (PutRequest, b'{"value":"-_8"}', PutRequest(value=b"\xfb\xff")),
+    "base64 in lines": (PutRequest, rb'{"value":"YWJj\r\nYWJj\n"}', PutRequest(value=b"abcabc")),
     "nested": (
         TxnRequest,
         b'{"compare":[{"target":2,"modRevision":"5","key":"YQ=="}]}',
