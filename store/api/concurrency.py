@@ -20,7 +20,7 @@ from contextlib import ExitStack, closing, suppress
 import msgspec
 
 from store.api.errors import TextError
-from store.api.leader_check import checking_leader
+from store.api.leader_check import checking_leader, require_leader_after_election
 from store.api.service import StoreService
 from store.auth.errors import PermissionDenied
 from store.mvcc.errors import Code, RequestError
@@ -106,6 +106,8 @@ class Concurrency:
 
     async def observe(self, name: bytes, wants_leader: bool = False) -> AsyncGenerator[Record, None]:
         """Yield an election's current leader key, then each new leader and each value that it proclaims."""
+        if wants_leader:
+            await require_leader_after_election(self._service)
         prefix, last = name + b"/", None
         while True:
             found = await self._oldest(prefix)

@@ -49,7 +49,7 @@ class Messages:
         self._splitter = MessageSplitter()
         self._messages: deque[bytes] = deque()
         self._ended = False
-        self._failure: RequestError | None = None
+        self._has_overflowed = False
         self.wake = asyncio.Event()
         stream.on_lost_callback = self.wake.set
         stream.attach(self._feed, self._end)
@@ -61,8 +61,8 @@ class Messages:
     def pop(self) -> bytes | None:
         """Return the next JSON message, or None if there is none yet.
         Raises BadRequest if too many are buffered."""
-        if self._failure is not None:
-            raise self._failure
+        if self._has_overflowed:
+            raise BadRequest("too many or too long messages on one stream")
         return self._messages.popleft() if self._messages else None
 
     async def next(self) -> bytes | None:
@@ -75,11 +75,11 @@ class Messages:
         return message
 
     def _feed(self, data: bytes) -> None:
-        if self._failure is not None:
+        if self._has_overflowed:
             return
         self._messages.extend(islice(self._splitter.feed(data), MAX_MESSAGES_WAITING + 1))
         if self._splitter.partial_bytes > MAX_MESSAGE_BYTES or len(self._messages) > MAX_MESSAGES_WAITING:
-            self._failure = BadRequest("too many or too long messages on one stream")
+            self._has_overflowed = True
         self.wake.set()
 
     def _end(self) -> None:

@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import AsyncGenerator, Callable
 from itertools import islice
 
-from store.api.leader_check import checking_leader
+from store.api.leader_check import checking_leader, require_leader_after_election
 from store.api.machine import LeaseResult
 from store.api.service import StoreService
 from store.mvcc.errors import LeaseNotFound, RequestError
@@ -29,6 +29,8 @@ async def renewals(
     `take` returns the next lease ID that has arrived, if any, and the transport sets `wake` when there is news.
     Raises RequestError.
     """
+    if wants_leader:
+        await require_leader_after_election(service)
     with checking_leader(service, wake, wants_leader) as check_leader:
         while not has_ended():
             check_leader()
@@ -37,7 +39,7 @@ async def renewals(
                 await wake.wait()
                 continue
             if wants_leader:
-                service.require_leader()
+                await require_leader_after_election(service)
             results: list[LeaseResult] = []
             for outcome in await _renew_all(service, ids):
                 if isinstance(outcome, RequestError):

@@ -15,6 +15,19 @@ from store.api.service import StoreService
 
 LEADER_CHECK_S = 1.0  # at every other heartbeat of an idle store
 LEADERLESS_S = 3.0
+_ELECTION_POLL_S = 0.02
+
+
+async def require_leader_after_election(service: StoreService) -> None:
+    """Raise NoLeader if no leader is known, but first wait for an election that has only just begun.
+
+    A member forgets its leader as soon as their connection closes. etcd's followers name a dead leader for another
+    election timeout, so its clients expect no refusal when they move their streams away from that leader.
+    """
+    while not service.has_leader:
+        if not service.engine.status().had_leader_recently:
+            raise NoLeader
+        await asyncio.sleep(_ELECTION_POLL_S)
 
 
 @contextmanager

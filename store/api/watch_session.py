@@ -70,26 +70,30 @@ class WatchSession(ABC):
 
     async def serve(self) -> None:
         """Serve the stream until its client has gone. Raises RequestError, or what `write` raises."""
-        writer = asyncio.create_task(self._write_responses())
-        writer.add_done_callback(lambda _: self._wake.set())
+        self._writer = asyncio.create_task(self._write_responses())
+        self._writer.add_done_callback(lambda _: self._wake.set())
         try:
-            await self._serve_requests(writer)
+            await self._serve_requests()
         except RequestError:
             self._is_closing = True
             self._has_output.set()
-            await writer  # the error must not interrupt a response
+            await self._writer  # the error must not interrupt a response
             raise
         finally:
             self._hub.close_stream(self._watch)
-            writer.cancel()
+            self._writer.cancel()
             await self._admission.close()
-            await asyncio.gather(writer, return_exceptions=True)
+            await asyncio.gather(self._writer, return_exceptions=True)
+            # The task's exception refers to this session, and a member never collects such a cycle.
+            del self._writer
 
-    async def _serve_requests(self, writer: asyncio.Task[None]) -> None:
+    async def _serve_requests(self) -> None:
+        if self._wants_leader:
+            await leader_check.require_leader_after_election(self._service)
         with leader_check.checking_leader(self._service, self._wake, self._wants_leader) as check_leader:
             while not self.ended():
-                if writer.done():
-                    writer.result()  # raises what has ended it
+                if self._writer.done():
+                    self._writer.result()  # raises what has ended it
                 check_leader()
                 self._wake.clear()
                 room = _REQUESTS_AT_ONCE if self._watch.takes_requests else 0

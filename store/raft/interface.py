@@ -101,6 +101,7 @@ class RaftStatus:
     members: tuple[Member, ...]
     leader_changes: int = 0  # seen since this member started
     applied_term: int = 0  # the term of the entry at `applied_index`
+    had_leader_recently: bool = False  # A leader was known within the last election timeout.
 
 
 @dataclass(frozen=True, slots=True)

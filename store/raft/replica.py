@@ -144,6 +144,7 @@ class Replica:
         self._turn_at = self._heartbeat_at = clock()
         self._due_at = self._turn_at + config.heartbeat_interval_s  # a turn after this is late
         self._sweep_at = 0.0
+        self._had_leader_at = -math.inf
         self._adopt(self.membership)
         self._candidacy.begin(self._turn_at)
         self._handlers: dict[str, Callable[[int, Message], None]] = {
@@ -218,6 +219,8 @@ class Replica:
     def step(self) -> None:
         """Run the first half of a turn: take inputs, hold elections, append and replicate."""
         now = self._clock()
+        if self.core.leader:
+            self._had_leader_at = now
         self._forgive_stall(now)
         self._process_inbox()
         self._candidacy.act(now)
@@ -353,6 +356,7 @@ class Replica:
             members=self.membership.sorted(),
             leader_changes=self.leadership.changes,
             applied_term=self._log.term_at(core.applied) or 0,
+            had_leader_recently=self._clock() - self._had_leader_at < self._config.election_timeout_s,
         )
 
     def view(self) -> RaftView:

@@ -15,6 +15,7 @@ from store.api.grpc.auth_rows import leader
 from store.api.grpc.call import Call, CallReset, framed
 from store.api.grpc.unary import health, read_message
 from store.api.keep_alive import renewals
+from store.api.leader_check import require_leader_after_election
 from store.api.methods import YIELD_RECORDS
 from store.api.service import VERSION, StoreService
 from store.api.snapshot_file import blobs
@@ -40,6 +41,8 @@ async def range_stream(service: StoreService, call: Call) -> None:
     """Serve etcd 3.7's RangeStream call: send a range's keys in several messages, and the other fields in the
     last. A message with several keys is no larger than a request may be."""
     request = read_message(kv.RangeRequest, await call.next() or b"")
+    if call.wants_leader:
+        await require_leader_after_election(service)
     response = await service.range(request)
     sent = size_bytes = 0
     for at, record in enumerate(response.kvs):

@@ -1,7 +1,10 @@
 """A watch stream serves its client's requests while that client is slow to read."""
 
 import asyncio
+import gc
+import weakref
 from collections import deque
+from contextlib import suppress
 
 import pytest
 
@@ -84,3 +87,22 @@ async def test_an_error_follows_the_response_that_is_being_written(service, clie
     client.reads.set()
     with pytest.raises(NoLeader):
         await client.task
+
+
+class VanishingClient(SlowClient):
+    async def write(self, data):
+        raise ConnectionResetError
+
+    async def serve(self):
+        with suppress(ConnectionResetError):
+            await super().serve()
+
+
+async def test_a_stream_whose_write_fails_is_freed_without_the_garbage_collector(service):
+    gc.disable()  # A member freezes its objects, so it never collects a cycle of old ones.
+    try:
+        session = weakref.ref(VanishingClient(service))
+        await session().send(create_request=m.WatchCreateRequest(b"key"))
+        assert session() is None
+    finally:
+        gc.enable()

@@ -241,6 +241,44 @@ async def test_a_member_that_loses_its_leader_tells_those_who_ask(tmp_path, tls)
         assert (lenient in peer.ended, peer.data[health]) == (False, b"")
 
 
+async def test_streams_that_want_a_leader_outlast_a_quick_election(tmp_path, tls) -> None:
+    create = framed(pb.WatchRequest(create_request=pb.WatchCreateRequest(key=b"k")))
+    renew = framed(pb.LeaseKeepAliveRequest(ID=7))
+    async with running_cluster(tmp_path, tls, 3) as cluster:
+        leader, followers = await cluster.leader(), await cluster.followers()
+        peer = await Peer.connect(followers[0].port, tls.client_context())
+        await peer.call("LeaseGrant", ID=7, TTL=60)
+        older = peer.open("LeaseKeepAlive", hasleader="true")
+        await asyncio.sleep(2)
+        killing = asyncio.create_task(leader.kill())
+        watches, renewals = [], []
+        for _ in range(50):  # Some of these requests arrive during the election.
+            await asyncio.sleep(0.001)
+            watches.append(peer.open("Watch", create, hasleader="true"))
+            renewals += [older, peer.open("LeaseKeepAlive", renew, hasleader="true")]
+            peer.send(older, renew)
+        await killing
+        for stream in watches:
+            assert pb.WatchResponse.FromString(await peer.read(stream)).created
+        for stream in renewals:
+            assert pb.LeaseKeepAliveResponse.FromString(await peer.read(stream)).TTL == 60
+
+
+@pytest.mark.parametrize(
+    "path", ["Watch", "LeaseKeepAlive", "/v3electionpb.Election/Observe", "/etcdserverpb.KV/RangeStream"]
+)
+async def test_a_stream_waits_for_a_leader_only_in_the_first_election_timeout(tmp_path, tls, path) -> None:
+    async with running_cluster(tmp_path, tls, 2) as cluster:
+        leader, (follower,) = await cluster.leader(), await cluster.followers()
+        peer = await Peer.connect(follower.port, tls.client_context())
+        await leader.kill()
+        await asyncio.sleep(0.1)
+        for limit_s in (1, 0.005):
+            async with asyncio.timeout(limit_s):
+                answer = await refusal(peer.raw(path, field(1, b"k"), hasleader="true"))
+            assert answer == (14, "etcdserver: no leader")
+
+
 async def test_the_user_is_that_of_the_token_or_else_of_the_certificate(peer) -> None:
     await peer.call("UserAdd", name="root", password="secret")
     await peer.call("UserGrantRole", user="root", role="root")
