@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import re
+import sys
 from argparse import ArgumentParser, Namespace, _SubParsersAction
 from collections.abc import Iterator, Sequence
 
@@ -29,6 +30,11 @@ def parse(parser: ArgumentParser, words: Sequence[str], args: Namespace) -> Name
     command = verbatim if parser.get_default("runs_after_dashes") and positionals else None
     if command is None:
         positionals += verbatim or ()
+        if verbatim and parser.get_default("runs_after_dashes"):
+            print(
+                "warning: the words after -- count as keys; to run a command, put the key before --",
+                file=sys.stderr,
+            )
     elif not command:
         parser.error("a command has to follow --")
     protected = [_DASHES if word == "--" else word for word in positionals]

@@ -233,3 +233,8 @@ def test_an_unsupported_switch_before_the_command_is_named(capsys):
     with pytest.raises(SystemExit, match="2"):
         parse("--debug get a")
     assert "unrecognized arguments: --debug" in capsys.readouterr().err
+
+
+def test_a_watch_without_a_key_before_the_dashes_says_that_it_runs_nothing(capsys):
+    assert parse("watch -- a echo").range_end == b"echo"
+    assert "count as keys" in capsys.readouterr().err
