@@ -18,10 +18,7 @@ from store.api.errors import (
 )
 from store.api.messages import MembersResponse
 from store.raft.interface import Engine, Member, RaftError, Role
-from store.raft.membership import member_id
-
-# This bounds the peer URLs of all members together. A snapshot's head lists them, and cannot be read beyond 1 MiB.
-_MAX_URL_BYTES = 64 * 1024
+from store.raft.membership import MAX_URL_BYTES, member_id
 
 _log = logs.get("store.cluster")
 
@@ -89,7 +86,7 @@ class ClusterService:
         if not urls or not all(url.startswith(("http://", "https://")) for url in urls):
             raise BadRequest("etcdserver: given member URLs are invalid")
         taken = [url for m in self._engine.status().members if m.id != but for url in m.peer_urls]
-        if len("".join(taken + urls).encode()) > _MAX_URL_BYTES:
+        if len("".join(taken + urls).encode()) > MAX_URL_BYTES:
             raise RequestTooLarge
         if set(taken).intersection(urls):
             raise MemberChangeRefused("etcdserver: Peer URLs already exists")

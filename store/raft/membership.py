@@ -19,6 +19,8 @@ import msgpack
 
 from store.raft.interface import Member, MembershipError
 
+# This bounds the peer URLs of all members together. A snapshot's head lists them, and cannot be read beyond 1 MiB.
+MAX_URL_BYTES = 64 * 1024
 _ID_BYTES = 8
 
 

@@ -20,7 +20,7 @@ from store.raft.config import Limits
 from store.raft.election import Electorate
 from store.raft.entry import Group, pack_change, pack_commands
 from store.raft.interface import MembershipError
-from store.raft.membership import Change, Membership, Operation
+from store.raft.membership import MAX_URL_BYTES, Change, Membership, Operation
 from store.raft.proposals import Proposal, Proposals
 from store.raft.read_index import Reads, Rounds
 
@@ -192,6 +192,8 @@ class Requests:
             after = membership.apply(change)
         except MembershipError as error:
             return str(error)
+        if why := _objection_to_urls(change, membership):
+            return why
         member, voters = change.member, after.voters
         adds_voter = change.operation is Operation.ADD and not member.is_learner
         if change.operation is Operation.PROMOTE:
@@ -278,6 +280,21 @@ class Requests:
 
     def _send_read_reply(self, peer: int, number: int, index: int) -> None:
         self._send(peer, {"type": "read_reply", "term": self._core.term, "number": number, "index": index})
+
+
+def _objection_to_urls(change: Change, membership: Membership) -> str | None:
+    """Return why the peer URLs that a change sets are not acceptable, or None.
+
+    The proposer has checked them too, but could not see concurrent changes. The rules are not part of
+    `Membership.check`, because members of all releases must apply a logged change alike.
+    """
+    if change.operation not in (Operation.ADD, Operation.UPDATE):
+        return None
+    member = change.member
+    taken = [url for other in membership.members.values() if other.id != member.id for url in other.peer_urls]
+    if len("".join([*taken, *member.peer_urls]).encode()) > MAX_URL_BYTES:
+        return "request is too large"
+    return "peer URLs already exist" if set(taken).intersection(member.peer_urls) else None
 
 
 def _as_group(session: int, taken: list[Proposal]) -> Group | tuple[int, int, Change]:

@@ -47,7 +47,7 @@ PROMISED = {
     "speed at which a snapshot is written": [RAFT.snapshot_bytes_per_s],
     "all data, which are kept in memory": [service.QUOTA_BYTES],
     "one request": [service.MAX_REQUEST_BYTES],
-    "peer URLs of all store members": [cluster._MAX_URL_BYTES],
+    "peer URLs of all store members": [cluster.MAX_URL_BYTES],
     "operations in one transaction": [MAX_TXN_OPS],
     "writes that wait at a member": [RAFT.in_flight, RAFT.in_flight_bytes],
     "a request as JSON": [

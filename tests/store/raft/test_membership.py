@@ -254,3 +254,23 @@ def test_the_last_voter_may_be_changed_but_not_removed() -> None:
     assert lone.voters == {ident("A")}
     with pytest.raises(MembershipError, match="the last voting member"):
         lone.apply(Change(Operation.REMOVE, member("A")))
+
+
+def test_an_update_cannot_take_the_url_of_a_member_that_is_added_at_the_same_time() -> None:
+    cluster = SimulatedCluster("ABC")
+    leader = cluster.elect("A")
+    leader.change(Change(Operation.ADD, member("X", True)))
+    update = leader.change(Change(Operation.UPDATE, replace(member("B"), peer_urls=(*url("B"), *url("X")))))
+    cluster.run(2, until=lambda: update.done)
+    assert "peer URLs already exist" in str(update.error)
+
+
+def test_concurrent_additions_with_long_urls_leave_the_snapshot_readable() -> None:
+    cluster = SimulatedCluster("A")
+    leader = cluster.elect("A")
+    for number in range(20):
+        last = leader.change(Change(Operation.ADD, member(f"{number}{'x' * 60_000}", True)))
+    cluster.run(5, until=lambda: last.done)
+    leader.take_snapshot()
+    restarted = cluster.boot("A", cluster.kill("A"))
+    assert restarted.replica.membership == leader.replica.membership
