@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager, suppress
 
 from balsa_cluster.store._library import client as library
-from balsa_cluster.store._library import errors, lock_queue, pages
+from balsa_cluster.store._library import errors, lock_queue, pages, types
 from balsa_cluster.store.changes import _Changes
 from balsa_cluster.store.leases import Lock, _hold_lease, _hold_lock, _read_lock_holder
 from balsa_cluster.store.link import _Link
@@ -84,7 +84,8 @@ class Store:
             # This raises if the list's size was not the cause.
             await client.range(span[0], count_only=True, serializable=serializable)
             for _ in range(_LIST_ATTEMPTS - 1):
-                with suppress(library.Compacted):
+                # A serializable list may fail over to a member that lacks the first page's revision.
+                with suppress(library.Compacted, library.FutureRevision):
                     return await _list_in_pages(client, span, revision, limit, serializable)
             return await _list_in_pages(client, span, revision, limit, serializable)
 
@@ -107,13 +108,14 @@ class Store:
         """Run the operations of `then` if every condition holds, and else those of `otherwise`, atomically and in
         one revision.
         """
-        request = (
-            [*map(_to_store_compare, _listed(when, "when"))],
-            [*map(_to_store_operation, _listed(then, "then"))],
-            [*map(_to_store_operation, _listed(otherwise, "otherwise"))],
-        )
+        compares = [*map(_to_store_compare, _listed(when, "when"))]
+        success = [*map(_to_store_operation, _listed(then, "then"))]
+        failure = [*map(_to_store_operation, _listed(otherwise, "otherwise"))]
+        if compares and not success and not failure:
+            # The store treats a transaction without operations as a serializable read.
+            failure.append(types.RangeOp(compares[0].key, count_only=True))
         with self._link.call() as client:
-            answer = await client.txn(*request)
+            answer = await client.txn(compares, success, failure)
         return TxnResult(answer.succeeded, answer.revision, [*map(_entry, lock_queue.keys_read(answer))])
 
     @asynccontextmanager

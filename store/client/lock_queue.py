@@ -21,7 +21,9 @@ async def join(client: StoreClient, key: bytes, value: bytes, lease: int) -> t.K
 
 async def if_queued(client: StoreClient, key: bytes, created: int, *reads: t.RangeOp) -> t.TxnResponse | None:
     """Do the reads if the contender's key of this create revision still exists, and else return None."""
-    answer = await client.txn([t.Compare.create_revision(key, "=", created)], reads)
+    # Without any read, the transaction would be serializable, and a lagging member could answer it.
+    otherwise = [t.RangeOp(key, count_only=True)]
+    answer = await client.txn([t.Compare.create_revision(key, "=", created)], reads, otherwise)
     return answer if answer.succeeded else None
 
 

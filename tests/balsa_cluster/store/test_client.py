@@ -204,3 +204,42 @@ async def test_a_lease_may_be_given_by_its_id_and_a_wrong_type_is_named(store):
     ]:
         with pytest.raises(TypeError, match=complaint):
             await call()
+
+
+@pytest.fixture
+async def follower(cluster):
+    return (await cluster.followers())[0]
+
+
+@pytest.fixture
+async def store_at_follower(follower, tls):
+    async with connect(follower.url, **files_of(tls)) as opened:
+        yield opened
+
+
+async def hold_back(cluster, follower):
+    """Drop the leader's messages to a follower for less than an election timeout, and return the leader's URL."""
+    leader = await cluster.leader()
+    dropped_to = leader.engine.transport.faults.dropped_to
+    dropped_to.add(follower.name)
+    asyncio.get_running_loop().call_later(0.09, dropped_to.clear)
+    return leader.url
+
+
+async def test_a_lagging_member_does_not_confirm_a_lost_lock(cluster, follower, store_at_follower, tls):
+    async with AsyncExitStack() as block:
+        lock = await block.enter_async_context(store_at_follower.lock("report"))
+        async with connect(await hold_back(cluster, follower), **files_of(tls)) as rival:
+            await rival.delete(lock.key)
+            async with rival.lock("report", timeout_s=0):
+                with pytest.raises(LeaseLost, match="before its block"):
+                    await block.aclose()
+
+
+async def test_a_transaction_of_conditions_alone_is_linearizable(cluster, follower, store_at_follower):
+    assert await store_at_follower.get("a") is None
+    async with cluster.client(await hold_back(cluster, follower)) as writer:
+        await writer.put(b"a", b"1")
+        result = await store_at_follower.txn([Compare.missing("a")])
+    assert not result.succeeded
+    assert result.entries == []
