@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
+import re
 import ssl
 from collections.abc import Awaitable, Sequence
 from contextvars import ContextVar
@@ -20,7 +21,7 @@ from store.client import channel_frames as frames
 from store.client import types as t
 from store.client.channel import SLOW_S
 from store.client.endpoints import ConnectFailed, Endpoint, Endpoints
-from store.client.errors import Code, OutcomeUnknown, SessionExpired, StoreError, Unavailable
+from store.client.errors import TOO_LARGE, Code, OutcomeUnknown, SessionExpired, StoreError, Unavailable
 from store.client.failover import Failover
 from store.client.fence import Fence
 from store.client.login import Login, Token
@@ -198,9 +199,13 @@ class Transport:
         limit: float,
     ) -> t.Response:
         path, request, answer = codec.ROUTES[type(operation)]
-        body = await self._post(
-            path, codec.encode(request(operation)), needs_leader, endpoint, number, now, limit
-        )
+        sent = codec.encode(request(operation))
+        try:
+            body = await self._post(path, sent, needs_leader, endpoint, number, now, limit)
+        except StoreError as error:
+            if _is_response_too_large(error, sent) and not codec.is_read_only(operation):
+                raise OutcomeUnknown(error.message, error.code) from error
+            raise
         return codec.decode(answer, body).public()
 
     async def _post(
@@ -284,6 +289,12 @@ class Transport:
             self._check.cancel()
             await asyncio.wait([self._check])
         await self.endpoints.close()
+
+
+def _is_response_too_large(error: StoreError, request: bytes) -> bool:
+    """Tell whether a gateway has refused a message that is larger than the request, and so must be its response."""
+    size = re.match(rf"{TOO_LARGE} \((\d+) vs", error.message)
+    return size is not None and int(size[1]) > len(request)
 
 
 def is_duplex(response: Response) -> bool:

@@ -161,3 +161,11 @@ async def test_a_page_that_is_too_large_for_the_gateway_is_read_again() -> None:
     member = Member(refusal, answer(200, b'{"count":"1"}'))
     async with serving(member) as urls, StoreClient(urls) as client:
         assert [page.count async for page in pages.read(client, b"a", b"b")] == [1]
+
+
+@pytest.mark.parametrize(("value_bytes", "error"), [(1, OutcomeUnknown), (490, InvalidArgument)])
+async def test_a_write_whose_response_is_too_large_does_not_count_as_refused(value_bytes, error) -> None:
+    refusal = answer(429, b'{"code":8,"message":"grpc: received message larger than max (500 vs. 400)"}')
+    async with serving(Member(refusal)) as urls, StoreClient(urls) as client:
+        with pytest.raises(error, match="larger than max"):
+            await client.put(b"a", bytes(value_bytes), prev_kv=True)
