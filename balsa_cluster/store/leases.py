@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import math
 import os
+import warnings
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
@@ -81,6 +82,7 @@ async def _hold_lock(
 ) -> AsyncIterator[Lock]:
     if not isinstance(timeout_s, SupportsFloat | None):
         raise TypeError(f"timeout_s must be a number of seconds, not {type(timeout_s).__name__}")
+    _warn_of_bytes(name)
     deadline = asyncio.get_running_loop().time() + (math.inf if timeout_s is None else timeout_s)
     async with _kept(link, ttl_s) as lease:
         key = f"{name}/{lease.id:x}"
@@ -93,6 +95,13 @@ async def _hold_lock(
         lease.tasks.append(asyncio.create_task(_guard(link, lock, lease.keeper)))
         yield lock
         await _confirm(lease, partial(_if_held, link, lock))
+
+
+def _warn_of_bytes(name: object) -> None:
+    """Warn of a lock's name in bytes. If it were decoded, the lock would not exclude older clients."""
+    if isinstance(name, bytes):
+        advice = "a lock's name must be a str: a name in bytes does not exclude the same name as text"
+        warnings.warn(advice, RuntimeWarning, stacklevel=4)
 
 
 @asynccontextmanager

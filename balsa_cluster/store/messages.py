@@ -6,6 +6,7 @@ import asyncio
 import math
 import operator
 import time
+import warnings
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Literal, SupportsIndex, TypeVar
@@ -173,12 +174,15 @@ def _listed(items: Iterable[_T], name: str) -> Iterable[_T]:
     return items
 
 
-def _span(key: str, prefix: bool, end: str | None = None) -> tuple[bytes, bytes]:
+def _span(key: str, prefix: object, end: str | None = None) -> tuple[bytes, bytes]:
     """Return etcd's `key` and `range_end` for one key, a prefix, or the keys from `key` to before `end`.
 
     The empty prefix stands for all keys, and the empty `end` for the end of all keys.
     """
     first = _encoded(key)
+    if prefix and isinstance(prefix, str | bytes):
+        advice = "prefix must be a bool, and text counts as True; give the end of a range as end=..."
+        warnings.warn(advice, RuntimeWarning, stacklevel=3)
     if end is not None:
         if prefix:
             raise ValueError("prefix and end exclude each other")
@@ -200,9 +204,11 @@ def _to_store_operation(operation: Operation) -> types.Operation:
 def _to_store_compare(compare: Compare) -> types.Compare:
     if not isinstance(compare, Compare):
         raise TypeError(f"{compare!r} is no Compare")
-    operand = (
-        compare.operand if isinstance(compare.operand, bytes) else _int64(compare.operand, "the operand")
-    )
+    operand = compare.operand
+    if not isinstance(operand, bytes):
+        operand = _int64(operand, "the operand")
+    elif compare.target != "VALUE":
+        raise TypeError("the operand must be an int, not bytes")
     return types.Compare(_encoded(compare.key), compare.target, compare.relation, operand)
 
 

@@ -6,7 +6,7 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from balsa_cluster.store import Compacted, Compare, StoreError, Unavailable, connect
+from balsa_cluster.store import Compacted, Compare, Delete, StoreError, Unavailable, connect
 from balsa_cluster.store._library import client as library
 from certs.ca import CertificateAuthority
 from tests.balsa_cluster.store import test_leases
@@ -145,3 +145,37 @@ async def test_a_renewed_certificate_is_used_for_new_connections(cluster, tls, t
         files["cert"].write_bytes(expired.cert_pem)  # without its key
         async with store.watch("a"):
             pass
+
+
+async def test_a_serializable_list_in_pages_begins_again_at_a_lagging_member(store, monkeypatch):
+    for key in "abc":
+        await store.put(key, "1")
+    read, refusals = library.StoreClient.range, [library.FutureRevision("a future revision")]
+
+    async def only_single_keys(client, key, range_end=b"", **options):
+        if range_end and options["limit"] != 1:
+            raise library.errors.Unanswered("no answer in time")
+        if options.get("revision") and refusals:
+            raise refusals.pop()
+        return await read(client, key, range_end, **options)
+
+    monkeypatch.setattr(library.StoreClient, "range", only_single_keys)
+    assert [entry.key for entry in await store.list(serializable=True)] == ["a", "b", "c"]
+
+
+async def test_a_revision_is_not_compared_with_bytes(store):
+    with pytest.raises(TypeError, match="must be an int, not bytes"):
+        await store.txn([Compare.create_revision("missing", "=", b"7")], [Delete("a", prefix=True)])
+
+
+async def test_a_key_in_place_of_the_prefix_flag_gets_a_warning(store):
+    await store.put("a9", "1")
+    with pytest.warns(RuntimeWarning, match="prefix must be a bool"):
+        await store.txn(then=[Delete("a", "a5")])
+    assert await store.list() == []
+
+
+async def test_a_lock_name_in_bytes_gets_a_warning_and_keeps_its_keys(store):
+    with pytest.warns(RuntimeWarning, match="must be a str"):
+        async with store.lock(b"report") as lock:
+            assert lock.key.startswith("b'report'/")
