@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 
 import orjson
 
-from control_plane.api import defaults, meta
+from control_plane.api import defaults, meta, nulls
 from control_plane.api.copying import copied
 from control_plane.api.errors import StatusError, is_already_exists
 from control_plane.api.meta import Object
@@ -57,8 +57,12 @@ def holds(revision: Object, owner: Object) -> bool:
 
 
 def _content(data: Object) -> Object:
-    """Return a revision's template without the `creationTimestamp: null` that Kubernetes wrote before 1.34."""
-    template: Object = meta.nested(data, "spec", "template", default={})
+    """Return a copy of a revision's template as the API serves it today.
+
+    Kubernetes wrote `creationTimestamp: null` before 1.34, and Balsa 0.6.0 wrote no null for an empty list.
+    """
+    template: Object = copied(meta.nested(data, "spec", "template", default={}))
+    nulls.fill({"apiVersion": "v1", "kind": "PodTemplate", "template": template})
     metadata = template.get("metadata") or {}
     plain = {key: value for key, value in metadata.items() if (key, value) != ("creationTimestamp", None)}
     return {**template, "metadata": plain}
@@ -148,7 +152,7 @@ def _last_but_for_defaults(owner: Object, history: Sequence[Object]) -> Object |
     latest = max(history, key=_number, default=None)
     if latest is None:
         return None
-    restored = {"spec": {"template": copied(_content(latest.get("data") or {}))}}
+    restored = {"spec": {"template": _content(latest.get("data") or {})}}
     defaults.apply("apps", "v1", "StatefulSet", restored)
     return latest if holds({"data": data_of(restored)}, owner) else None
 

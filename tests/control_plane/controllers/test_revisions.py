@@ -115,3 +115,21 @@ async def test_a_name_that_another_revision_has_is_avoided(
     assert len(world.api.list(CONTROLLER_REVISIONS)) == 2
     assert len(world.api.list(PODS)) == 1
     await world.stop()
+
+
+@KINDS
+@pytest.mark.parametrize("projected", [{}, {"sources": []}], ids=["unset", "empty"])
+async def test_a_null_that_an_upgrade_adds_to_the_template_makes_no_revision(
+    gvr: GVR, kind: str, loop: type[Controller], projected: Object
+) -> None:
+    world = World(loop)
+    wanted = copy.deepcopy(workload(kind))
+    wanted["spec"]["template"]["spec"]["volumes"] = [{"name": "v", "projected": projected}]
+    upgraded = copy.deepcopy(world.api.create(gvr, wanted))
+    await world.clock.advance(5)
+    (revision,) = world.api.list(CONTROLLER_REVISIONS)
+    upgraded["spec"]["template"]["spec"]["volumes"][0]["projected"]["sources"] = None
+    world.api.update(gvr, upgraded)
+    await world.clock.advance(5)
+    await world.stop()
+    assert world.api.list(CONTROLLER_REVISIONS) == [revision]
