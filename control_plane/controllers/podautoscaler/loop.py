@@ -278,7 +278,8 @@ class HorizontalPodAutoscalerController(Controller):
         A status that newly says "scaled to zero" is written whatever the resourceVersion, since it cannot be
         recomputed.
         """
-        if status == (autoscaler.get("status") or {}):
+        unset: Object = {"currentMetrics": None}  # The API returns an empty list as null.
+        if unset | status == unset | (autoscaler.get("status") or {}):
             return
         changed = {**autoscaler, "status": status}
         if meta.condition_is_true(changed, _AT_ZERO) and not meta.condition_is_true(autoscaler, _AT_ZERO):

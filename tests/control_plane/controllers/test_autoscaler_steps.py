@@ -402,3 +402,13 @@ def test_a_condition_keeps_its_place_and_is_dated_by_its_status(before: bool, af
         "lastTransitionTime": at(-9 if before == after else 0),
     }
     assert conditions.put(old, "Bb", after, "New", "", NOW) == [old[0], new, old[2]]
+
+
+async def test_an_unchanged_status_with_null_for_no_metrics_is_not_written() -> None:
+    async with Stepper(HorizontalPodAutoscalerController) as loop:
+        prepare(loop, 0, 30)
+        await loop.step()
+        served = loop.one(HORIZONTAL_POD_AUTOSCALERS) | {"status": status_of(loop) | {"currentMetrics": None}}
+        loop.update(HORIZONTAL_POD_AUTOSCALERS, served)
+        loop.refuse("PUT", "/status")
+        assert await loop.step() == 15
