@@ -38,6 +38,10 @@ class DeleteOptions:
         found: dict[str, Any] = {"kind": "DeleteOptions", "apiVersion": f"{META_GROUP}/v1"}
         if self.grace_period_s is not None:
             found["gracePeriodSeconds"] = self.grace_period_s
+        if self.uid:
+            found["preconditions"] = {"uid": self.uid}
+        if self.resource_version:
+            found.setdefault("preconditions", {})["resourceVersion"] = self.resource_version
         if self.propagation:
             found["propagationPolicy"] = self.propagation
         if self.dry_run:

@@ -16,6 +16,7 @@ from control_plane.apiserver import hooks, rules
 from control_plane.apiserver.admission.interface import Operation
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers import body, lifecycle, managers, refusals, respond, write
+from control_plane.apiserver.handlers.apply import is_absent
 from control_plane.apiserver.handlers.create import check_may_create, create_object, repeat_if_name_taken
 from control_plane.apiserver.handlers.options import WriteOptions, write_options
 from control_plane.apiserver.messages import Response
@@ -84,6 +85,8 @@ async def plan(
     nulls.fill(old)  # during an upgrade, a server of the earlier release may just have written it
     other_uid = _check_preconditions(ctx, new, current)
     options_object: Object = {"kind": "UpdateOptions", "apiVersion": "meta.k8s.io/v1"}
+    if options.dry_run:
+        options_object["dryRun"] = ["All"]
     if options.field_manager:
         options_object["fieldManager"] = options.field_manager
     request = write.admission_request(ctx, Operation.UPDATE, new, old, options.dry_run, options_object)
@@ -167,6 +170,4 @@ def _uid_conflict(ctx: Context, uid: str, stored_uid: str) -> StatusError:
 
 
 def _may_create(ctx: Context, error: StatusError) -> bool:
-    if not errors.is_not_found(error) or ctx.info.subresource:
-        return False
-    return rules.strategy(ctx).allow_create_on_update
+    return is_absent(ctx, error) and rules.strategy(ctx).allow_create_on_update

@@ -94,3 +94,38 @@ def test_a_dry_run_sees_the_last_write_through_another_server(local: Local) -> N
         answer = replica.api.request("PUT", f"{CONFIG_MAPS}/a?dryRun=All", outdated)
         replica.catch_up()
     assert answer.status == 409
+
+
+def test_an_update_that_admission_refuses_as_not_found_is_no_conflict(local: Local) -> None:
+    local.create(NAMESPACES, {"metadata": {"name": "gone"}})
+    path = f"{NAMESPACES}/gone/endpoints"
+    endpoints = local.create(path, {"metadata": {"name": "a"}})
+    local.run(local.store.delete_range(b"/registry/namespaces/gone"))
+    local.wait(1)
+    assert local.request("PUT", f"{path}/a", endpoints).body["message"] == 'namespaces "gone" not found'
+
+
+def require(local: Local, operation: str, expression: str) -> None:
+    """Install a policy that denies this operation on a ConfigMap unless the expression holds."""
+    base, named = "/apis/admissionregistration.k8s.io/v1", {"metadata": {"name": "a"}}
+    rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": [operation], "resources": ["configmaps"]}
+    policy = {"matchConstraints": {"resourceRules": [rule]}, "validations": [{"expression": expression}]}
+    local.create(f"{base}/validatingadmissionpolicies", named | {"spec": policy})
+    binding = {"policyName": "a", "validationActions": ["Deny"]}
+    local.create(f"{base}/validatingadmissionpolicybindings", named | {"spec": binding})
+    local.wait(1)
+
+
+def test_admission_sees_the_dry_run_option_of_an_update(local: Local) -> None:
+    stored = local.create(CONFIG_MAPS, config_map("a"))
+    require(local, "UPDATE", "has(request.options.dryRun)")
+    assert local.request("PUT", f"{CONFIG_MAPS}/a", stored).status == 422
+    assert local.request("PUT", f"{CONFIG_MAPS}/a?dryRun=All", stored).status == 200
+
+
+@pytest.mark.parametrize("field", ["uid", "resourceVersion"])
+def test_admission_sees_the_preconditions_of_a_deletion(local: Local, field: str) -> None:
+    value = local.create(CONFIG_MAPS, config_map("a"))["metadata"][field]
+    require(local, "DELETE", f"request.options.preconditions.{field} == '{value}'")
+    assert local.request("DELETE", f"{CONFIG_MAPS}/a").status == 422
+    assert local.request("DELETE", f"{CONFIG_MAPS}/a", {"preconditions": {field: value}}).status == 200
