@@ -63,7 +63,7 @@ def _are_distinct(keys: list[dict[str, Any]]) -> bool:
 
 
 def _duplicate_errors(items: list[Any], shown: list[Any], path: str) -> Errors:
-    counts: dict[Hashable, int] = {}
+    counts: dict[tuple[type, Hashable], int] = {}
     for index, item in enumerate(items):
         key = (type(item), item if isinstance(item, str | int) else _frozen(item))
         counts[key] = count = counts.get(key, 0) + 1
