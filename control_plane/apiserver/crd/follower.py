@@ -143,7 +143,7 @@ class Follower:
         elif before is not None:
             feed.forget_normal(before.storage.group, before.storage.resource)
         if before is not None:
-            self._core.cache(before.storage).cut()
+            self._core.cache(before.storage).cut(feed.revision)
         self._on_change(before, after)
         shown = [each.api_version for each in after.resources] if after else []
         log.info("custom resource", name=name, versions=",".join(shown))

@@ -73,6 +73,9 @@ async def delete(ctx: Context) -> Response:
     outcome = await delete_object(ctx, options)
     if ctx.resource.group_resource == rules.DEFINITIONS:
         ctx.warnings.extend(differences.in_deleted_definition(outcome.object))
+        plural, _, group = ctx.info.name.partition(".")
+        if ctx.core.feed.cache(group, plural).unreadable:
+            ctx.warn("some stored objects cannot be read, so Kubernetes would not finish this deletion")
     if not outcome.removed:
         return respond.stored_object(ctx, outcome.object, 202 if options.explicitly_cascading else 200)
     if ctx.resource.group_resource in _RETURNED:

@@ -278,10 +278,12 @@ class ResourceCache:
         self._decoded_bytes = 0
         self._all = None
 
-    def cut(self) -> None:
-        """Refuse new watches from before now, so that their clients list again, since the resource's definition
-        has changed. Open watches are woken, and can still read the changes that they have not sent."""
-        self.floor = self.changed_at
+    def cut(self, revision: int = 0) -> None:
+        """Refuse new watches from before `revision` or the last change, since the definition has changed.
+
+        Their clients list again. Open watches are woken, and can still read the changes that they have not sent.
+        """
+        self.floor = max(revision, self.changed_at)
         self.wake_all()
 
     def _forget_copies(self) -> None:

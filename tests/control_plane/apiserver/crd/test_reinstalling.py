@@ -284,3 +284,19 @@ def test_a_status_with_the_plural_of_another_definition_leaves_that_one_served(a
     api.patch(f"{other}/status", {"status": {"acceptedNames": {"plural": "widgets"}}})
     api.wait(5)
     assert names(api) == ["a"]
+
+
+def test_a_watcher_that_has_seen_all_events_lists_again_for_a_new_default(api):
+    install(api)
+    version = meta.resource_version_of(api.create(WIDGETS, widget("a")))
+    api.patch(CRD, {"spec": {"versions": schema_with(size=SIZE)}})
+    api.wait(1)
+    assert [event["object"]["code"] for event in api.run(watch(api, version))] == [410]
+    assert api.run(watch(api, meta.resource_version_of(api.get(WIDGETS)))) == []
+
+
+def test_deleting_a_definition_with_an_unreadable_object_gets_a_warning(api):
+    install(api)
+    api.run(api.store.put(b"/registry/example.test/widgets/default/a", b"damaged"))
+    api.wait(1)
+    assert "cannot be read" in " ".join(api.request("DELETE", CRD).warnings)
