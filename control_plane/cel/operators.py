@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections import defaultdict
 from collections.abc import Sequence
 from typing import Any
 
@@ -114,9 +115,28 @@ def equal(one: Any, other: Any) -> bool:
     return bool(kind is type(other) and one == other)
 
 
+class _SetIndex:
+    """Finds a string or a number among the elements of a set without comparing it with all of them."""
+
+    def __init__(self, items: list[Any]) -> None:
+        self._buckets: dict[object, list[Any]] = defaultdict(list)
+        for item in items:
+            self.add(item)
+
+    def add(self, item: Any) -> None:
+        self._bucket_of(item).append(item)
+
+    def __contains__(self, item: Any) -> bool:
+        return any(equal(item, candidate) for candidate in self._bucket_of(item))
+
+    def _bucket_of(self, item: Any) -> list[Any]:
+        return self._buckets[item if isinstance(item, str | bytes | int | float) else None]
+
+
 def _lists_equal(one: list[Any], other: list[Any]) -> bool:
     if isinstance(one, SetList):
-        return all(any(equal(item, each) for each in one) for item in other)
+        members = _SetIndex(one)
+        return all(item in members for item in other)
     if isinstance(one, KeyedList):
         theirs = {one.key(item): item for item in other}
         return all(one.key(item) in theirs and equal(item, theirs[one.key(item)]) for item in one)
@@ -213,9 +233,10 @@ def add(one: Any, other: Any) -> Any:
 
 def _concatenate(one: list[Any], other: list[Any]) -> list[Any]:
     if isinstance(one, SetList):
-        union = SetList(one)
+        union, members = SetList(one), _SetIndex(one)
         for item in other:
-            if not any(equal(item, each) for each in union):
+            if item not in members:
+                members.add(item)
                 union.append(item)
         return union
     if isinstance(one, KeyedList):

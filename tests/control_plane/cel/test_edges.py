@@ -7,9 +7,12 @@ Each line is an expression and, after an arrow, its error; without one it is tru
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import pytest
 
 from control_plane import cel
+from control_plane.cel import operators
 from control_plane.cel.values import KeyedList, SetList
 
 LINES = r"""
@@ -174,3 +177,15 @@ def test_line(line: str) -> None:
 def test_a_template_that_is_written_out_is_checked_when_it_is_compiled(text: str, why: str) -> None:
     with pytest.raises(cel.CompileError, match=why):
         cel.compile_expression(text, {})
+
+
+@pytest.mark.parametrize("operation", [operators.equal, operators.add])
+def test_sets_are_not_compared_pair_by_pair(operation, monkeypatch) -> None:
+    names = SetList(map(str, range(50)))
+    monkeypatch.setattr(operators, "equal", equal := Mock(wraps=operators.equal))
+    operation(names, names[::-1])
+    assert equal.call_count <= len(names)
+
+
+def test_a_union_merges_equal_numbers_but_keeps_booleans_apart() -> None:
+    assert repr(operators.add(SetList([1, [2]]), [1.0, True, [2.0], "a", "a"])) == "[1, [2], True, 'a']"
