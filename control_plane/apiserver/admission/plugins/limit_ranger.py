@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from control_plane.api import meta, pod_resources
 from control_plane.api.meta import Object
@@ -30,10 +30,28 @@ class LimitRanger(Plugin):
     async def validate(self, request: AdmissionRequest) -> None:
         if not _applies_to(request):
             return
-        for limit_range in self._reader.list("", "limitranges", request.namespace):
-            found = list(violations(request.resource, request.object or {}, limit_range))
-            if found:
-                raise forbidden(request, found[0] if len(found) == 1 else f"[{', '.join(found)}]")
+        limit_ranges = self._reader.list("", "limitranges", request.namespace)
+        if not limit_ranges:
+            return
+        obj = request.object or {}
+        without_overhead = {**obj, "spec": {**(obj.get("spec") or {}), "overhead": {}}}
+        violation = _first_refusal(request.resource, without_overhead, limit_ranges)
+        if not violation:
+            return
+        # Release 0.6.0 counted the overhead, so a pod that meets all bounds with it is still accepted.
+        if _first_refusal(request.resource, obj, limit_ranges):
+            raise forbidden(request, violation)
+        warning = f"Kubernetes does not count overhead, and refuses this pod: {violation}"
+        if warning not in request.warnings:  # A resize is admitted again after a conflict.
+            request.warnings.append(warning)
+
+
+def _first_refusal(resource: str, obj: Object, limit_ranges: Iterable[Object]) -> str:
+    """Describe the violations of the first LimitRange that the object violates, or return "" if it meets all."""
+    for limit_range in limit_ranges:
+        if found := list(violations(resource, obj, limit_range)):
+            return found[0] if len(found) == 1 else f"[{', '.join(found)}]"
+    return ""
 
 
 def _applies_to(request: AdmissionRequest) -> bool:
@@ -93,8 +111,7 @@ def violations(resource: str, obj: Object, limit_range: Object) -> Iterator[str]
         requests, limits = (pod_resources.of_container(container, kind) for kind in ("requests", "limits"))
         for item in _limits_of_type(limit_range, "Container"):
             yield from _bound_violations("Container", item, requests, limits)
-    without_overhead = {**spec, "overhead": {}}
-    requests, limits = (pod_resources.of_pod(without_overhead, kind) for kind in ("requests", "limits"))
+    requests, limits = (pod_resources.of_pod(spec, kind) for kind in ("requests", "limits"))
     for item in _limits_of_type(limit_range, "Pod"):
         yield from _bound_violations("Pod", item, requests, limits)
 

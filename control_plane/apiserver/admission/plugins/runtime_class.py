@@ -7,8 +7,6 @@ from control_plane.api.meta import Object
 from control_plane.apiserver.admission.interface import AdmissionRequest, Operation
 from control_plane.apiserver.admission.plugin import PODS, Dependencies, Plugin, forbidden, is_resource
 
-_OTHER_OVERHEAD = "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead"
-
 
 class RuntimeClass(Plugin):
     name = "RuntimeClass"
@@ -27,7 +25,9 @@ class RuntimeClass(Plugin):
         overhead = (found.get("overhead") or {}).get("podFixed") or {}
         if overhead:
             if spec.get("overhead") and not _same_quantities(spec["overhead"], overhead):
-                raise forbidden(request, _OTHER_OVERHEAD)
+                raise forbidden(
+                    request, "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead"
+                )
             spec["overhead"] = dict(overhead)
         _merge_scheduling(request, spec, found.get("scheduling") or {})
 
@@ -38,7 +38,9 @@ class RuntimeClass(Plugin):
         found = await self._get_runtime_class(request, spec)
         defined = ((found or {}).get("overhead") or {}).get("podFixed")
         if defined and not _same_quantities(spec.get("overhead") or {}, defined):
-            raise forbidden(request, _OTHER_OVERHEAD)
+            request.warnings.append(
+                "Kubernetes refuses a pod whose overhead differs from that of its RuntimeClass"
+            )
         if spec.get("overhead") is not None and not defined:
             raise forbidden(
                 request, "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead"

@@ -71,6 +71,29 @@ class TestLimitRanger:
         with pytest.raises(StatusError, match="provided ratio"):
             await plugin.validate(request("pods", pod(container("c", {"cpu": "700m"}, {"cpu": "2101m"}))))
 
+    @pytest.mark.parametrize(
+        ("bound", "violation"),
+        [
+            ({"min": {"cpu": "2"}}, "minimum cpu usage per Pod is 2, but request is 1"),
+            (
+                {"maxLimitRequestRatio": {"cpu": "2"}},
+                "cpu max limit to request ratio per Pod is 2, but provided ratio is 3.000000",
+            ),
+        ],
+        ids=["minimum", "ratio"],
+    )
+    async def test_a_bound_met_only_through_overhead_gets_a_warning(
+        self, bound: Object, violation: str
+    ) -> None:
+        creation = request("pods", pod(container("c", {"cpu": "1"}, {"cpu": "3"}), overhead={"cpu": "1"}))
+        await ranger({"type": "Pod", **bound}).validate(creation)
+        assert creation.warnings == [f"Kubernetes does not count overhead, and refuses this pod: {violation}"]
+
+    async def test_a_minimum_missed_even_with_overhead_is_enforced(self) -> None:
+        creation = request("pods", pod(container("c", {"cpu": "1"}, {"cpu": "3"}), overhead={"cpu": "1"}))
+        with pytest.raises(StatusError, match=r"request is 1$"):
+            await ranger({"type": "Pod", "min": {"cpu": "2001m"}}).validate(creation)
+
     async def test_overhead_does_not_count_towards_the_maximum(self) -> None:
         sandboxed = pod(container("c", {"cpu": "1"}, {"cpu": "1"}), overhead={"cpu": "250m"})
         await ranger({"type": "Pod", "max": {"cpu": "1"}}).validate(request("pods", sandboxed))

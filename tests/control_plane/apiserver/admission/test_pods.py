@@ -292,9 +292,17 @@ class TestRuntimeClass:
         return RuntimeClass(dependencies(reader))
 
     @pytest.mark.parametrize("spec", [{}, {"overhead": {"cpu": "1m"}}])
-    async def test_a_webhook_cannot_change_the_overhead(self, spec: Object) -> None:
-        with pytest.raises(StatusError, match="doesn't match"):
-            await self.plugin().validate(request("pods", pod(runtimeClassName="vm", **spec)))
+    async def test_an_overhead_that_a_webhook_changed_gets_a_warning(self, spec: Object) -> None:
+        creation = request("pods", pod(runtimeClassName="vm", **spec))
+        await self.plugin().validate(creation)
+        assert creation.warnings == [
+            "Kubernetes refuses a pod whose overhead differs from that of its RuntimeClass"
+        ]
+
+    async def test_the_overhead_of_the_class_gets_no_warning(self) -> None:
+        creation = request("pods", pod(runtimeClassName="vm", overhead={"cpu": "0.25"}))
+        await self.plugin().validate(creation)
+        assert creation.warnings == []
 
     async def test_completes_the_pod(self) -> None:
         spec = await admit(self.plugin(), pod(runtimeClassName="vm", nodeSelector={"a": "b"}))
