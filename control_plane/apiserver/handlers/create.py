@@ -88,7 +88,13 @@ async def create_object(ctx: Context, obj: Object, options: WriteOptions) -> Obj
     obj = write.to_storage_version(ctx, obj)
     metadata = obj["metadata"]
     request = write.admission_request(
-        ctx, Operation.CREATE, obj, None, options.dry_run, _options_object(options), metadata.get("name", "")
+        ctx,
+        Operation.CREATE,
+        obj,
+        None,
+        options.dry_run,
+        options.as_create_options(),
+        metadata.get("name", ""),
     )
     if ctx.resource.group_resource == "namespaces":
         request.namespace = request.name
@@ -183,12 +189,3 @@ def _already_exists_error(ctx: Context, name: str, changed: Changed) -> errors.S
     if current is not None and current.object["metadata"].get("deletionTimestamp"):
         error.message = f"object is being deleted: {error.message}"
     return error
-
-
-def _options_object(options: WriteOptions) -> Object:
-    found: Object = {"kind": "CreateOptions", "apiVersion": "meta.k8s.io/v1"}
-    if options.dry_run:
-        found["dryRun"] = ["All"]
-    if options.field_manager:
-        found["fieldManager"] = options.field_manager
-    return found

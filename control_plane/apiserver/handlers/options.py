@@ -24,6 +24,15 @@ class WriteOptions(msgspec.Struct, frozen=True):
     field_validation: str = WARN
     force: bool = False
 
+    def as_create_options(self) -> dict[str, Any]:
+        """Return the CreateOptions that webhooks and policies see."""
+        found: dict[str, Any] = {"kind": "CreateOptions", "apiVersion": f"{META_GROUP}/v1"}
+        if self.dry_run:
+            found["dryRun"] = ["All"]
+        if self.field_manager:
+            found["fieldManager"] = self.field_manager
+        return found
+
 
 @dataclass(frozen=True, slots=True)
 class DeleteOptions:

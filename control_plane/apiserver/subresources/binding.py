@@ -29,7 +29,9 @@ async def create(ctx: Context) -> Response:
     elif name and name != ctx.info.name:
         raise errors.bad_request("name in URL does not match name in Binding object")
     write.drop_repeated_owners(ctx, binding)
-    request = write.admission_request(ctx, Operation.CREATE, binding, None, options.dry_run)
+    request = write.admission_request(
+        ctx, Operation.CREATE, binding, None, options.dry_run, options.as_create_options()
+    )
     if is_collection:
         request.resource, request.subresource = "bindings", ""
     await ctx.core.admission.mutate(request)

@@ -38,7 +38,9 @@ async def create(ctx: Context) -> Response:
     if name != ctx.info.name:
         raise errors.bad_request("name in URL does not match name in Eviction object")
     options = _deletion_options(ctx, eviction, query.dry_run)
-    request = write.admission_request(ctx, Operation.CREATE, eviction, None, options.dry_run)
+    request = write.admission_request(
+        ctx, Operation.CREATE, eviction, None, options.dry_run, query.as_create_options()
+    )
     # Budgets are selected from the cache, and one that was just created or deleted counts.
     await briefly(ctx.core.freshness.caught_up())
     await ctx.core.admission.mutate(request)

@@ -23,7 +23,9 @@ async def create(ctx: Context) -> Response:
     defaults.apply(*TOKEN_REQUEST_GVK, wanted)
     managers.record_create(ctx, wanted, options, schema.lookup(*TOKEN_REQUEST_GVK))
     field_order.put_in_order(wanted)
-    request = write.admission_request(ctx, Operation.CREATE, wanted, None, options.dry_run)
+    request = write.admission_request(
+        ctx, Operation.CREATE, wanted, None, options.dry_run, options.as_create_options()
+    )
     await ctx.core.admission.mutate(request)
     await ctx.core.admission.validate(request)
     # A token that names the predecessor of an account is refused wherever it is used. Nodes are spared the wait,
