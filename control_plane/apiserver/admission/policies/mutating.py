@@ -144,6 +144,7 @@ class MutatingAdmissionPolicy(Plugin):
         try:
             changed = patched(shown, mutation.patch_type, result, schema)
             if mutation.patch_type == JSON_PATCH:
+                _restore_type(changed, shown, request)
                 _refuse_unknown_fields(changed, view)
             await self._versions.put_back(deepcopy(changed), request, view)
         except DecodeError as error:
@@ -173,6 +174,16 @@ def denial(request: AdmissionRequest, problems: list[str]) -> StatusError:
     error.reason = "Invalid"
     error.details = {**(error.details or {}), "causes": [{"message": each} for each in problems]}
     return error
+
+
+def _restore_type(changed: Object, original: Object, request: AdmissionRequest) -> None:
+    """Undo a patch's change of apiVersion or kind, since clients could not decode the stored object."""
+    for key in ("apiVersion", "kind"):
+        if changed.get(key) and key in original and changed[key] != original[key]:
+            changed[key] = original[key]
+            warning = f"Kubernetes does not let a policy change the {key} of an object"
+            if warning not in request.warnings:
+                request.warnings.append(warning)
 
 
 def _refuse_unknown_fields(obj: Object, view: View) -> None:

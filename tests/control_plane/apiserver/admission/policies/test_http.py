@@ -528,3 +528,39 @@ def test_the_author_of_a_policy_cannot_use_secrets_without_access(api: Harness, 
     api.request("DELETE", f"{rbac}/clusterrolebindings/{namespace}")
     assert answer.status == 422
     assert "spec.paramKind: Forbidden" in answer.body["message"]
+
+
+@pytest.mark.parametrize("key", ["apiVersion", "kind"])
+def test_a_policy_cannot_change_the_type_of_an_object(
+    api: Harness, namespace: str, enforce: Any, key: str
+) -> None:
+    enforce("mutating", setting((f"/{key}", "'other'")))
+    answer = api.request("POST", f"/api/v1/namespaces/{namespace}/configmaps", {"metadata": {"name": "a"}})
+    stored = api.get(f"/api/v1/namespaces/{namespace}/configmaps/a")
+    assert (stored["apiVersion"], stored["kind"]) == ("v1", "ConfigMap")
+    assert answer.warnings == [f'299 - "Kubernetes does not let a policy change the {key} of an object"']
+
+
+@pytest.mark.usefixtures("pod_path")
+@pytest.mark.parametrize(
+    ("resource", "subresource", "body"),
+    [
+        ("pods", "binding", {"target": {"name": "n"}}),
+        ("pods", "eviction", {}),
+        ("serviceaccounts", "token", {}),
+    ],
+)
+def test_a_policy_sees_the_create_options_of_a_subresource(
+    api: Harness, namespace: str, enforce: Any, resource: str, subresource: str, body: Object
+) -> None:
+    base, named = f"/api/v1/namespaces/{namespace}", {"metadata": {"name": "p"}}
+    api.create(f"{base}/serviceaccounts", named)
+    validations = [{"expression": "request.options.fieldManager == 'mine'"}]
+    enforce(
+        "validating",
+        constrained_to(f"{resource}/{subresource}", operation="CREATE") | {"validations": validations},
+    )
+    assert (
+        api.request("POST", f"{base}/{resource}/p/{subresource}?fieldManager=mine", named | body).status
+        == 201
+    )
