@@ -62,8 +62,17 @@ class Matcher:
             except (StatusError, params.BadParams) as error:
                 yield Misconfigured(binding, f"failed to configure binding: {error}")
                 continue
+            if binding.param_ref is None and not policy.ignore_failure:
+                self._warn_of_unknown_kind(policy, request)
             for param in found:
                 yield Invocation(binding, view, param)
+
+    def _warn_of_unknown_kind(self, policy: Policy[Any], request: AdmissionRequest) -> None:
+        kind, registry = policy.param_kind, self._versions.registry
+        if kind and registry.by_api_version(kind.get("apiVersion", ""), kind.get("kind", "")) is None:
+            warning = f"Kubernetes refuses this request: the paramKind of policy '{policy.name}' is unknown"
+            if warning not in request.warnings:
+                request.warnings.append(warning)
 
     async def _view(self, match: Match, request: AdmissionRequest) -> View | None:
         """Return the API version in which a policy sees the request's object, or None if the policy does not match.

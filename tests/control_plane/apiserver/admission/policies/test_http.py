@@ -564,3 +564,17 @@ def test_a_policy_sees_the_create_options_of_a_subresource(
         api.request("POST", f"{base}/{resource}/p/{subresource}?fieldManager=mine", named | body).status
         == 201
     )
+
+
+@pytest.mark.parametrize(
+    ("kind", "failure_policy", "is_warned"),
+    [("Unknown", "Fail", True), ("Unknown", "Ignore", False), ("ConfigMap", "Fail", False)],
+)
+def test_an_unknown_param_kind_without_a_reference_gets_a_warning(
+    api: Harness, namespace: str, enforce: Any, kind: str, failure_policy: str, is_warned: bool
+) -> None:
+    spec = {"paramKind": {"apiVersion": "v1", "kind": kind}, "failurePolicy": failure_policy}
+    enforce("validating", spec | {"validations": [{"expression": "true"}]})
+    answer = try_to_create(api, namespace)
+    assert answer.status == 201
+    assert any("paramKind" in warning for warning in answer.warnings) is is_warned
