@@ -128,6 +128,8 @@ class ServiceAccountAuthenticator:
         if secret is None or meta.is_deleting(secret) or not _contains_token(secret, text):
             raise Unauthenticated("service account token has been invalidated")
         if INVALID_SINCE in meta.labels(secret):
+            if self._usage is not None:  # The cleaner must keep a token that a client still presents.
+                self._usage.used(dict(secret))
             where = f"{token.namespace}/{token.secret}"
             raise Unauthenticated(
                 f"the token in secret {where} has been marked invalid. Use tokens from the TokenRequest API, or "

@@ -187,17 +187,26 @@ async def test_an_issuer_that_sorts_before_the_legacy_one_issues_bound_tokens() 
 async def test_a_legacy_token_counts_while_its_secret_holds_it_and_is_noted() -> None:
     token, writer = jwt.encode(LEGACY, KEY, "ES256"), Writer()
 
-    async def verdict_with(held: str, **metadata):
-        secret = obj("s", "ns", data={"token": held}, metadata=metadata)
+    async def verdict_with(held: str):
+        secret = obj("s", "ns", data={"token": held})
         reader = FakeReader(serviceaccounts=[ACCOUNT], secrets=[secret])
         return await verdict(token, reader, TokenUsage(writer, lambda: NOW_S))
 
     held = base64.b64encode(token.encode()).decode()
     assert await verdict_with("a") == await verdict_with("YQ==") == INVALIDATED
-    assert "has been marked invalid" in await verdict_with(held, labels={INVALID_SINCE: "2020-01-01"})
     assert await verdict_with(held) == ("robot", "api")
     await writes_end()
     assert [meta.labels(each) for each in writer.written] == [{LAST_USED: day(NOW_S)}]
+
+
+async def test_a_token_marked_invalid_is_refused_but_its_use_is_noted() -> None:
+    token, writer = jwt.encode(LEGACY, KEY, "ES256"), Writer()
+    data, labels = {"token": base64.b64encode(token.encode()).decode()}, {INVALID_SINCE: "2020-01-01"}
+    secret = obj("s", "ns", data=data, metadata={"labels": labels})
+    reader = FakeReader(serviceaccounts=[ACCOUNT], secrets=[secret])
+    assert "has been marked invalid" in await verdict(token, reader, TokenUsage(writer, lambda: NOW_S))
+    await writes_end()
+    assert [meta.labels(written) for written in writer.written] == [labels | {LAST_USED: day(NOW_S)}]
 
 
 @pytest.mark.parametrize(("last_used", "writes"), [("2020-01-01", 1), (day(NOW_S), 0), ("2999-01-01", 1)])
