@@ -6,7 +6,6 @@ Browsers cannot set a header on a WebSocket; they send the token as a subprotoco
 from __future__ import annotations
 
 import base64
-import binascii
 from collections.abc import Iterable, Sequence
 
 from control_plane.apiserver.authn.interface import TokenAuthenticator, TokenResult, Unauthenticated
@@ -37,6 +36,8 @@ class BearerAuthenticator:
         """
         if len(token) > MAX_TOKEN_SIZE_BYTES:
             raise Unauthenticated("the bearer token is too long")
+        if not token.isascii() and token.encode(errors="replace").decode() != token:
+            raise Unauthenticated("the bearer token is not valid UTF-8")
         return await first_answer(self._authenticators, token, audiences)
 
 
@@ -76,6 +77,6 @@ def _websocket_token(protocols: str) -> str:
             encoded = name.removeprefix(WEBSOCKET_PREFIX)
             try:
                 return base64.urlsafe_b64decode(encoded + "=" * (-len(encoded) % 4)).decode()
-            except (binascii.Error, UnicodeDecodeError) as error:
+            except ValueError as error:
                 raise Unauthenticated("the WebSocket bearer token cannot be decoded") from error
     return ""

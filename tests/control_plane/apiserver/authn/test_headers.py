@@ -13,8 +13,11 @@ from cryptography.x509.oid import NameOID
 
 from certs.verification import ClientAuthorities
 from control_plane.api.errors import StatusError
+from control_plane.apiserver.authn.bearer import WEBSOCKET_PREFIX, BearerAuthenticator
 from control_plane.apiserver.authn.front_proxy import extra_headers
 from control_plane.apiserver.authn.impersonation import Impersonation, impersonate, read_headers
+from control_plane.apiserver.authn.interface import Unauthenticated
+from control_plane.apiserver.authn.token_file import TokenFileAuthenticator
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.authn.x509 import X509Authenticator
 from control_plane.apiserver.authz.interface import Decision
@@ -98,3 +101,12 @@ async def test_a_connection_is_verified_once_and_again_when_its_certificate_has_
     for clock.now_s in (1000, 1500, 2000, 2001):
         assert (await authenticator.authenticate(sent)).name == "ann"
     assert verified == [1000, 2001]
+
+
+@pytest.mark.parametrize(
+    "header", [("Authorization", "Bearer \udcff"), ("Sec-WebSocket-Protocol", f"{WEBSOCKET_PREFIX}é")]
+)
+async def test_an_undecodable_token_is_refused(header: tuple[str, str]) -> None:
+    authenticator = BearerAuthenticator([TokenFileAuthenticator([("token", ANN)])])
+    with pytest.raises(Unauthenticated):
+        await authenticator.authenticate(request([header]))
