@@ -6,6 +6,7 @@ from __future__ import annotations
 from control_plane.apiserver.authz.bootstrap.cluster_roles import EVENTS, READ
 
 SYSTEM, PUBLIC = "kube-system", "kube-public"
+_LEADER_ELECTION = f"create {READ} update | coordination.k8s.io | leasecandidates leases"
 
 # namespace -> role -> rules
 ROLES: dict[str, dict[str, tuple[str, ...]]] = {
@@ -24,10 +25,12 @@ ROLES: dict[str, dict[str, tuple[str, ...]]] = {
         "system::leader-locking-kube-controller-manager": (
             "watch | core | configmaps",
             "get update | core | configmaps | kube-controller-manager",
+            _LEADER_ELECTION,
         ),
         "system::leader-locking-kube-scheduler": (
             "watch | core | configmaps",
             "get update | core | configmaps | kube-scheduler",
+            _LEADER_ELECTION,
         ),
     },
     PUBLIC: {

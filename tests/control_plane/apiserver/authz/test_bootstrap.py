@@ -223,3 +223,10 @@ def test_rule_lines() -> None:
 def test_a_default_role_grants_what_it_does_in_kubernetes(name: str, permission: str) -> None:
     (role,) = (role for role in policy.cluster_roles() if role["metadata"]["name"] == name)
     assert uncovered(role["rules"], [policy.rule(permission)]) == []
+
+
+@pytest.mark.parametrize("account", ["kube-scheduler", "kube-controller-manager"])
+async def test_the_leader_locking_roles_grant_leases(account: str) -> None:
+    rules = (await authorizer()).rules_for(controller(account), "kube-system")
+    election = policy.rule("create get list update watch | coordination.k8s.io | leases leasecandidates")
+    assert uncovered(rules, [election]) == []
