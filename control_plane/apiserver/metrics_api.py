@@ -55,8 +55,6 @@ def handler(resource: Resource) -> Handler | None:
 
 async def _serve_node_metrics(ctx: Context) -> Response:
     nodes = _selected(ctx, "nodes")
-    if ctx.info.name and not nodes:
-        raise errors.not_found(GROUP, "nodes", ctx.info.name)
     usages = await _fetch_usages(ctx, nodes)
     shown = [
         node_metrics(node, usages[meta.name_of(node)], _wall_offset_s(ctx))
@@ -68,8 +66,6 @@ async def _serve_node_metrics(ctx: Context) -> Response:
 
 async def _serve_pod_metrics(ctx: Context) -> Response:
     pods = _selected(ctx, "pods")
-    if ctx.info.name and not pods:
-        raise errors.not_found(GROUP, "pods", ctx.info.name)
     names = {meta.nested(pod, "spec", "nodeName", default="") for pod in pods}
     usages = await _fetch_usages(
         ctx, list(filter(None, map(ctx.core.feed.cache("", "nodes").object, sorted(names))))

@@ -370,3 +370,8 @@ def test_an_encoded_slash_before_the_proxied_path_is_refused(api) -> None:
 
 def test_an_encoded_slash_in_the_proxied_path_gets_a_warning(api) -> None:
     assert "decodes %2F" in api.request("GET", f"{PODS}/one/proxy/a%2Fb").warnings[0]
+
+
+@pytest.mark.parametrize("collection", ["nodes", "namespaces/default/pods"])
+def test_a_metrics_list_that_selects_an_absent_name_is_empty(api: World, collection: str) -> None:
+    assert api.get(f"{USAGE}/{collection}?fieldSelector=metadata.name=absent")["items"] == []
