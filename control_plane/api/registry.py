@@ -119,7 +119,7 @@ class Registry:
     def add(self, *served: Resource) -> None:
         """Register resources to be served, replacing any of the same group, version and name."""
         for resource in served:
-            if (previous := self._by_path.get(resource.gvr)) is not None and former.kind != resource.kind:
+            if (previous := self._by_path.get(resource.gvr)) is not None and previous.kind != resource.kind:
                 self._release_kind(previous)
             self._by_path[resource.gvr] = resource
             self._by_kind[resource.gvk] = resource
