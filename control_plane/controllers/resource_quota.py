@@ -134,7 +134,8 @@ class ResourceQuotaController(Controller):
             if not any(ledger.counts_in(name, *kind) for name in _hard_limits(quota)):
                 continue
             before, after = _use(quota, kind, old, now), _use(quota, kind, new, now)
-            if before != after:
+            # An overdue pod uses nothing now, but the last recount may have included it.
+            if before != after or (new is None and meta.is_deleting(old)):
                 self._freed.setdefault(meta.key_of(quota), Counter()).update(before - after)
                 self.enqueue(quota)
 
@@ -201,7 +202,9 @@ class ResourceQuotaController(Controller):
         ):
             there = {kind: self.counted[kind].list(meta.namespace_of(quota)) for kind in kinds}
             tallies = {kind: Tally(quota, kind, map(meta.name_of, there[kind])) for kind in kinds}
-            self._tallies[meta.key_of(quota)] = tallies
+            # The quota may have been deleted during the recount, and then nothing would update its tallies.
+            if named(self.quotas, meta.key_of(quota)) is not None:
+                self._tallies[meta.key_of(quota)] = tallies
         return tallies
 
     async def _recount_changed(self, tally: Tally, informer: Informer, now: float) -> Resources:
@@ -250,6 +253,7 @@ def _charged_parts(obj: Object) -> tuple[object, ...]:
     containers = (*(status.get("containerStatuses") or ()), *(status.get("initContainerStatuses") or ()))
     return (
         obj.get("spec"),
+        meta.metadata(obj).get("deletionGracePeriodSeconds"),
         status.get("phase"),
         status.get("allocatedResources"),
         status.get("currentVolumeAttributesClassName"),

@@ -8,6 +8,7 @@ from control_plane.api.meta import Object
 from control_plane.api.quota import ledger, scopes
 from control_plane.api.quota.usage import usage
 from control_plane.client.gvr import CONFIGMAPS, GVR, JOBS, PODS, RESOURCE_QUOTAS, SERVICES
+from control_plane.controllers.discovery import Catalog
 from control_plane.controllers.resource_quota import ResourceQuotaController
 from tests.control_plane.controllers.objects import NOW, pod
 from tests.control_plane.controllers.running import World
@@ -128,3 +129,49 @@ async def test_a_kind_that_was_never_listed_has_no_usage() -> None:
         loop.add(RESOURCE_QUOTAS, quota({"pods": "3", "count/jobs.batch": "3"}))
         loop.refuse("GET", "/jobs")
         assert (await loop.step(), used(loop)) == ("Forbidden", {"pods": "0"})
+
+
+async def test_a_pod_that_is_deleted_without_grace_frees_quota_at_once() -> None:
+    world = World(NOW)
+    world.create(PODS, pod("a"))
+    world.create(RESOURCE_QUOTAS, quota({"pods": "2"}))
+    async with world.running(ResourceQuotaController):
+        await world.clock.advance(5.5)
+        charge(world, {"pods": "2"})  # The second pod is not stored yet.
+        marked = DELETING | {"deletionTimestamp": at(6), "deletionGracePeriodSeconds": 0}
+        world.update(PODS, changed(world.get(PODS, "a", "default"), metadata=marked))
+        await world.clock.advance(0.01)
+        assert used(world) == {"pods": "1"}
+
+
+async def test_the_removal_of_an_overdue_pod_causes_a_recount() -> None:
+    async with Stepper(ResourceQuotaController) as loop:
+        marked = {"deletionTimestamp": at(0), "deletionGracePeriodSeconds": 1}
+        loop.add(PODS, changed(pod("a"), metadata=marked))
+        loop.add(RESOURCE_QUOTAS, quota({"pods": "1"}))
+        await loop.step()
+        await loop.woken()
+        loop.elapsed_s = 5
+        loop.drop(PODS, "a")
+        assert await loop.woken() == ["default/web"]
+
+
+async def test_a_quota_inherits_no_usage_from_one_that_was_deleted_during_a_recount(monkeypatch) -> None:
+    async with Stepper(ResourceQuotaController) as loop:
+
+        async def delete_quota_during_discovery(*_: object) -> None:
+            loop.drop(RESOURCE_QUOTAS)
+            await loop.woken()
+
+        limits = {"pods": "1", "count/widgets.example.com": "1"}
+        loop.serve()
+        loop.add(PODS, pod("a"))
+        loop.add(RESOURCE_QUOTAS, quota(limits))
+        with monkeypatch.context() as patch:
+            patch.setattr(Catalog, "by_resource", delete_quota_during_discovery)
+            await loop.step()
+        loop.drop(PODS, "a")
+        await loop.woken()
+        loop.add(RESOURCE_QUOTAS, quota(limits))
+        await loop.step()
+        assert used(loop)["pods"] == "0"
