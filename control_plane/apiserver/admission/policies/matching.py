@@ -100,8 +100,6 @@ class Matcher:
                 return None
         except StatusError as error:
             problem = error
-        if not scoping.object_matches(match.object_selector, request):
-            return None
         own = (request.group, request.version, request.resource)
         others = self._equivalents.of(own, request.subresource) if match.equivalent else ()
         if self._match_named_rules(match.excluded, request, others) is not None:
@@ -110,7 +108,9 @@ class Matcher:
             found: GVR | None = own
         else:
             found = self._match_named_rules(match.rules, request, others)
-        if found is not None and problem is not None:
+        if found is None or not scoping.object_matches(match.object_selector, request):
+            return None
+        if problem is not None:
             raise problem
         return found
 

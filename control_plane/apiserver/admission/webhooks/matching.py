@@ -37,10 +37,8 @@ class Matcher:
                 return None
         except StatusError as error:
             problem = error
-        if not scoping.object_matches(webhook.object_selector, request):
-            return None
         gvr = self._matching_resource(webhook, request)
-        if gvr is None:
+        if gvr is None or not scoping.object_matches(webhook.object_selector, request):
             return None
         if problem is not None:
             raise problem

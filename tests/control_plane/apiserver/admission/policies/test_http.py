@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from control_plane.api.meta import Object
+from tests import builders
 from tests.control_plane.apiserver.harness import Answer, Harness
 from tests.waiting import until
 
@@ -578,3 +579,18 @@ def test_an_unknown_param_kind_without_a_reference_gets_a_warning(
     answer = try_to_create(api, namespace)
     assert answer.status == 201
     assert any("paramKind" in warning for warning in answer.warnings) is is_warned
+
+
+def test_scaling_warns_if_only_the_labels_of_the_parent_exempt_it(api, namespace, enforce):
+    path = f"/apis/apps/v1/namespaces/{namespace}/deployments"
+    api.create(path, builders.deployment() | {"metadata": {"name": "web", "labels": {"skip": "1"}}})
+    constraints = {
+        "resourceRules": [rule("deployments/scale", group="apps")],
+        "objectSelector": {"matchExpressions": [{"key": "skip", "operator": "DoesNotExist"}]},
+    }
+    enforce("validating", {"validations": [{"expression": "false"}], "matchConstraints": constraints})
+
+    answer = api.request("PUT", f"{path}/web/scale", {"metadata": {"name": "web"}, "spec": {"replicas": 9}})
+
+    assert answer.status == 200
+    assert any("a Scale has no labels" in warning for warning in answer.warnings)
