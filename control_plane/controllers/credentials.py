@@ -14,6 +14,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from control_plane.api import meta
 from control_plane.api.errors import StatusError, is_already_exists, is_not_found
 from control_plane.client.client import Client
+from control_plane.client.errors import NotSent
 from control_plane.client.gvr import SERVICE_ACCOUNTS
 from control_plane.client.transport import Stream, Transport
 from control_plane.client.types import Response
@@ -37,7 +38,13 @@ class AccountToken:
         """Return the token, renewed when it is due. Raises StatusError, ConnectionFailed."""
         async with self._asking:
             if not self._token or self._client.clock.wall() >= self._renew_at_s:
-                await self._renew_token()
+                try:
+                    await self._renew_token()
+                except StatusError as error:
+                    if not is_not_found(error):
+                        raise
+                    # A controller would take this 404 to mean that the object of its own request is gone.
+                    raise NotSent(f"no token for the service account {self._account}: {error}") from error
         return self._token
 
     def refused(self, token: str) -> None:
