@@ -10,6 +10,7 @@ from collections import deque
 from collections.abc import Coroutine
 from contextlib import suppress
 from functools import partial
+from http import HTTPStatus
 from typing import ClassVar
 from urllib.parse import quote
 
@@ -399,8 +400,29 @@ class GarbageCollector(Controller):
 
     async def _orphan(self, dependent: Identity, owner_uid: str) -> None:
         obj = await self._live(dependent)
-        if obj is not None:
+        if obj is None:
+            return
+        try:
             await self._set_owners(dependent, obj, without_owners(obj, frozenset({owner_uid})))
+        except StatusError as error:
+            if not is_conflict(error) or not await self._remove_owner(dependent, owner_uid):
+                raise
+
+    async def _remove_owner(self, dependent: Identity, owner_uid: str) -> bool:
+        """Remove one owner reference with a strategic merge patch, which does not conflict with other updates.
+
+        Return False if the resource accepts no such patch, as is the case for custom resources.
+        """
+        gvr, namespace = self._gvr(dependent)
+        metadata = {"uid": dependent.uid, "ownerReferences": [{"$patch": "delete", "uid": owner_uid}]}
+        patch = {"metadata": metadata}
+        try:
+            await self._tolerant(self.client.patch(gvr, dependent.name, patch, namespace, "strategic"))
+        except StatusError as error:
+            if error.code != HTTPStatus.UNSUPPORTED_MEDIA_TYPE:
+                raise
+            return False
+        return True
 
     # The API
 

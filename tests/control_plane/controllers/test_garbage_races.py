@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
+from contextlib import suppress
 
 import pytest
 
-from control_plane.api import meta
+from control_plane.api import errors, meta
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
+from control_plane.client.errors import ConnectionFailed
 from control_plane.client.gvr import JOBS, NODES, PODS
+from control_plane.controllers import credentials
 from control_plane.controllers.garbage_collector.graph import Identity
 from control_plane.controllers.garbage_collector.loop import GarbageCollector
 from tests import builders
@@ -290,3 +294,47 @@ async def test_a_forbidden_deletion_is_not_repeated_at_once() -> None:
         loop.add(PODS, pod("p", job()))
         loop.refuse("DELETE", "pods")
         assert (await loop.step("uid-p"), loop.names(PODS)) == ("Forbidden", ["p"])
+
+
+async def test_an_owner_is_not_taken_for_gone_when_the_service_account_of_the_collector_is() -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        loop.hold(JOBS)
+        loop.add(JOBS, job())
+        loop.add(PODS, pod("p", job()))
+        client, account = loop.controller.client, GarbageCollector.account
+        loop.controller.client = credentials.client_for(client, client.transport, account)
+        loop.fail_next(
+            lambda _, target: "/token" in target,
+            lambda: errors.not_found("", "serviceaccounts", account),
+            times=100,
+        )
+        await loop.woken()
+        checking = asyncio.ensure_future(loop.controller.reconcile("uid-p"))
+        await loop.clock.advance(10)
+        with suppress(ConnectionFailed):
+            await checking
+        assert loop.names(PODS) == ["p"]
+
+
+@pytest.mark.parametrize(
+    ("is_built_in", "answer", "owners"), [(True, None, ["other"]), (False, "Conflict", ["other", "web"])]
+)
+async def test_constant_updates_do_not_hold_up_the_orphaning_of_a_built_in_object(
+    is_built_in: bool, answer: str | None, owners: list[str]
+) -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        loop.add(JOBS, job(**ORPHANING), job("other"))
+        loop.add(PODS, pod("p", job("other"), job()))
+        handle = loop.handle
+
+        def after_an_update(method: str, target: str, headers: dict[str, str], body: bytes | None) -> object:
+            loop.edit(PODS, "p", metadata={"labels": {"count": str(len(loop.log))}})
+            if not is_built_in and "strategic" in headers.get("Content-Type", ""):
+                loop.fail_next(lambda *_: True, lambda: StatusError(415, "UnsupportedMediaType", "no"))
+            return handle(method, target, headers, body)
+
+        loop.handle = after_an_update
+        assert await loop.step("orphan:uid-web") == answer
+        assert owners_of(loop) == owners
