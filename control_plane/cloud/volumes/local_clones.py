@@ -74,7 +74,7 @@ class LocalCloneController(Controller):
         storage_class = await self.client.find(STORAGE_CLASSES, claims.class_of(claim))
         if not plan.is_asked(claim, storage_class or {}):
             return None
-        if storage_class is None:
+        if storage_class is None or storage_class.get("provisioner") != local_path.PROVISIONER:
             return RETRY_S  # A class is changed by deleting it and creating it again.
         try:
             await self._clone(claim, storage_class)

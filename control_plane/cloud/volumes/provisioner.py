@@ -90,7 +90,7 @@ class VolumeController(Controller):
         storage_class = await self.client.find(STORAGE_CLASSES, claims.class_of(claim))
         if not plan.is_asked(claim, storage_class or {}):
             return None
-        if storage_class is None:
+        if storage_class is None or storage_class.get("provisioner") != self._driver.name:
             return RETRY_S  # A class is changed by deleting it and creating it again.
         if claims.is_left_to_populator(claim):
             self.record(claim, NORMAL, "Provisioning", claims.POPULATOR_WILL_PROVISION)

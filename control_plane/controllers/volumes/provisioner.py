@@ -70,6 +70,7 @@ class LocalPathProvisioner(Controller):
         return (
             not claim["spec"].get("volumeName")
             and annotations.get(claims.STORAGE_PROVISIONER) == local_path.PROVISIONER
+            and storage_class.get("provisioner") == local_path.PROVISIONER
             and not claims.waits_for_consumer(claim, storage_class)
             and self.volumes.get("", local_path.volume_name(claim)) is None
         )

@@ -207,3 +207,10 @@ async def test_a_clone_whose_volume_is_deleted_before_the_binding_is_woken(loop:
     await loop.woken()
     loop.drop(VOLUMES, "pvc-uid-web")
     assert await loop.woken() == ["default/web"]
+
+
+async def test_no_clone_is_made_after_the_class_got_another_provisioner(loop: Stepper) -> None:
+    loop.edit(STORAGE_CLASSES, "standard", provisioner="kubernetes.io/no-provisioner")
+    wait_s = await loop.step()
+    assert loop.writes == []
+    assert wait_s == 5

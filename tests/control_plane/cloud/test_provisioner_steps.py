@@ -67,7 +67,7 @@ def volume(driver: str = "disk", **patch: object) -> Object:
 
 async def test_a_slow_volume_is_reported_once_and_a_failure_each_time() -> None:
     async with stepper(driver := Driver()) as loop:
-        loop.add(STORAGE_CLASSES, object_named("c"))
+        loop.add(STORAGE_CLASSES, object_named("c", provisioner=Driver.name))
         loop.add(CLAIMS, claim())
         assert (await loop.step(), loop.events) == (0.2, [])
         loop.add(CSI_NODES, object_named("n1", spec={"drivers": [{"name": "disk", "nodeID": "n1"}]}))
@@ -95,7 +95,7 @@ async def test_a_slow_volume_is_reported_once_and_a_failure_each_time() -> None:
 async def test_claims_that_get_no_volume(patch: Object) -> None:
     async with stepper(driver := Driver()) as loop:
         assert await loop.step() is None
-        loop.add(STORAGE_CLASSES, object_named("c"))
+        loop.add(STORAGE_CLASSES, object_named("c", provisioner=Driver.name))
         loop.add(CLAIMS, claim(**patch))
         assert (await loop.step(), driver.calls) == (None, [])
 
@@ -198,7 +198,7 @@ async def test_a_disk_is_not_deleted_by_an_outdated_reclaim_policy() -> None:
 )
 async def test_a_disk_gets_its_volume_even_if_its_claim_is_deleted(failure, later_failure, expected) -> None:
     async with stepper(driver := Driver()) as loop:
-        loop.add(STORAGE_CLASSES, object_named("c"))
+        loop.add(STORAGE_CLASSES, object_named("c", provisioner=Driver.name))
         loop.add(CLAIMS, claim(metadata={"annotations": {claims.SELECTED_NODE: None}}))
         driver.failure = failure
         if not failure:
@@ -226,3 +226,12 @@ async def test_a_resize_is_retried_while_the_cache_lacks_the_volume() -> None:
     async with stepper(Driver()) as loop:
         loop.add(CLAIMS, claim(spec={"volumeName": "v"}, status={"phase": "Bound"}))
         assert await loop.step() == 5
+
+
+async def test_no_disk_is_made_after_the_class_got_another_provisioner() -> None:
+    async with stepper(driver := Driver()) as loop:
+        loop.add(STORAGE_CLASSES, object_named("c", provisioner="kubernetes.io/no-provisioner"))
+        loop.add(CLAIMS, claim(metadata={"annotations": {claims.SELECTED_NODE: None}}))
+        wait_s = await loop.step()
+        assert driver.calls == []
+        assert wait_s == 5

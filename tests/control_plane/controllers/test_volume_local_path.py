@@ -233,3 +233,11 @@ async def test_a_resize_continues_once_the_cache_shows_the_volume() -> None:
         await loop.woken()
         loop.add(VOLUMES, volume("Bound"))
         assert "default/web" in await loop.woken()
+
+
+async def test_no_volume_is_made_after_the_class_got_another_provisioner() -> None:
+    async with provisioner() as loop:
+        loop.add(CLAIMS, claim())
+        loop.edit(STORAGE_CLASSES, "local", provisioner="kubernetes.io/no-provisioner")
+        await loop.step()
+        assert loop.names(VOLUMES) == []
