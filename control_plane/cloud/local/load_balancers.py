@@ -89,6 +89,7 @@ class LocalLoadBalancers:
             elif (place := self._find_host_port(number, protocol, numbers)).at != number:
                 served["error"] = load_balancers.elsewhere(place.at)
                 remarks.append(f"port {number} is served at {address}:{place.at}, because {place.why}")
+                numbers.add((place.at, protocol))
                 displaced = True
             ports.append(served)
         ingress = [{"ip": address, "ipMode": "Proxy", "ports": ports}]

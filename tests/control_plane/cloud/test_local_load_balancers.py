@@ -142,3 +142,10 @@ async def test_an_address_of_another_controller_stays_and_frees_ours() -> None:
     with pytest.raises(ImplementedElsewhere):
         await balancers.ensure(service("a", ip="192.0.2.240"))
     assert await address(balancers, service("b")) == "127.7.0.1"
+
+
+async def test_two_displaced_ports_get_different_substitutes() -> None:
+    refused = {(443, "TCP"): errno.EACCES, (10443, "TCP"): errno.EADDRINUSE}
+    made = await cloud(refused=refused).ensure(service("a", *refused))
+    errors = [port["error"] for port in made.ingress[0]["ports"]]
+    assert errors == ["balsa.dev/ServedAtPort20443", "balsa.dev/ServedAtPort30443"]
