@@ -71,6 +71,7 @@ class DiskDriver:
         self._of_nodes: dict[str, list[Any]] = {}
         # The copies in progress, by new disk: the source and the task.
         self._copies: dict[str, tuple[str, asyncio.Task[Disk]]] = {}
+        self._deletions: dict[str, asyncio.Task[None]] = {}
 
     async def start(self) -> None:
         """Start the CSI identity and controller services, unless they run already. Raises ImportError, OSError."""
@@ -147,6 +148,7 @@ class DiskDriver:
             raise Refused("INVALID_ARGUMENT", why)
         if not self._may_mount:
             raise Refused("FAILED_PRECONDITION", NO_RIGHT)
+        self._refuse_if_deleting(asked["name"])
         limits = asked.get("capacity_range") or {}
         wanted = limits.get("required_bytes") or limits.get("limit_bytes") or DEFAULT_SIZE_BYTES
         self._faults.meet(VOLUME, asked["name"])
@@ -171,6 +173,7 @@ class DiskDriver:
             raise Refused("INVALID_ARGUMENT", "disks have no snapshots")
         if name not in self._copies:
             source = _required_field(content["volume"], "volume_id")
+            self._refuse_if_deleting(source)
             task = asyncio.create_task(asyncio.to_thread(self.disks.clone, name, size_bytes, source))
             task.add_done_callback(lambda _: self._copies.pop(name))
             self._copies[name] = source, task
@@ -179,10 +182,20 @@ class DiskDriver:
     async def _delete(self, asked: Fields) -> Fields:
         if any(source == asked.get("volume_id") for source, _ in self._copies.values()):
             raise InUse(f"disk {asked['volume_id']} is being copied")
-        self.disks.delete(asked.get("volume_id", ""))
+        disk = asked.get("volume_id", "")
+        self._refuse_if_deleting(disk)
+        # Deleting many files takes long, so it runs in a thread, which continues if the caller gives up.
+        task = self._deletions[disk] = asyncio.create_task(asyncio.to_thread(self.disks.delete, disk))
+        task.add_done_callback(lambda _: self._deletions.pop(disk))
+        await asyncio.shield(task)
         return {}
 
+    def _refuse_if_deleting(self, disk: str) -> None:
+        if disk in self._deletions:
+            raise Refused("ABORTED", f"disk {disk} is being deleted")
+
     async def _attach_disk(self, asked: Fields) -> Fields:
+        self._refuse_if_deleting(asked.get("volume_id", ""))
         self.disks.attach(asked.get("volume_id", ""), _required_field(asked, "node_id"))
         return {}
 
@@ -191,6 +204,7 @@ class DiskDriver:
         return {}
 
     async def _expand_disk(self, asked: Fields) -> Fields:
+        self._refuse_if_deleting(asked.get("volume_id", ""))
         size_bytes = (asked.get("capacity_range") or {}).get("required_bytes", 0)
         return {"capacity_bytes": self.disks.grow(asked.get("volume_id", ""), size_bytes).size_bytes}
 

@@ -354,3 +354,35 @@ def test_a_disk_with_paths_beyond_the_systems_limit_is_deleted(
     os.chdir(tmp_path)
     disks.delete("d")
     assert list(tmp_path.iterdir()) == []
+
+
+async def test_a_slow_deletion_holds_up_only_its_own_disk(
+    machine: Machine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    machine.disks.create("d", GIB)
+    began, may_go_on, delete = threading.Event(), threading.Event(), machine.disks.delete
+
+    def slow_delete(disk: str) -> None:
+        began.set()
+        may_go_on.wait(stretched(10))
+        delete(disk)
+
+    monkeypatch.setattr(machine.disks, "delete", slow_delete)
+    client = DriverClient(machine.driver, list)
+    deleting = asyncio.create_task(client.call("DeleteVolume", {"volume_id": "d"}))
+    await asyncio.to_thread(began.wait, 30)
+    await client.call("CreateVolume", {"name": "other"}, "CreateVolumeResponse")
+    assert [disk.id for disk in machine.disks.all()] == ["d", "other"]
+    for method, request in (
+        ("CreateVolume", {"name": "d"}),
+        ("CreateVolume", {"name": "copy", "volume_content_source": {"volume": {"volume_id": "d"}}}),
+        ("ControllerPublishVolume", {"volume_id": "d", "node_id": "node-1"}),
+        ("ControllerExpandVolume", {"volume_id": "d"}),
+        ("DeleteVolume", {"volume_id": "d"}),
+    ):
+        with pytest.raises(CallFailed, match="is being deleted"):
+            await client.call(method, request)
+    may_go_on.set()
+    await deleting
+    await client.close()
+    assert [disk.id for disk in machine.disks.all()] == ["other"]
