@@ -210,7 +210,7 @@ def test_one_more_endpoint_writes_one_slice() -> None:
 
 def test_a_service_without_pods_has_one_empty_slice() -> None:
     planned = plan_slices(0, [])
-    assert [each["endpoints"] for each in planned.create] == [[]]
+    assert [each["endpoints"] for each in planned.create] == [None]
     assert plan_slices(0, planned.create) == endpointslice.Plan()
 
 

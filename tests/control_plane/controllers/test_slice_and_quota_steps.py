@@ -38,7 +38,7 @@ async def test_a_pod_is_an_endpoint_once_its_node_is_known() -> None:
         loop.add(SERVICES, service())
         loop.add(PODS, pod("a", ready=True, ip="10.0.0.1"))
         loop.hold(ENDPOINT_SLICES)
-        assert (await loop.step(), loop.list(ENDPOINT_SLICES)[0]["endpoints"]) == (5, [])
+        assert (await loop.step(), loop.list(ENDPOINT_SLICES)[0]["endpoints"]) == (5, None)
         assert (await loop.step(), loop.writes) == (RECHECK_S, [])
         loop.let_go()
         loop.add(NODES, zoned("n1", "b"))
