@@ -51,8 +51,14 @@ def wake_for_orphans(informer: Informer, owners: SelectorIndex, enqueue: Callabl
 
 
 def children(informer: Informer, owner: Object) -> list[Object]:
-    """Return the objects that `owner` controls, whether or not its selector matches them."""
-    return list(informer.by_index(BY_OWNER, meta.uid_of(owner)))
+    """Return the objects that `owner` controls, whether or not its selector matches them.
+
+    An owner reference holds only within a namespace, so a copy of an object in another namespace is left out.
+    """
+    namespace = meta.namespace_of(owner)
+    return [
+        obj for obj in informer.by_index(BY_OWNER, meta.uid_of(owner)) if meta.namespace_of(obj) == namespace
+    ]
 
 
 def candidates(informer: Informer, owner: Object, selector: LabelSelector | None = None) -> list[Object]:

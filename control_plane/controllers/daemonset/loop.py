@@ -53,11 +53,16 @@ def _pin_to_node(affinity: Object, node: str) -> Object:
     return affinity
 
 
+def _index_prefix(daemon_set: Object) -> str:
+    return f"{meta.namespace_of(daemon_set)}/{meta.uid_of(daemon_set)}"
+
+
 def _index_keys(pod: Object) -> list[str]:
     owner = meta.controller_of(pod)
     if owner is None or owner["kind"] != "DaemonSet":
         return []
-    return [f"{owner['uid']}/{target_node(pod)}", f"{owner['uid']}#{meta.labels(pod).get(HASH_LABEL, '')}"]
+    prefix = f"{meta.namespace_of(pod)}/{owner['uid']}"
+    return [f"{prefix}/{target_node(pod)}", f"{prefix}#{meta.labels(pod).get(HASH_LABEL, '')}"]
 
 
 class DaemonSetController(Controller):
@@ -165,8 +170,8 @@ class DaemonSetController(Controller):
 
     def _pods_on(self, daemon_set: Object, nodes: Sequence[str]) -> list[Object]:
         """Return the pods that the DaemonSet controls on these nodes."""
-        uid = meta.uid_of(daemon_set)
-        return [pod for node in nodes for pod in self.pods.by_index(_OF_DAEMON_SET, f"{uid}/{node}")]
+        prefix = _index_prefix(daemon_set)
+        return [pod for node in nodes for pod in self.pods.by_index(_OF_DAEMON_SET, f"{prefix}/{node}")]
 
     async def _revision(
         self, key: str, daemon_set: Object, selector: selectors.LabelSelector
@@ -177,7 +182,7 @@ class DaemonSetController(Controller):
         """
 
         def entry(revision: Object) -> str:
-            return f"{meta.uid_of(daemon_set)}#{revisions.digest_of(revision)}"
+            return f"{_index_prefix(daemon_set)}#{revisions.digest_of(revision)}"
 
         claimed = await revisions.claim(self.client, DAEMON_SETS, self.revisions, daemon_set, selector)
         known = [await history.labelled(self.client, each) for each in claimed]

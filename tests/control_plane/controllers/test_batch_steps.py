@@ -326,3 +326,14 @@ async def test_a_finished_job_goes_after_its_ttl(
         assert await loop.step() is None
         loop.add(JOBS, changed(run("web", ended), spec={"ttlSecondsAfterFinished": ttl_s}))
         assert (await loop.step(), bool(loop.names(JOBS))) == (wait_s, stays)
+
+
+async def test_a_pod_that_was_copied_to_another_namespace_does_not_fail_the_job() -> None:
+    async with Stepper(JobController) as loop:
+        running = loop.create(JOBS, job(backoffLimit=0))
+        original = pod("original", owner=running, finalizers=[FINALIZER])
+        # The garbage collector deletes the copy, because its namespace has no such Job.
+        copy = pod("copy", owner=running, finalizers=[FINALIZER], deleting=True)
+        loop.add(PODS, original, changed(copy, metadata={"namespace": "other"}))
+        await loop.step()
+        assert meta.condition(loop.one(JOBS), "FailureTarget") is None

@@ -377,3 +377,15 @@ async def test_what_wakes_a_budget() -> None:
         ):
             loop.edit(gvr, name, **patch)
             assert await loop.woken() == woken, patch
+
+
+@KINDS
+async def test_a_pod_that_was_copied_to_another_namespace_is_no_replica(
+    controller: type, gvr, kind: str
+) -> None:
+    async with Stepper(controller) as loop:
+        loop.add(NODES, node("n1"))
+        workload = loop.create(gvr, owner(kind))
+        loop.add(PODS, changed(pod("web-0", owner=workload), metadata={"namespace": "other"}))
+        await loop.step()
+        assert loop.event_reasons == ["SuccessfulCreate"]
