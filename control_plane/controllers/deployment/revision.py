@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 
 import orjson
 
-from control_plane.api import meta
+from control_plane.api import meta, nulls
 from control_plane.api.copying import copied
 from control_plane.api.meta import Object
 from control_plane.controllers.hashes import fnv1a, safe_name
@@ -62,8 +62,15 @@ def by_age(sets: Iterable[Object]) -> list[Object]:
 
 def find_new(deployment: Object, sets: Sequence[Object]) -> Object | None:
     """Return the oldest replica set that has the deployment's template, or None."""
-    wanted = without_hash(deployment["spec"]["template"])
-    return next((each for each in by_age(sets) if without_hash(each["spec"]["template"]) == wanted), None)
+    wanted = _comparable_template(deployment)
+    return next((each for each in by_age(sets) if _comparable_template(each) == wanted), None)
+
+
+def _comparable_template(workload: Object) -> Object:
+    template = without_hash(workload["spec"]["template"])
+    # During an upgrade, an API server of release 0.6.0 may have written the object without its nulls.
+    nulls.fill({"apiVersion": "v1", "kind": "PodTemplate", "template": template})
+    return template
 
 
 def number(obj: Object) -> int:

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from control_plane.api.meta import Object
-from control_plane.controllers.deployment import rolling
+from control_plane.controllers.deployment import revision, rolling
 from tests.control_plane.controllers.objects import owner, replica_set
 
 
@@ -91,3 +91,12 @@ def test_every_rollout_stays_within_its_bounds_and_ends(
         available = old["status"]["availableReplicas"] + new["status"]["availableReplicas"]
         assert available >= limit.replicas - limit.unavailable
     assert (old["spec"]["replicas"], new["spec"]["replicas"]) == (0, replicas)
+
+
+def test_a_template_that_has_gained_a_null_keeps_its_replica_set() -> None:
+    def template(sources: list[Object] | None) -> Object:
+        return {"spec": {"volumes": [{"name": "empty", "projected": {"sources": sources}}]}}
+
+    stored_by_earlier_release = owner("ReplicaSet", template=template([]))
+    rewritten = owner("Deployment", template=template(None))
+    assert revision.find_new(rewritten, [stored_by_earlier_release]) is stored_by_earlier_release
