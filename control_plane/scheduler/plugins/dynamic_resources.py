@@ -57,7 +57,7 @@ from control_plane.scheduler.framework.interface import (
     default_normalize,
 )
 from control_plane.scheduler.framework.node_info import NodeInfo
-from control_plane.scheduler.framework.pod_info import PodInfo
+from control_plane.scheduler.framework.pod_info import PodInfo, pod_info
 from control_plane.scheduler.framework.status import SKIP, Status, error, unresolvable, unschedulable
 
 DEFAULT_TIMEOUT = "10m"
@@ -430,11 +430,14 @@ def _new_share_id() -> str:
 
 
 def _had_claims(pod: PodInfo, old: Object | None, new: Object | None) -> bool:
-    """Tell whether the pod of an event had ResourceClaims, so that the unschedulable `pod` is worth retrying.
+    """Tell whether the pod of an event may have had devices, so that the unschedulable `pod` is worth retrying.
 
     Its binding may have failed, so that a shared claim can now be allocated.
     """
-    return old is None or bool(old["spec"].get("resourceClaims"))
+    if old is None or old["spec"].get("resourceClaims"):
+        return True
+    # The devices for extended resources have no claim until the binding, so no claim's event tells of them.
+    return not old["spec"].get("nodeName") and bool(pod_info(old).requests.scalars)
 
 
 def _may_help(pod: PodInfo, old: Object | None, new: Object | None) -> bool:

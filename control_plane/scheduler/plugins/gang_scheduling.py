@@ -47,6 +47,8 @@ class GangScheduling(PreEnqueuePlugin, PostFilterPlugin, ReservePlugin, PermitPl
     def __init__(self, handle: Handle, args: Mapping[str, Any]) -> None:
         super().__init__(handle, args)
         self._placed: dict[Key, set[str]] = {}  # the UIDs of reserved pods, until they are seen bound
+        # These members have found no node since their group last reserved one.
+        self._unfit: dict[Key, set[str]] = {}
         self._paused: dict[Key, str] = {}  # This holds the reason for each pause, until its timer ends it.
 
     def pre_enqueue(self, pod: PodInfo) -> Status | None:
@@ -62,13 +64,15 @@ class GangScheduling(PreEnqueuePlugin, PostFilterPlugin, ReservePlugin, PermitPl
     def post_filter(
         self, state: CycleState, pod: PodInfo, statuses: Mapping[str, Status]
     ) -> tuple[PostFilterResult | None, Status]:
-        """Reject the waiting members of a gang if it cannot be complete without this pod, which fits on no node."""
+        """Reject the waiting members of a gang if it cannot be complete without the pods that fit on no node."""
         group = group_of(pod.pod)
-        if (
-            group is not None
-            and len(self._live_members(group)) - 1 < group.min_member
-            and not self._awaits_victims(pod)
-        ):
+        if group is None or _group_key(group) not in self._placed or self._awaits_victims(pod):
+            return None, Status(Code.UNSCHEDULABLE)
+        members = {meta.uid_of(member) for member in self._live_members(group)}
+        earlier = self._unfit.get(_group_key(group), set()) & members
+        unfit = {pod.uid, *(uid for uid in earlier if not self.handle.nominator.node_of(uid))}
+        self._unfit[_group_key(group)] = unfit
+        if len(members - unfit) < group.min_member:
             why = f"pod {pod.name} of group {group.name} fits on no node"
             if self._placed.get(_group_key(group)):
                 self._pause(group, why)
@@ -80,6 +84,7 @@ class GangScheduling(PreEnqueuePlugin, PostFilterPlugin, ReservePlugin, PermitPl
             if len(self._placed) >= MAX_GROUPS:
                 self._forget_finished()
             self._placed.setdefault(_group_key(group), set()).add(pod.uid)
+            self._unfit.pop(_group_key(group), None)
         return None
 
     def unreserve(self, state: CycleState, pod: PodInfo, node_name: str) -> None:
@@ -142,6 +147,7 @@ class GangScheduling(PreEnqueuePlugin, PostFilterPlugin, ReservePlugin, PermitPl
 
     def _forget_finished(self) -> None:
         self._placed = {key: uids for key, uids in self._placed.items() if self.handle.group(*key)}
+        self._unfit = {key: uids for key, uids in self._unfit.items() if key in self._placed}
 
     def _live_members(self, group: Group) -> list[Object]:
         every = self.handle.group(group.namespace, group.name)
@@ -149,6 +155,7 @@ class GangScheduling(PreEnqueuePlugin, PostFilterPlugin, ReservePlugin, PermitPl
 
     def _give_up(self, group: Group, why: str) -> None:
         """Reject a gang's pods that wait for a permit. Each then undoes its own reservation."""
+        self._unfit.pop(_group_key(group), None)
         for uid in self._placed.pop(_group_key(group), ()):
             self.handle.reject(uid, self.name, why)
 

@@ -166,3 +166,31 @@ async def test_a_group_can_share_a_claim_that_is_not_allocated_yet(cluster: Clus
     assert [cluster.node_of(name) for name in "abc"] == ["n1"] * 3
     (shared,) = cluster.api.list(RESOURCE_CLAIMS)
     assert {user["name"] for user in shared["status"]["reservedFor"]} == set("abc")
+
+
+async def test_a_group_with_spare_members_that_does_not_fit_takes_no_room(cluster: Cluster) -> None:
+    cluster.add(node("n1", cpu="2"), *(member(name, timeout="2s") for name in "abcd"))
+    await settle()
+    cluster.add(pod("other", cpu="2", priority=-1))
+    await cluster.clock.advance(10)
+    assert placed(cluster) == {"other"}
+
+
+async def test_a_group_is_placed_without_the_spare_members_that_do_not_fit(cluster: Cluster) -> None:
+    cluster.add(node("n1", cpu="3"), *(member(name, cpu="9" if name in "bd" else "1") for name in "abcde"))
+    await cluster.clock.advance(1)
+    assert placed(cluster) == set("ace")
+
+
+async def test_extended_resources_that_a_group_gives_back_wake_other_pods(cluster: Cluster) -> None:
+    requests = {"deviceclass.resource.kubernetes.io/a": "1"}
+    cluster.api.create(DEVICE_CLASSES, CLASSES["a"])
+    cluster.api.create(RESOURCE_SLICES, slice_of(device("d1")))
+    holder, gated = (member(name, least=2, timeout="2s") for name in "ab")
+    holder["spec"]["containers"][0]["resources"]["requests"] = requests
+    gated["spec"]["schedulingGates"] = [{"name": "hold"}]
+    cluster.add(node("n1"), holder, gated)
+    await settle()
+    cluster.add(pod("other", requests=requests))
+    await cluster.clock.advance(10)
+    assert placed(cluster) == {"other"}
