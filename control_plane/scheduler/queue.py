@@ -60,6 +60,7 @@ class QueuedPod:
     ticket: int = 0  # identifies its current heap entry; older entries are void
     # Consecutive attempts that ended with an error. If there are any, only they count for its backoff.
     errors: int = 0
+    has_missed_deadline: bool = False
 
 
 @dataclass(slots=True)

@@ -262,6 +262,10 @@ class Scheduler:
         self.queue.activate([pod.uid])
 
     def _missed_deadline(self, pod: PodInfo, late_s: float) -> None:
+        queued = self.queue.get(pod.uid)
+        if queued is None or queued.has_missed_deadline:
+            return
+        queued.has_missed_deadline = True
         self.metrics.missed_deadlines.inc()
         self._reporter.missed_deadline(pod)
         log.info("deadline missed", pod=pod.key, late_s=round(late_s, 1))

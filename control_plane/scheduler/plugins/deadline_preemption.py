@@ -39,6 +39,11 @@ class DeadlinePreemption(DefaultPreemption):
         urgent.priority = pod.priority + 1
         return urgent
 
+    def _leaves_room_for(self, pod: PodInfo, nominated: PodInfo) -> bool:
+        # The raised priority gives no advantage over a pod that has a deadline too.
+        rival = nominated if self._may_preempt(nominated) else self._claims(nominated)
+        return super()._leaves_room_for(pod, rival)
+
     def _may_preempt(self, victim: PodInfo) -> bool:
         return deadline_s(victim.pod) is None
 

@@ -46,7 +46,7 @@ class DefaultPreemption(PostFilterPlugin):
         chosen = preemption.best(found)
         self.handle.preempt(pod, chosen.node_name, chosen.victims)
         for other in self.handle.nominator.on(chosen.node_name):
-            if other.priority < self._claims(pod).priority:
+            if not self._leaves_room_for(self._claims(pod), other):
                 self.handle.nominator.forget(other.uid)
         return PostFilterResult(chosen.node_name), Status(Code.SUCCESS)
 
@@ -71,6 +71,10 @@ class DefaultPreemption(PostFilterPlugin):
     def _claims(self, pod: PodInfo) -> PodInfo:
         """Return the pod with the priority at which it preempts others, which a subclass may raise."""
         return pod
+
+    def _leaves_room_for(self, pod: PodInfo, nominated: PodInfo) -> bool:
+        """Tell whether a preempting pod, as `_claims` returns it, must respect another pod's nomination."""
+        return nominated.priority >= pod.priority
 
     def _may_preempt(self, victim: PodInfo) -> bool:
         return True
@@ -114,7 +118,7 @@ class DefaultPreemption(PostFilterPlugin):
             promised = [
                 p
                 for p in self.handle.nominator.on(node.name)
-                if p.priority >= pod.priority and p.uid != pod.uid
+                if self._leaves_room_for(pod, p) and p.uid != pod.uid
             ]
             outcome = preemption.candidate(
                 profile, state, pod, node, promised, self.handle.disruption_budgets, self._may_preempt

@@ -179,3 +179,19 @@ async def test_interference_follows_the_annotations_of_a_bound_pod(cluster: Clus
 def test_an_invalid_size_of_data_counts_as_absent(size: str) -> None:
     world = World([saying(node("invalid"), data=f"genome={size}"), saying(node("valid"), data="genome")])
     assert world.scores("DataLocality", saying(pod("p"), data="genome")) == {"invalid": 0, "valid": 100}
+
+
+async def test_a_missed_deadline_is_not_counted_again_when_the_pod_changes(cluster: Cluster) -> None:
+    cluster.add(node("n1", cpu="1"), saying(pod("p", cpu="2"), deadline="1s"))
+    await cluster.clock.advance(15)
+    cluster.api.update(PODS, saying(cluster.pod("p"), deadline="1s", data="genome"))
+    await cluster.clock.advance(3)
+    assert cluster.scheduler.metrics.registry.get_sample_value("balsa_scheduler_missed_deadlines_total") == 1
+
+
+async def test_two_urgent_pods_do_not_wait_for_the_same_place(cluster: Cluster) -> None:
+    held = {"finalizers": ["example.com/hold"]}
+    cluster.add(node("n1", cpu="2"), *(pod(name, "n1", cpu="1", metadata=held) for name in "ab"))
+    cluster.add(*(saying(pod(name, cpu="1"), deadline="20s", deadline_policy="preempt") for name in "pq"))
+    await cluster.clock.advance(19)
+    assert [name for name in "ab" if "deletionTimestamp" in cluster.pod(name)["metadata"]] == ["a", "b"]
