@@ -13,6 +13,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
+from functools import cached_property
 
 from control_plane.api import meta
 from control_plane.api.meta import Object
@@ -34,6 +35,7 @@ from control_plane.scheduler.dynamic_resources.usage import Usage
 from control_plane.scheduler.framework.node_info import NodeInfo
 
 MAX_STEPS = 20_000  # the most devices tried for one node
+_COUNT_AFTER_STEPS = 200  # A search that takes longer checks whether the node has enough devices at all.
 
 ClassOf = Callable[[str], Object | None]
 
@@ -190,9 +192,39 @@ class _Search:
             self._deallocate_last(claim, wanted, *candidates[at])
             if outcome is _Outcome.TOO_MANY:
                 return outcome
+            if self.steps > _COUNT_AFTER_STEPS and self._has_too_few_devices:
+                break
             if not everything and not self._has_candidates(claim, wanted, at + 1, wanted.count - number):
                 break
         return _Outcome.NOTHING
+
+    @cached_property
+    def _has_too_few_devices(self) -> bool:
+        """Tell whether some requests together want more devices than are free and suit them.
+
+        Requests with alternatives, admin access or shareable devices are left to the search.
+        """
+        demands: list[tuple[set[DeviceId], int]] = []
+        for claim, requests in zip(self.claims, self.wanted, strict=True):
+            for wanted, *alternatives in requests:
+                if alternatives or wanted.alternative.admin:
+                    continue
+                tolerations = wanted.alternative.tolerations
+                try:
+                    suitable = [
+                        device
+                        for _, device in self.devices
+                        if device.id not in self.usage.taken
+                        and self._matches_cached(claim, wanted, device)
+                        and not untolerated(device.taints, tolerations, (NO_SCHEDULE, NO_EXECUTE))
+                    ]
+                except RequestError:
+                    return False  # The search reports the failing selector if it reaches that device.
+                if not any(device.shared for device in suitable):
+                    demands.append(({device.id for device in suitable}, wanted.count))
+        return any(
+            sum(count for choice, count in demands if choice <= supply) > len(supply) for supply, _ in demands
+        )
 
     def _has_candidates(self, claim: int, wanted: _Wanted, start: int, needed: int) -> bool:
         """Tell whether at least `needed` devices from `start` on are free and suit a request.

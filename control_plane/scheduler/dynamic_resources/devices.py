@@ -53,8 +53,10 @@ class Capacity:
             if asked < self.minimum:
                 return self.minimum
             if self.step:
-                steps = -(-_units(asked - self.minimum) // _units(self.step))
-                return self.minimum + steps * self.step
+                # Kubernetes rounds all three amounts up to whole units first.
+                minimum, step = _units(self.minimum), _units(self.step)
+                steps = -(-(_units(asked) - minimum) // step)
+                return (minimum + steps * step) * NANO
             return asked
         return next((each for each in self.valid_values if asked <= each), asked)
 
@@ -64,7 +66,7 @@ class Capacity:
         if self.in_range:
             if self.maximum is not None and consumed > self.maximum:
                 return False
-            return not self.step or _units(consumed - (self.minimum or 0)) % _units(self.step) == 0
+            return not self.step or (_units(consumed) - _units(self.minimum or 0)) % _units(self.step) == 0
         return not self.valid_values or consumed in self.valid_values
 
 

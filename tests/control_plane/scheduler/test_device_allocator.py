@@ -122,8 +122,9 @@ def test_an_allocation_says_what_its_user_must_know() -> None:
 
 def test_a_search_that_takes_too_long_ends() -> None:
     odd = [device(f"d{n}", **attributes(numa=n)) for n in range(30)]
+    impossible = [{"requests": ["z"], "matchAttribute": f"{A}/numa"}]
     with pytest.raises(RequestError, match="no allocation was found in 20000 steps"):
-        run([claim(ask(count=16), ask("z", klass="b"))], [slice_of(*odd)])
+        run([claim(ask(count=16), ask("z", count=2), constraints=impossible)], [slice_of(*odd)])
 
 
 @pytest.mark.slow

@@ -19,7 +19,9 @@ from tests.control_plane.scheduler.devices import (
     ask,
     claim,
     device,
+    shared,
     slice_of,
+    slots,
     taken,
 )
 from tests.control_plane.scheduler.test_scheduler import Cluster
@@ -425,3 +427,21 @@ async def test_a_late_answer_to_a_reservation_does_not_free_the_next_allocation(
     await settle()
     assert cluster.node_of("p") == "n2"
     assert "allocation" not in status(cluster, "rival")
+
+
+async def test_a_node_with_too_few_devices_for_all_requests_does_not_block_another(cluster: Cluster) -> None:
+    devices_on(cluster, "n1", *(f"d{number}" for number in range(7)))
+    devices_on(cluster, "n2", *(f"d{number}" for number in range(8)))
+    create(cluster, claim(*(ask(f"r{number}") for number in range(8))))
+    cluster.add(with_claims("p", "c"))
+    await settle()
+    assert cluster.node_of("p") == "n2"
+
+
+async def test_a_capacity_with_a_fractional_step_is_not_overcommitted(cluster: Cluster) -> None:
+    policy = {"default": "1", "validRange": {"min": "1", "step": "500m"}}
+    cluster.api.create(RESOURCE_SLICES, slice_of(shared(value="8", policy=policy)))
+    create(cluster, *(claim(slots("6"), name=name) for name in "pq"))
+    cluster.add(*(with_claims(name, name) for name in "pq"))
+    await settle()
+    assert [cluster.node_of(name) for name in "pq"] == ["n1", ""]
