@@ -74,7 +74,7 @@ class Consultation:
             if isinstance(plugin, DefaultPreemption):
                 found, _ = plugin.candidates(state, pod, statuses)
                 if found:
-                    reviewed[plugin.name] = await self.extenders.review(pod, found)
+                    reviewed[plugin.name] = await self.extenders.review(pod, found, self.cache.pod)
         return reviewed
 
 

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -31,7 +31,9 @@ from control_plane.api.meta import Object
 from control_plane.scheduler.framework.interface import MAX_NODE_SCORE
 from control_plane.scheduler.framework.node_info import NodeInfo
 from control_plane.scheduler.framework.pod_info import PodInfo
-from control_plane.scheduler.preemption import Candidate
+from control_plane.scheduler.preemption import Candidate, importance
+
+_PodByUid = Callable[[str], PodInfo | None]
 
 MAX_PRIORITY = 10
 DEFAULT_TIMEOUT_S = 5.0
@@ -152,10 +154,12 @@ class Extender:
             for each in map(_lower, answer.get("items") or ())
         }
 
-    async def preempt(self, pod: PodInfo, candidates: Sequence[Candidate]) -> list[Candidate]:
+    async def preempt(
+        self, pod: PodInfo, candidates: Sequence[Candidate], find_pod: _PodByUid = lambda _: None
+    ) -> list[Candidate]:
         """Return the preemption candidates that the extender accepts, with the victims that it names.
 
-        Raises ExtenderError.
+        It may name other pods of a node than those proposed, which `find_pod` looks up. Raises ExtenderError.
         """
         answer = await self._post_json(self.config.preempt_verb, self._preemption_args(pod, candidates))
         named: Mapping[str, Object] = answer.get("nodenametometavictims") or {}
@@ -163,9 +167,12 @@ class Extender:
         found: list[Candidate] = []
         for node_name, fields in named.items():
             lowered = _lower(fields or {})
-            uids = {_lower(each).get("uid") for each in lowered.get("pods") or ()}
+            uids = {_lower(each).get("uid", "") for each in lowered.get("pods") or ()}
             proposed = asked[node_name].victims if node_name in asked else ()
             victims = [victim for victim in proposed if victim.uid in uids]
+            added = map(find_pod, uids - {victim.uid for victim in victims}) if proposed else ()
+            victims += [victim for victim in added if victim is not None and victim.node_name == node_name]
+            victims.sort(key=importance)
             if len(victims) < len(uids) or not victims:
                 if self.config.ignorable and not uids:
                     continue
@@ -271,7 +278,9 @@ class Extenders:
                 advice.scores[name] = advice.scores.get(name, 0) + score
         return advice
 
-    async def review(self, pod: PodInfo, candidates: Sequence[Candidate]) -> list[Candidate]:
+    async def review(
+        self, pod: PodInfo, candidates: Sequence[Candidate], find_pod: _PodByUid = lambda _: None
+    ) -> list[Candidate]:
         """Pass preemption candidates through each extender that handles preemption, and return those that remain.
 
         Raises ExtenderError.
@@ -281,7 +290,7 @@ class Extenders:
             if not left:
                 break
             try:
-                left = await extender.preempt(pod, left)
+                left = await extender.preempt(pod, left, find_pod)
             except ExtenderError as error:
                 if not extender.config.ignorable:
                     raise

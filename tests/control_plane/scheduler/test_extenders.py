@@ -367,3 +367,16 @@ async def test_it_reviews_the_victims_on_a_node_that_filled_up_while_it_was_aske
         assert made.api.requests("DELETE", "/pods") == []
         await made.clock.advance(2)
         await settled(lambda: "preempt" in dict(server.asked))
+
+
+async def test_it_may_choose_other_victims_on_a_node() -> None:
+    chosen = pod("chosen", "n1", cpu="2", priority=1)
+    answer = {"NodeNameToMetaVictims": {"n1": {"Pods": [{"UID": chosen["metadata"]["uid"]}]}}}
+    server = Server({"preempt": lambda _: answer})
+    async with server.running(), cluster(server, preemptVerb="preempt") as made:
+        made.add(chosen, pod("proposed", "n1", cpu="2"), low("b", "n2"), low("c", "n3"))
+        made.add(pod("vip", cpu="2", priority=10))
+        await settled(lambda: made.condition("vip")["message"])
+        await settle()
+        deleted = [request.path.rpartition("/")[2] for request in made.api.requests("DELETE", "/pods/")]
+        assert deleted == ["chosen"]
