@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import logging
 import socket
 from collections.abc import Callable, Mapping
 from functools import cache
@@ -38,6 +39,8 @@ from control_plane.scheduler.scheduler import Scheduler
 USER_AGENT = "kube-scheduler"
 LEASE_NAME = "kube-scheduler"
 DEFAULT_PORT = 10259
+
+_log = logging.getLogger(__name__)
 
 
 @cache
@@ -73,6 +76,11 @@ def main(argv: list[str]) -> int:
 
 async def run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     config = _load_config(args)
+    if config.leader_election:
+        _log.warning(
+            "unlike kube-scheduler, Balsa ignores leaderElection in --config; "
+            "use flags such as --leader-elect and --leader-elect-resource-name instead"
+        )
     client = _make_client(args, config)
     metrics = Metrics()
     async with client, client.apart() as apart:

@@ -94,3 +94,17 @@ async def test_it_stops_cleanly_without_a_server(tmp_path: Path) -> None:
         assert not running.done()
         lifecycle.stopping.set()
         await running
+
+
+async def test_leader_election_in_the_configuration_file_gets_a_warning(tmp_path, caplog):
+    config = tmp_path / "config.yaml"
+    config.write_text(
+        "apiVersion: kubescheduler.config.k8s.io/v1\n"
+        "kind: KubeSchedulerConfiguration\n"
+        "leaderElection: {resourceName: mine}\n"
+    )
+
+    with pytest.raises(FatalError, match="--kubeconfig is required"):
+        await run(parser().parse([f"--config={config}"]), Lifecycle())
+
+    assert "ignores leaderElection" in caplog.text
