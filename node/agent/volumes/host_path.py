@@ -61,6 +61,8 @@ def _set_up(source: Object, paths: NodePaths | None) -> Volume:
         return Volume(Path(path))
     found = paths.find(path)
     seen = paths.reach(found)
+    if found.in_read_only_mount and not (seen or found.path).exists():
+        raise VolumeError(f"hostPath type check failed: {path} does not exist, and is in a read-only mount")
     if kind == "FileOrCreate" and not seen and paths.find(str(Path(path).parent)).path.is_dir():
         make_directory(found.path.parent)  # the node's counterpart of a directory of the machine
     check(seen or found.path, kind, path)

@@ -96,6 +96,7 @@ class Volume:
     is_lasting: bool = False  # `path` has data that no runtime may replace by an empty directory
     node_path: str = ""  # where the node's own root has it; `path` is for a node without one
     group: int | None = None  # The pod's containers get this supplemental group.
+    in_read_only_mount: bool = False  # The agent itself must create nothing there either.
 
 
 class Plugin(Protocol):

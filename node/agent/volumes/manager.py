@@ -69,7 +69,10 @@ class VolumeManager:
                 return
             self._retry_at_s.pop(uid(pod), None)
             late = {
-                each["name"] for one in ephemeral_containers(pod) for each in one.get("volumeMounts") or []
+                use["name"]
+                for container in ephemeral_containers(pod)
+                for field in ("volumeMounts", "volumeDevices")
+                for use in container.get(field) or []
             }
             for volume in pod["spec"].get("volumes") or []:
                 known = ready.get(volume["name"])
@@ -256,6 +259,10 @@ def _mounts(
         if below.is_relative_to(place):
             rest = {"name": mount["name"], "subPath": str(below.relative_to(place))}
             return [Mount(target, str(subpath.resolve(inner.path, rest, {})), read_only, inner.of_node)]
+    if volume.in_read_only_mount and not (seen.get(volume.path, volume.path) / below).exists():
+        raise VolumeError(
+            f'subPath "{below}" does not exist, and volume "{mount["name"]}" is in a read-only mount'
+        )
     host = subpath.resolve(volume.path, mount, env, seen.get(volume.path), stand_in)
     inside = (
         Mount(str(target / Path(place).relative_to(below)), str(inner.path), read_only, inner.of_node)

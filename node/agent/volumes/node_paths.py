@@ -104,6 +104,8 @@ class NodePaths:
 
     def _choose(self, path: str, record: path_record.Record) -> Volume:
         real = Path(os.path.realpath(path))
+        if (mount := covering(self.mounted, real)) and mount.read_only:
+            return _in_mount(mount, real)
         side = self._side(real, record)
         if not os.path.exists(path):  # noqa: PTH110 - False too where we may not look
             is_made_again = side == "machine" and not _is_below(real, (*SYSTEM, *_OF_KERNEL, "/run"))
@@ -150,7 +152,7 @@ class NodePaths:
 
     def _substitute_volume(self, path: Path) -> Volume | None:
         if mount := covering(self.mounted, path):
-            return Volume(mount.source / path.relative_to(mount.target), read_only=mount.read_only)
+            return _in_mount(mount, path)
         if own := self.places.of_node(str(path)):
             return Volume(own, of_node=True, node_path=str(path))
         for named, own in self._log_folders():
@@ -209,6 +211,11 @@ class NodePaths:
         if is_inside:
             return Volume(of_node(path).path.resolve(), of_node=True)
         return Volume(path, inner={str(each.relative_to(path)): of_node(each) for each in around})
+
+
+def _in_mount(mount: HostMount, path: Path) -> Volume:
+    source = mount.source / path.relative_to(mount.target)
+    return Volume(source, read_only=mount.read_only, in_read_only_mount=mount.read_only)
 
 
 def _is_below(path: Path, directories: Sequence[str]) -> bool:

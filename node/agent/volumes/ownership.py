@@ -83,11 +83,16 @@ def apply(pod: Object, directory: Path) -> None:
 
 
 def _walk(root: Path) -> Iterator[Path]:
-    """Yield all paths of a tree without following links. `rglob` runs out of stack in a deep tree."""
+    """Yield all paths of a tree without following links. `rglob` runs out of stack in a deep tree.
+
+    The root comes last, because OnRootMismatch takes its group as the sign that the whole tree is done.
+    """
     pending = [(root, True)]
     while pending:
         path, is_directory = pending.pop()
-        yield path
+        if path is not root:
+            yield path
         if is_directory:
             with suppress(OSError), os.scandir(path) as entries:
                 pending += [(path / entry.name, entry.is_dir(follow_symlinks=False)) for entry in entries]
+    yield root

@@ -345,3 +345,54 @@ async def test_a_read_only_mount_of_the_node_stays_so_through_a_claim(
     (mount,) = manager.mounts(pod, pod["spec"]["containers"][0], {})
     assert mount.read_only
     assert owned(seed) == before
+
+
+@pytest.fixture
+def read_only_seed(cluster: Cluster, places: Places, tmp_path: Path) -> Path:
+    """Return a directory that the node has mounted read-only at its own path."""
+    (seed := tmp_path / "seed").mkdir()
+    mounted = host_mounts.parse(f"{seed}:{seed}:ro", tmp_path)
+    cluster.manager = VolumeManager(places.root, replace(cluster.manager._services, host_mounts=mounted))
+    return seed
+
+
+@pytest.mark.parametrize("spelling", ["/{}/seed", "{}/link"])
+async def test_a_read_only_mount_stays_so_under_another_spelling(
+    cluster: Cluster, read_only_seed: Path, tmp_path: Path, spelling: str
+) -> None:
+    (tmp_path / "link").symlink_to(read_only_seed)
+    found = await mounts(cluster, {"hostPath": {"path": spelling.format(tmp_path)}})
+    assert found["/v"].read_only
+
+
+@pytest.mark.parametrize(
+    ("name", "kind", "sub_path"),
+    [("new", "", ""), ("new", "DirectoryOrCreate", ""), ("new", "FileOrCreate", ""), ("", "", "new")],
+)
+async def test_nothing_is_created_in_a_read_only_mount(
+    cluster: Cluster, read_only_seed: Path, name: str, kind: str, sub_path: str
+) -> None:
+    source = {"hostPath": {"path": str(read_only_seed / name), "type": kind}}
+    with pytest.raises(VolumeError, match="read-only mount"):
+        await cluster.mount(source, subPath=sub_path)
+    assert not list(read_only_seed.iterdir())
+
+
+@as_root
+async def test_an_interrupted_change_of_the_group_is_finished(
+    cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def end_at_key(path: Path, user: int, group: int) -> None:
+        if path == key:
+            raise RuntimeError("the agent ends")
+        os.chown(path, user, group)
+
+    (disk := tmp_path / "disk").mkdir()
+    (key := disk / "key").touch(mode=0o600)
+    pod = with_group("web", claim(cluster, local={"path": str(disk)}), fsGroupChangePolicy="OnRootMismatch")
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "lchown", end_at_key)
+        with pytest.raises(RuntimeError, match="the agent ends"):
+            await cluster.manager.set_up(pod)
+    await cluster.manager.set_up(pod)
+    assert owned(key) == (2000, 0o660)

@@ -136,7 +136,7 @@ def test_a_mount_of_the_nodes_files_stays_read_only_behind_a_link(places, servic
     (places.host / "first").mkdir(parents=True)
     (link := places.host / "current").symlink_to("first")
     services = replace(services, host_mounts=host_mounts.parse(".:/files:ro", places.host))
-    assert host_path.find("/files/current", services) == Volume(link, read_only=True)
+    assert host_path.find("/files/current", services) == Volume(link, read_only=True, in_read_only_mount=True)
 
 
 @pytest.mark.parametrize("prefers_machine", [False, True])

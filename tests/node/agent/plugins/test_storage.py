@@ -370,3 +370,18 @@ async def test_a_volume_is_not_expanded_before_it_is_published(node: Node, drive
     await eventually(lambda: csi.in_use(Places(node.root).pods))
     await node.agent._storage.growth.look()
     assert not driver.of("NodeExpandVolume")
+
+
+async def test_an_ephemeral_container_gets_a_block_volume_that_no_other_uses(
+    node: Node, driver: StorageDriver
+) -> None:
+    node.api.create(gvr.CSI_DRIVERS, described())
+    await driver.registrar.statuses.get()
+    node.api.create(gvr.PODS, wanted("web", volumes=claimed(node, volumeMode="Block")["volumes"]))
+    await eventually(lambda: node.phase("web") == "Running")
+    pod = node.pod("web")
+    debugger = {"name": "debugger", "volumeDevices": [{"name": "data", "devicePath": "/dev/xvda"}]}
+    pod["spec"]["ephemeralContainers"] = [debugger]
+    volumes = node.agent._storage.volumes
+    await volumes.refresh(pod)
+    assert [device.container_path for device in volumes.devices(pod, debugger)] == ["/dev/xvda"]
