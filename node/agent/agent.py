@@ -349,7 +349,8 @@ class Agent:
         return {uid(pod) for pod in self._manager.pods()}
 
     def _live_pod_uids(self) -> set[str]:
-        workers = self._manager.workers()
+        # A force-deleted pod does not count, because the scheduler has already given its devices to another.
+        workers = [worker for worker in self._manager.workers() if not worker.gone]
         return {each.uid for each in workers if not each.is_released and not is_terminal(each.pod)}
 
     def _volume_grew(self, pod_uid: str, is_done: bool, message: str) -> None:

@@ -114,3 +114,16 @@ async def test_a_pod_shows_the_health_of_its_devices(node: Node, plugin: DeviceP
     assert shown() == [{"name": RESOURCE, "resources": [{"resourceID": "b", "health": "Healthy"}]}]
     plugin.change(b="Unhealthy")
     await eventually(lambda: shown()[0]["resources"][0]["health"] == "Unhealthy")
+
+
+async def test_the_successor_of_a_force_deleted_pod_gets_its_devices(
+    node: Node, plugin: DevicePlugin
+) -> None:
+    await eventually(lambda: offered(node) == ("3", "2"))
+    node.api.create(gvr.PODS, wanted("old", containers=using(2)))
+    await eventually(lambda: node.phase("old") == "Running")
+    node.runtime.stubborn = True
+    node.api.delete(gvr.PODS, "old", "default")
+    node.api.create(gvr.PODS, wanted("new", containers=using(2)))
+    await eventually(lambda: node.phase("new") in ("Running", "Failed"))
+    assert node.phase("new") == "Running"
