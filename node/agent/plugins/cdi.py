@@ -69,7 +69,8 @@ def _specs(directories: Iterable[Path]) -> Iterable[Spec]:
                 spec = json.loads(text) if path.suffix == ".json" else yaml_text.load(text)
             except (OSError, ValueError, yaml.YAMLError):
                 continue
-            if isinstance(spec, dict):
+            devices = spec.get("devices") if isinstance(spec, dict) else None
+            if isinstance(devices, list) and all(isinstance(device, dict) for device in devices):
                 yield spec
 
 

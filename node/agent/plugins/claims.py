@@ -13,6 +13,7 @@ import json
 from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+from weakref import WeakValueDictionary
 
 from certs.files import PUBLIC_MODE, write_atomic
 from component_base.program import logs
@@ -59,7 +60,7 @@ class Claims:
         self._drivers: dict[str, tuple[Connection, str]] = {}  # each with the gRPC service that it offers
         self._prepared: dict[str, dict[str, Any]] = {}  # by the claim's uid
         self._confirmed: set[tuple[str, str]] = set()  # (claim UID, driver) that this process has prepared
-        self._lock = asyncio.Lock()
+        self._locks: WeakValueDictionary[tuple[str, str], asyncio.Lock] = WeakValueDictionary()
 
     def load(self) -> None:
         try:
@@ -108,8 +109,8 @@ class Claims:
         if not uses:
             return Edits()
         if not (is_restart and uid(pod) in self.pods()):
-            async with self._lock:
-                for name in dict.fromkeys(each.claim for each in uses):
+            for name in dict.fromkeys(each.claim for each in uses):
+                async with self._lock(namespace(pod), name):
                     await self._prepare_claim(pod, name)
         names = [
             name
@@ -190,12 +191,12 @@ class Claims:
         """Release the claims of an ended pod, and unprepare those that no other pod uses. Raises ClaimError if a
         driver does not take its devices back.
         """
-        if pod_uid not in self.pods():  # Such a pod must not wait for the drivers of other pods.
-            return
-        async with self._lock:
-            for key, known in list(self._prepared.items()):
-                if pod_uid not in known["pods"]:
-                    continue
+        for key, known in list(self._prepared.items()):
+            if pod_uid not in known["pods"]:
+                continue
+            async with self._lock(known["namespace"], known["name"]):
+                if self._prepared.get(key) is not known or pod_uid not in known["pods"]:
+                    continue  # Another task has released the claim in the meantime.
                 if known["pods"] == [pod_uid]:
                     if driver := known.get("unanswered"):
                         await self._call_driver(driver, "NodeUnprepareResources", "UnprepareResponse", key)
@@ -208,6 +209,9 @@ class Claims:
                 else:
                     known["pods"].remove(pod_uid)
                 self._save()
+
+    def _lock(self, claim_namespace: str, name: str) -> asyncio.Lock:
+        return self._locks.setdefault((claim_namespace, name), asyncio.Lock())
 
     async def _call_driver(self, driver: str, method: str, answer: str, key: str) -> dict[str, Any]:
         from control_plane.client.rpc import CallFailed

@@ -9,6 +9,7 @@ import pytest
 
 from control_plane.api.meta import Object
 from control_plane.client import gvr
+from node.agent.plugins import cdi
 from node.agent.plugins.claims import Claims
 from node.agent.plugins.places import Places
 from tests.node.agent.plugins.claim_driver import NAME, ClaimDriver
@@ -24,11 +25,11 @@ async def driver(node: Node) -> AsyncIterator[ClaimDriver]:
     await made.stop()
 
 
-def using_claim(node: Node, name: str) -> Object:
-    """A pod that has the claim `mine` reserved."""
+def using_claim(node: Node, name: str, claim: str = "mine") -> Object:
+    """A pod that has the claim reserved."""
     container = {"name": "main", "resources": {"claims": [{"name": "device", "request": "gpu"}]}}
     pod = wanted(name, containers=[container, "other"])
-    pod["spec"]["resourceClaims"] = [{"name": "device", "resourceClaimName": "mine"}]
+    pod["spec"]["resourceClaims"] = [{"name": "device", "resourceClaimName": claim}]
     pod["metadata"]["uid"] = f"uid-{name}"
     allocation = {"devices": {"results": [{"driver": NAME, "request": "gpu", "pool": "p", "device": "d"}]}}
     status = {
@@ -36,7 +37,7 @@ def using_claim(node: Node, name: str) -> Object:
         "reservedFor": [{"resource": "pods", "name": name, "uid": f"uid-{name}"}],
     }
     node.api.create(
-        gvr.RESOURCE_CLAIMS, {"metadata": {"name": "mine", "namespace": "default"}, "status": status}
+        gvr.RESOURCE_CLAIMS, {"metadata": {"name": claim, "namespace": "default"}, "status": status}
     )
     return pod
 
@@ -187,3 +188,31 @@ async def test_a_dangling_cdi_link_hides_no_other_device(node: Node, driver: Cla
     (Places(node.root).cdi / "other.json").symlink_to("removed")
     node.api.create(gvr.PODS, using_claim(node, "web"))
     await eventually(lambda: node.runtime.running("main"))
+
+
+@pytest.mark.parametrize("devices", ["{name: a}", "[null]", "7"])
+async def test_a_malformed_cdi_file_hides_no_other_device(
+    node: Node, driver: ClaimDriver, devices: str
+) -> None:
+    places = Places(node.root)
+    (places.cdi / "broken.yaml").write_text(f"devices: {devices}")
+    assert cdi.edits([driver.device], places).env["GPU"] == "0"
+
+
+async def test_a_claim_whose_driver_hangs_delays_no_other_claim(
+    node: Node, driver: ClaimDriver, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def hang(*_: object) -> None:
+        called.set()
+        await asyncio.Event().wait()
+
+    called = asyncio.Event()
+    await driver.registrar.statuses.get()
+    with monkeypatch.context() as patch:
+        patch.setattr(Claims, "_call_driver", hang)
+        node.api.create(gvr.PODS, using_claim(node, "stuck", "slow"))
+        await called.wait()
+    node.api.create(gvr.PODS, using_claim(node, "web"))
+    await eventually(lambda: node.phase("web") == "Running")
+    node.api.delete(gvr.PODS, "web", "default")
+    await eventually(lambda: ("unprepare", "mine") in driver.calls)
