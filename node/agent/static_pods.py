@@ -40,6 +40,7 @@ CHECK_S = 2.0
 MAX_FILES = 500
 MAX_FILE_BYTES = 1 << 20
 _SUFFIXES = (".yaml", ".yml", ".json")
+_SHAPE_ERRORS = (AttributeError, KeyError, TypeError, ValueError)
 
 log = logs.get("node.static")
 
@@ -72,7 +73,10 @@ class StaticPods:
             self._manager.deleted(self._pods.pop(pod_uid))
         for pod_uid in found.keys() - self._pods.keys():
             self._pods[pod_uid] = found[pod_uid]
-            self._manager.added(found[pod_uid])
+            try:
+                self._manager.added(found[pod_uid])
+            except _SHAPE_ERRORS as error:  # No API server has validated the fields that admission reads.
+                log.warning("manifest not used", pod=name(found[pod_uid]), error=repr(error))
 
     def _read(self) -> Iterator[Object]:
         entries = sorted(self._directory.iterdir()) if self._directory.is_dir() else []
@@ -84,7 +88,7 @@ class StaticPods:
                 yield from (
                     decode(each, self._node_name, str(path)) for each in yaml_text.load_all(text) if each
                 )
-            except (OSError, yaml.YAMLError, AttributeError, KeyError, TypeError, ValueError) as error:
+            except (OSError, yaml.YAMLError, *_SHAPE_ERRORS) as error:
                 if str(path) not in self._complained:
                     self._complained.add(str(path))
                     log.warning("manifest not used", file=path, error=repr(error))

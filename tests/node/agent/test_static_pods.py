@@ -129,3 +129,15 @@ async def test_a_refused_mirror_does_not_hold_back_the_others(node: StaticNode) 
     await eventually(lambda: node.runtime.running("refused"))
     (node.root / "manifests" / "later.yaml").write_text(MANIFEST.replace("proxy", "later"))
     await eventually(lambda: node.api.get(gvr.PODS, "later-node-1", "kube-system"))
+
+
+@pytest.mark.parametrize(
+    "field", ["ports: [{containerPort: 80, hostPort: http}]", "resources: {requests: {memory: 1GB}}"]
+)
+async def test_a_manifest_with_an_unreadable_value_is_skipped(node: StaticNode, field: str) -> None:
+    await node.stop()
+    broken = MANIFEST.replace("proxy", "broken").replace("command: [run]", field)
+    (node.root / "manifests" / "broken.yaml").write_text(broken)
+    (node.root / "manifests" / "later.yaml").write_text(MANIFEST.replace("proxy", "later"))
+    await node.start()
+    await eventually(lambda: node.api.get(gvr.PODS, "later-node-1", "kube-system"))
