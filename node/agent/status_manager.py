@@ -107,8 +107,9 @@ class StatusManager:
             self._write(entry)
 
     def object_changed(self, pod_uid: str) -> None:
-        """Write a static pod's status again, because its mirror pod has appeared or was replaced."""
+        """Write a static pod's status again, because its mirror pod has appeared or changed."""
         if (entry := self._entries.get(pod_uid)) is not None and entry.wanted:
+            self._notice(entry)
             self._write(entry)
 
     def forget(self, pod_uid: str) -> None:

@@ -195,3 +195,14 @@ async def test_a_terminal_phase_that_the_watch_has_not_brought_yet_is_kept(api: 
     api.manager.set(api.pod, {**RUNNING, "podIP": "10.244.1.7"})
     await api.manager.close()
     assert api.phase() == "Failed"
+
+
+async def test_the_overwritten_status_of_a_mirror_is_written_again(api: Api) -> None:
+    api.manager = StatusManager(api.client, lambda _: api.stored())
+    api.manager.set(make_pod(), RUNNING)
+    await api.manager.close()
+    patch = {"status": {"phase": "Unknown"}}
+    await api.client.patch(gvr.PODS, "web", patch, "default", subresource="status")
+    api.manager.object_changed("uid-web")
+    await api.manager.close()
+    assert api.phase() == "Running"
