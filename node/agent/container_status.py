@@ -181,15 +181,20 @@ def _state_and_last_state(
     ended = terminated(view, latest)
     if role is Role.EPHEMERAL:
         # A kubelet shows a failed start as if the pod's restart policy applied, although no restart follows.
-        problem = view.problems.get(container["name"])
-        if problem is None or ended_for_good or restart_policy(view.pod) == "Never":
+        may_have_failed = container["name"] in view.problems or container["name"] in view.starting
+        if not may_have_failed or ended_for_good or restart_policy(view.pod) == "Never":
             return {"terminated": ended}, last_state
-        return _waiting_for_problem(view, problem), {"terminated": ended}
+        if container["name"] in view.problems:
+            last_state = {"terminated": ended}
+        return _waiting_state(view, container), last_state
     if ended_for_good or not _will_restart(view, container, role, latest):
         return {"terminated": ended}, last_state
     if role is Role.SIDECAR and latest.exit_code == 0 and not view.is_of_old_round(latest):
         return {"terminated": ended}, last_state  # a kubelet takes it for an init container that is done
     waiting = _waiting_to_restart(view, container, latest)
+    if role is Role.MAIN and not restart.wants_restart(view.pod, container, role, latest.exit_code):
+        # A kube-apiserver lets a container leave the terminated state only if its restart policy allows that.
+        waiting = waiting or _waiting_state(view, container)
     return (waiting, {"terminated": ended}) if waiting else ({"terminated": ended}, last_state)
 
 

@@ -117,7 +117,7 @@ class PodGround:
 
     async def stop_sandbox(self, pod: Object, sandbox_id: str) -> None:
         try:
-            await self._parts.runtime.stop_pod_sandbox(sandbox_id)
+            await self._observer.stop_sandbox(sandbox_id)
         except (RuntimeError_, OSError) as error:
             self._parts.warn(pod, "FailedKillPod", f"error killing pod: {error}")
             await self._parts.clock.sleep(FIRST_RETRY_S)

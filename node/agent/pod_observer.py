@@ -5,14 +5,17 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import replace
 
+from component_base.program import logs
 from control_plane.api.meta import Object
 from node.agent import container_files, environment, leniency, metrics
 from node.agent.parts import Parts
-from node.agent.pod_spec import find_container, uid
+from node.agent.pod_spec import find_container, full_name, uid
+from node.network.errors import NetworkError
 from node.runtime.interface import (
     ContainerState,
     ContainerStatus,
     NotFound,
+    RuntimeError_,
     SandboxState,
     SandboxStatus,
 )
@@ -20,12 +23,14 @@ from node.runtime.interface import (
 DEAD_KEPT = 1  # how many dead containers of each name are kept, besides the newest
 EXIT_WITH_NODE, REASON_WITH_NODE = 255, "Unknown"  # as runtimes report a container after a reboot
 
+_log = logs.get("node.pod")
+
 
 class PodObserver:
     def __init__(self, parts: Parts, sandbox_ids: tuple[str, ...]) -> None:
         self._parts = parts
         self._sandbox_ids = list(sandbox_ids)
-        self._stopped_ids: set[str] = set()  # The replaced sandboxes that have been stopped.
+        self._stopped_ids: set[str] = set()  # The sandboxes that have been stopped.
         # By container ID: exit code, reason and termination message.
         self._ended: dict[str, tuple[int, str, str]] = {}
         self._sandboxes: tuple[SandboxStatus, ...] = ()
@@ -64,7 +69,10 @@ class PodObserver:
         sandboxes.sort(key=lambda each: (each.config.attempt, each.created_at_ns), reverse=True)
         self._sandboxes = tuple(sandboxes)
         self._containers = tuple(self._with_last_words(pod, each) for each in containers)
-        await self._collect(pod)
+        try:
+            await self._collect(pod)
+        except (RuntimeError_, NetworkError, OSError) as error:  # The next look tries again.
+            _log.warning("cannot remove a dead container or sandbox", pod=full_name(pod), error=repr(error))
         return self._sandboxes, self._containers
 
     def _observe_relist_metrics(self, began_s: float) -> None:
@@ -117,11 +125,19 @@ class PodObserver:
                 self._sandbox_ids.remove(old.id)
             elif old.state is SandboxState.NOT_READY and old.id not in self._stopped_ids:
                 # A sandbox that has died keeps its address until it is stopped.
-                await self._parts.runtime.stop_pod_sandbox(old.id)
-                self._stopped_ids.add(old.id)
+                await self.stop_sandbox(old.id)
         left = set(self._sandbox_ids)
         self._stopped_ids &= left
         self._sandboxes = tuple(each for each in self._sandboxes if each.id in left)
+
+    async def stop_sandbox(self, sandbox_id: str) -> None:
+        await self._parts.runtime.stop_pod_sandbox(sandbox_id)
+        self._stopped_ids.add(sandbox_id)
+
+    async def stop_remaining_sandboxes(self) -> None:
+        """Release the addresses and mounts of an ended pod's sandboxes that have died without being stopped."""
+        for sandbox_id in sorted(set(self._sandbox_ids) - self._stopped_ids):
+            await self.stop_sandbox(sandbox_id)
 
     async def remove_all(self) -> None:
         for sandbox_id in list(self._sandbox_ids):

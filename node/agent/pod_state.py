@@ -175,11 +175,22 @@ def _keep_running(step: Step, container: Object, role: Role) -> None:
         return
     if latest is not None and has_exited(latest) and not _may_restart(step, container, role, latest):
         return
-    attempt = 0 if latest is None else latest.config.attempt
+    attempt = _first_attempt(view.pod, name) if latest is None else latest.config.attempt
     if has_exited(latest):
         attempt += 1
     ended = latest if has_exited(latest) else None
     step.actions.append(StartContainer(name, role, attempt, restart.next_backoff_s(view, ended), view.round))
+
+
+def _first_attempt(pod: Object, name: str) -> int:
+    """Return the attempt number for a container of which the runtime has no run. If the runtime has lost earlier
+    runs, the count goes on from the pod's status, where a waiting container has its lost run counted already."""
+    status = pod.get("status") or {}
+    for shown in (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())):
+        if shown.get("name") == name and shown.get("containerID"):
+            restarts = int(shown.get("restartCount") or 0)
+            return restarts if "waiting" in (shown.get("state") or {}) else restarts + 1
+    return 0
 
 
 def _plan_image_backoff(step: Step, problem: Problem) -> None:

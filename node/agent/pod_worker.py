@@ -325,6 +325,7 @@ class PodWorker:
         deleted.
         """
         if not self._released:
+            await self._observer.stop_remaining_sandboxes()
             await self._parts.volumes.tear_down(self.uid)
             await self._parts.devices.release(self.uid)
             self._probes.close()

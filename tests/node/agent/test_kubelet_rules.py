@@ -831,6 +831,68 @@ async def test_the_wait_for_an_image_survives_an_error_of_the_runtime(life):
     assert not following.done()
 
 
+async def test_a_dead_container_that_cannot_be_removed_does_not_block_its_pod(life):
+    life.runtime.remove_container = AsyncMock(side_effect=RuntimeError_("busy"))
+    await life.start()
+    await life.end("main", 1)
+    await life.end("main", 1, 20)
+    await life.edit(deleted(30), 100)
+    assert life.status.finished == ["uid-web"]
+
+
+async def test_a_dead_sandbox_that_cannot_be_stopped_does_not_block_its_successor(life):
+    life.runtime.stop_pod_sandbox = AsyncMock(side_effect=RuntimeError_("busy"))
+    await life.start()
+    life.runtime.kill_sandbox()
+    await asyncio.sleep(100)
+    assert life.runtime.running("main")
+
+
+async def test_the_dead_sandbox_of_an_ended_pod_is_stopped(life):
+    await life.start(restartPolicy="Never")
+    lost = life.runtime.running("main").sandbox_id
+    life.runtime.kill_sandbox()
+    await asyncio.sleep(100)
+    assert life.runtime.calls.count(("stop_sandbox", lost)) == 1
+
+
+async def test_restarts_are_still_counted_after_the_runtime_has_lost_a_pod(life):
+    await life.start()
+    await life.end("main", 1, 5)
+    await life.edit(lambda pod: pod.update(status=life.of(pod)))
+    await life.runtime.remove_pod_sandbox(life.runtime.running("main").sandbox_id)
+    await asyncio.sleep(100)
+    await life.end("main", 1, 5)
+    assert life.shown()["restartCount"] == 3
+
+
+def reported_states(life, field):
+    return {
+        state for status in life.status.history for shown in status.get(field, ()) for state in shown["state"]
+    }
+
+
+async def test_a_container_that_restarts_despite_its_policy_is_never_shown_as_terminated(life):
+    """A kube-apiserver would refuse every later status in which that container is not terminated."""
+    life.runtime.stop_container = lambda *_: life.end("main", 0, 0)
+    await life.start(40, containers=main(livenessProbe=run("false")), restartPolicy="OnFailure")
+    assert life.shown()["restartCount"] == 1
+    assert reported_states(life, "containerStatuses") == {"waiting", "running"}
+
+
+async def test_an_ephemeral_container_whose_start_fails_late_is_never_shown_as_terminated(life):
+    async def fail(container_id):
+        life.runtime.exit(container_id, 128)
+        await asyncio.sleep(1)
+        raise StartError("no such program")
+
+    await life.start()
+    life.runtime.start_container = fail
+    debug = {"name": "debug", "image": "busybox", "command": ["missing"]}
+    await life.edit(lambda pod: pod["spec"].update(ephemeralContainers=[debug]), 5)
+    assert reported_states(life, "ephemeralContainerStatuses") == {"waiting"}
+
+
 # ---- restarts of the agent, and warnings where a kubelet is stricter
 
 
