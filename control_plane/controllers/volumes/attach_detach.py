@@ -16,7 +16,7 @@ from contextlib import contextmanager
 from http import HTTPStatus
 from weakref import WeakValueDictionary
 
-from control_plane.api import meta, skipped_time
+from control_plane.api import differences, meta, skipped_time
 from control_plane.api.errors import StatusError, is_already_exists, missing_is_fine
 from control_plane.api.meta import Object
 from control_plane.client.gvr import (
@@ -41,6 +41,10 @@ BY_VOLUME, BY_ATTACHED_NODE, BY_DRIVER = "volume", "attached node", "driver"
 _BY_DISK = "disk"
 # How soon a volume is looked at again while it depends on an attachment whose events may not wake it.
 _RECHECK_S = 2.0
+_DETACHED_FROM_DELETED_NODE = (
+    "Balsa has detached the volume from the deleted node {node} at once. "
+    "Kubernetes waits six minutes if that node last reported the volume as in use."
+)
 
 
 class AttachDetachController(Controller):
@@ -226,6 +230,8 @@ class AttachDetachController(Controller):
                 return
             self._ledger.set_deleted(found, True)
         await self._delete_attachment(found)
+        if node is None and (volume := self._csi_volume(_volume_of(found))) is not None:
+            self.record(volume, WARNING, differences.REASON, _DETACHED_FROM_DELETED_NODE.format(node=name))
 
     async def _delete_attachment(self, found: Object) -> None:
         try:

@@ -236,3 +236,11 @@ async def test_a_node_is_not_offered_a_disk_while_a_lost_deletion_can_take_effec
     assert await attached.step("v") == "Forbidden"
     await attached.step("nodes/n1")
     assert listed(attached) == expected
+
+
+async def test_detaching_from_a_deleted_node_warns_that_kubernetes_would_wait(attached):
+    attached.drop(NODES, "n1")
+    attached.drop(PODS)
+    await attached.step("v")
+    assert attached_nodes(attached) == []
+    assert attached.event_reasons == ["DiffersFromKubernetes"]

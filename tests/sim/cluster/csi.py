@@ -1,7 +1,8 @@
 """A CSI driver whose calls take time and fail, its attacher, and the rules for its disks.
 
 A ReadWriteOnce disk is attached to one node at a time. A disk is mounted only where it is attached, and is detached
-only where it is not mounted. At rest, a disk is attached and mounted exactly where its pods are.
+only where it is not mounted, unless that Node was deleted. At rest, a disk is attached and mounted exactly where
+its pods are.
 """
 
 from __future__ import annotations
@@ -44,10 +45,13 @@ class Driver:
         self.mounts: dict[tuple[str, str], set[Path]] = defaultdict(set)  # by disk and node
         self._client, self._history = client, facts.history
         self._attachers: dict[str, asyncio.Task] = {}  # by the UID of a VolumeAttachment
+        self._deleted_nodes: set[str] = set()
         plugins = defaultdict(lambda: _NodePlugin(self, now.process.name))
         StorageDrivers.get = lambda registry, _name: plugins[registry]
 
     def changed(self, kind: str, change: Change) -> None:
+        if kind == "Node" and change.new is None:
+            self._deleted_nodes.add(meta.name_of(change.old))
         if kind != "VolumeAttachment" or change.old is not None:
             return
         nodes = self._nodes_with_attachments(disk := _disk_of(change.new))
@@ -123,7 +127,7 @@ class Driver:
 
     def _detach(self, disk: str, node: str) -> None:
         self.facts.reach("a disk is detached")
-        if self.mounts[disk, node]:
+        if self.mounts[disk, node] and node not in self._deleted_nodes:
             self.facts.violate("a mounted disk stays attached", f"{disk} is detached from {node}")
         self.attached[disk].discard(node)
 
