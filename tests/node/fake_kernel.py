@@ -45,7 +45,7 @@ CLONE = {
     30: "net",
 }
 PRCTL = {1: "death_signal", 8: "keep_capabilities", 28: "securebits", 36: "subreaper", 38: "no_new_privs",
-         47: "ambient", 4: "dumpable"}  # fmt: skip
+         47: "ambient"}  # fmt: skip
 _BY_MACHINE = (56, 155, 250, 317) if platform.machine() == "x86_64" else (220, 41, 219, 277)
 CALLS = {428: "open_tree", 429: "move_mount", 434: "pidfd_open", 442: "mount_setattr"}
 CALLS |= dict(zip(_BY_MACHINE, ("clone", "pivot_root", "keyctl", "seccomp"), strict=True))

@@ -12,10 +12,10 @@ import pytest
 from cluster.supervisor import fork
 from node import linux
 from node.runtime.interface import Resources, SecurityContext
-from node.runtime.process import limits
+from node.runtime.process import limits, shim_client
 from node.runtime.process.isolation import Isolation
 from node.runtime.process.limits import Limiter
-from node.runtime.process.shim import cgroups, launch, processes
+from node.runtime.process.shim import capabilities, cgroups, launch, processes
 from node.runtime.process.shim.probe import probe
 from tests.node.runtime.pods import Pods
 
@@ -127,3 +127,21 @@ def test_a_parent_that_another_shim_removes_is_made_again(
     cgroups.create({"directories": [str(group)], "settings": []})
     assert group.is_dir()
     assert not removals
+
+
+@pytest.mark.integration
+@pytest.mark.usefixtures("isolated")
+@pytest.mark.parametrize("lacking", ["SYS_ADMIN", "SYS_PTRACE"])
+async def test_containers_share_processes_on_a_node_that_lacks_a_capability(
+    pods: Pods, lacking: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    drop = (
+        "from node import linux; "
+        f"held = linux.effective_capabilities() & ~{capabilities.mask_of([lacking])}; "
+        "linux.set_capabilities(held, held, 0); "
+    )
+    monkeypatch.setattr(shim_client, "_BOOT", shim_client._BOOT.replace("main()", drop + "main()"))
+    await pods.runtime.start()
+    sandbox = await pods.sandbox(share_process_namespace=True)
+    script = "cat /proc/1/comm; cat /proc/1/environ >/dev/null 2>&1 || echo refused"
+    assert await pods.output(script, sandbox) == "pause\nrefused\n"

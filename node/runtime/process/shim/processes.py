@@ -144,7 +144,9 @@ def start_pause(node_pid: int = 0) -> int:
 
 
 def _give_up_access() -> None:
-    """Leave this process an empty root and no capabilities, since a container with SYS_PTRACE can use both."""
+    """Leave this process no files and no capability that a container which traces it could gain."""
+    # Only a process that holds this capability too may trace this one or enter its namespace, as the shim must.
+    kept = linux.CAP_SYS_PTRACE if linux.is_capable(linux.CAP_SYS_PTRACE) else linux.CAP_SYS_ADMIN
     linux.mount(None, "/", None, linux.MS_REC | linux.MS_PRIVATE)
     linux.mount("tmpfs", "/dev", "tmpfs", linux.MS_NOSUID | linux.MS_NODEV, "mode=755,size=4k")
     os.mkdir("/dev/old")
@@ -152,8 +154,7 @@ def _give_up_access() -> None:
     os.chdir("/")
     linux.umount("/old", linux.MNT_DETACH)
     linux.prctl(linux.PR_SET_NO_NEW_PRIVS, 1)
-    linux.prctl(linux.PR_SET_DUMPABLE, 0)  # Otherwise, tracing it would no longer need SYS_PTRACE.
-    linux.set_capabilities(0, 0, 0)
+    linux.set_capabilities(0, 1 << kept, 0)
 
 
 def _fork_init(node_pid: int, flags: int, child: Callable[[], None]) -> int:

@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from node import linux
 from node.runtime.process.limits import NO_PLAN
 from node.runtime.process.shim import cgroups, own_users, processes, quick_stop
 from node.runtime.process.shim.container import Container
@@ -144,6 +145,7 @@ async def test_a_child_that_hangs_is_killed(
 
 
 def test_pause_holds_nothing_and_lets_the_kernel_reap(kernel: Kernel) -> None:
+    kernel.hold(linux.CAP_SYS_PTRACE, linux.CAP_SYS_ADMIN)
     with kernel:
         processes.start_pause()
     assert kernel.settings == {
@@ -152,8 +154,7 @@ def test_pause_holds_nothing_and_lets_the_kernel_reap(kernel: Kernel) -> None:
         "wakeup_fd": -1,
         "closed": (0, 1024),
         "no_new_privs": 1,
-        "dumpable": 0,
-        "capabilities": [0, 0, 0],
+        "capabilities": [0, 1 << linux.CAP_SYS_PTRACE, 0],
     }
     assert (kernel.namespaces, kernel.signals) == ({"pid", "mnt"}, {signal.SIGCHLD: signal.SIG_IGN})
 
