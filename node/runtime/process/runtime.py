@@ -230,7 +230,10 @@ class ProcessRuntime:
         return mounts.NodeViews(pod.node_pid, view)
 
     async def _discard_sandbox(self, record: SandboxRecord) -> None:
-        self._sandboxes.pop(record.id, None)
+        if sandbox := self._sandboxes.pop(record.id, None):
+            sandbox.shim.close()
+            with contextlib.suppress(ProcessLookupError):
+                sandbox.kill_shim()
         await self._tear_down_network(record)
         self._records.remove_sandbox(record.id)
 

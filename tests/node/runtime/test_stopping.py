@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import Any
 
 import pytest
 
 from node.runtime.interface import CreateError
 from node.runtime.process.runtime import ProcessRuntime
-from tests.node.runtime.pods import Pods, log_text
+from node.runtime.process.sandbox import Sandbox
+from tests.node.runtime.pods import Pods, is_alive, log_text
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.integration, pytest.mark.usefixtures("isolated")]
@@ -62,3 +64,38 @@ async def test_daemons_end_with_their_container_and_no_others(
 
     await eventually(is_gone)
     assert (await runtime.container_status(other)).state == "running"
+
+
+async def test_a_grace_period_of_a_month_is_granted(pods: Pods, runtime: ProcessRuntime) -> None:
+    container = await pods.start(IN_SIGWAIT)
+    await pods.logged(container, "up")
+    await runtime.stop_container(container, 30 * 24 * 3600)
+    assert (await pods.ended(container)).reason == "Completed"
+
+
+async def test_a_container_that_has_closed_its_terminal_can_be_stopped(
+    pods: Pods, runtime: ProcessRuntime
+) -> None:
+    container = await pods.start("printf up; exec sleep 600 </dev/null >/dev/null 2>&1", tty=True, stdin=True)
+    await pods.logged(container, "up")  # An unfinished line is logged once the terminal is closed.
+    # With several connections, one of them gets the number that the terminal's descriptor had.
+    await asyncio.gather(*(runtime.stop_container(container, 0.2) for _ in range(10)))
+    assert (await runtime.container_status(container)).exit_code == 137
+
+
+async def test_a_sandbox_whose_creation_fails_leaves_no_shim(
+    pods: Pods, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    shim_pids = []
+
+    async def time_out(sandbox: Sandbox) -> None:
+        shim_pids.append(sandbox.shim.pid())
+        raise TimeoutError
+
+    async def has_ended() -> bool:
+        return not is_alive(shim_pids[0])
+
+    monkeypatch.setattr(Sandbox, "connect", time_out)
+    with pytest.raises(CreateError):
+        await pods.sandbox()
+    await eventually(has_ended)

@@ -11,6 +11,7 @@ Many programs do well without a `chown` that is refused. That is named only when
 from __future__ import annotations
 
 import contextlib
+import os
 import select
 import socket
 
@@ -36,7 +37,9 @@ def take(door: socket.socket) -> int:
     door.setblocking(False)
     with contextlib.suppress(BlockingIOError):
         _, fds, _, _ = socket.recv_fds(door, 1, 1)
-        return fds[0] if fds else -1
+        if fds:
+            os.set_inheritable(fds[0], False)
+            return fds[0]
     return -1
 
 

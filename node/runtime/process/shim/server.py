@@ -44,6 +44,7 @@ from node.runtime.process.shim.output_watch import OutputWatch
 STALL_CHECK_S = 1.0  # how often to check whether attached clients take any output
 RECHECK_S = 0.02  # how often to check whether a blocked signal has been taken
 KILL_WAIT_S = 5.0  # at shutdown, the wait for processes that were sent SIGKILL
+_MAX_WAIT_S = 24 * 3600.0  # A grace period may exceed the 24 days that a selector can wait.
 
 
 class Shim:
@@ -68,7 +69,8 @@ class Shim:
         self.deadlines: dict[str, float] = {}  # container -> when SIGKILL is due
         self.blocked: dict[str, int] = {}  # container -> the signal it was sent while it blocked it
         self.subscribers: set[socket.socket] = set()
-        self.selector = selectors.DefaultSelector()
+        # epoll would go on reporting a closed descriptor while a copy of it is open, as that of a terminal is.
+        self.selector = selectors.PollSelector()
         self.clients = Clients(listener, self.selector, self._dispatch, self._client_gone)
         self.output = OutputWatch(self.selector)
         self.memory = MemoryWatch(self._root_pids)
@@ -362,7 +364,7 @@ class Shim:
         due = [each for each in (*self.deadlines.values(), self.memory.due) if each is not None]
         if any(container.is_held for container in self.containers.values()):
             due.append(now + STALL_CHECK_S)
-        return max(min(due) - now, 0.0) if due else None
+        return min(max(min(due) - now, 0.0), _MAX_WAIT_S) if due else None
 
     def _recheck_blocked_signals(self) -> None:
         for cid, number in list(self.blocked.items()):

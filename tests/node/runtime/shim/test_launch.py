@@ -328,7 +328,8 @@ def test_the_shim_gets_the_descriptor_that_tells_of_a_change_of_user(kernel: Ker
     with outside, inside:
         assert one_user.take(outside) == -1
         start(kernel, sender=inside, one_user=FILTER)
-        os.close(one_user.take(outside))
+        with os.fdopen(one_user.take(outside)) as listener:
+            assert not os.get_inheritable(listener.fileno())
         inside.close()
         assert one_user.take(outside) == -1
     assert [kernel.settings["seccomp_listener"]] == LOADED
