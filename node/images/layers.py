@@ -47,13 +47,14 @@ class Layers:
 
     def paths(self, names: Sequence[str]) -> tuple[str, ...] | None:
         """Return the paths of the layer directories with these names, or None if one is missing."""
-        places = [self.directory / each for each in names]
+        # Several layers may need the same repair of their parents, and overlayfs refuses a repeated directory.
+        places = [self.directory / name for name in _without_repeats(names)]
         return tuple(map(str, places)) if all(each.is_dir() for each in places) else None
 
     def arrange(self, diff_ids: Sequence[str]) -> list[str]:
         """Return the names of an image's layer directories, the lowest first. After a layer that lacks
         entries for its parent directories, insert an extra layer that restores their modes and owners."""
-        kept = list(dict.fromkeys(reversed(diff_ids)))[::-1]  # of two equal layers only the upper one counts
+        kept = _without_repeats(diff_ids)
         places = [self.directory / hex_of(each) for each in kept]
         implied = [self.info(each).implied for each in kept]
         names = []
@@ -119,6 +120,11 @@ class Layers:
                 remove_tree(_set_aside(each))
                 each.with_suffix(".json").unlink(missing_ok=True)
         return freed
+
+
+def _without_repeats(layers: Sequence[str]) -> list[str]:
+    """Keep only the uppermost of equal layers, which covers the others."""
+    return list(dict.fromkeys(reversed(layers)))[::-1]
 
 
 def _set_aside(layer: Path) -> Path:

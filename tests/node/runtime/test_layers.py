@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from node.images.layers import Info, Layers
 from node.runtime.interface import CreateError, Mount, RuntimeError_, SecurityContext
 from node.runtime.process.runtime import ProcessRuntime
 from tests.node.runtime import image_tree
@@ -262,3 +263,17 @@ async def test_no_link_of_an_image_leads_out_of_it(
     assert [path.name for path in outside.iterdir()] == ["hosts"]
     assert (outside / "hosts").read_text() == "of the host"
     assert list(volume.iterdir()) == []
+
+
+async def test_two_layers_may_leave_out_the_same_parent_directory(
+    pods: Pods, runtime: ProcessRuntime, tmp_path: Path, base: Path
+) -> None:
+    layers = Layers(tmp_path / "store")
+    layers.create()
+    (base / "tmp").mkdir(mode=0o700)
+    layers.keep(base, "sha256:base", Info())
+    for name in ("a", "b"):
+        layers.keep(layer(tmp_path, name, {f"tmp/{name}": name}), f"sha256:{name}", Info(implied=["tmp"]))
+    paths = layers.paths(layers.arrange(["sha256:base", "sha256:a", "sha256:b"]))
+    image_tree.install(runtime, IMAGE, [Path(path) for path in paths or ()])
+    assert (await pods.output("ls -ld /tmp", image=IMAGE)).startswith("drwx------")
