@@ -66,7 +66,7 @@ from cluster.state import (
     unfinished_restore,
 )
 from cluster.store_access import StoreAccess
-from cluster.supervisor import network
+from cluster.supervisor import network, store_members
 from node.runtime import inherited
 
 START_TIMEOUT_S = 180.0  # a busy machine starts slowly; a hopeless start is detected at once
@@ -268,6 +268,9 @@ def _renew_running(home: Home, progress: Progress) -> None:
         return
     if failure is not None:
         raise failure
+    running = [row["name"] for row in health.processes(home) if row["component"] == "store" and row["pid"]]
+    if loss := store_members.loss(home, spec, running=running):
+        raise ClusterError(f"the cluster is not restarted for new certificates: {loss}")
     progress.say("the running cluster's certificates are not valid at this time; restarting it with new ones")
     stop.stop(home)
 

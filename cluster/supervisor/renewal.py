@@ -61,6 +61,10 @@ class Renewal:
         outdated = [alive[pid] for pid in self._outdated if alive[pid].state is State.RUNNING]
         return [each for each in outdated if now not in self._outdated[each.pid]] or outdated[:1]
 
+    def state(self) -> object:
+        """Return a comparable summary of the certificates that the processes hold."""
+        return self._held, self._lasting, dict(self._outdated)
+
     def has_previous(self, child: Child) -> bool:
         """Report whether a process holds certificates from before a renewal."""
         return child.pid in self._outdated
@@ -133,7 +137,7 @@ class RenewingSupervisor(ReplaceableSupervisor):
             self._start_helper(_ROLLOUT, start)
 
     def _state(self) -> object:
-        return super()._state(), self._follows
+        return super()._state(), self._follows, self._renewal.state()
 
     def _renew_or_log(self) -> None:
         try:

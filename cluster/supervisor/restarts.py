@@ -241,6 +241,7 @@ class RestartingSupervisor:
             del self.children[child.process.name]
             return
         self.children[child.process.name] = successor = Child(child.successor, State.RESTARTING)
+        successor.down_until = child.down_until  # A fault that is still in force may kill it again.
         self._start(successor)
 
     def _signal(self, name: str, text: str, for_s: float = 0.0) -> dict[str, Any]:

@@ -1,5 +1,6 @@
 """What the supervisor does with processes that end, hang or are signalled, in virtual time."""
 
+import copy
 import datetime
 import os
 import shutil
@@ -9,9 +10,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from certs import ca
 from cluster import control
 from cluster.errors import ClusterError, NoSuchProcess
+from cluster.lifecycle import up
 from cluster.state import pki, spec_file
+from cluster.state.pki import _issue_leaf
 from cluster.supervisor import log_rotation, network, owner, process_table, renewal
 from node import linux
 from tests.cluster.simulated.cluster import SMALL, names_in
@@ -433,10 +437,10 @@ def test_an_owner_that_has_ended_already(tmp_path):
 # Certificates
 
 
-def days_later(monkeypatch, days):
+def days_later(monkeypatch, days, modules=(renewal, pki)):
     now = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=days)
     moved = SimpleNamespace(**vars(datetime) | {"datetime": SimpleNamespace(now=lambda _: now)})
-    for module in (renewal, pki):
+    for module in modules:
         monkeypatch.setattr(module, "datetime", moved)
 
 
@@ -545,3 +549,35 @@ def test_the_only_server_that_reaches_the_store_is_not_drained(sim):
     sim.balsa("chaos inject partition apiserver-1 for=5m")
     sim.clock.sleep(80)
     assert not sim.row("apiserver-2")["draining"]
+
+
+@pytest.mark.slow
+def test_a_takeover_after_a_weekly_renewal_restarts_nothing(cluster, monkeypatch):
+    forked, renew_standby = [copy.copy(cluster.supervisor._renewal)], cluster._renew_standby
+
+    def fork(standby):
+        forked.append(copy.copy(cluster.supervisor._renewal))
+        return renew_standby(standby)
+
+    monkeypatch.setattr(cluster, "_renew_standby", fork)
+    monkeypatch.setattr(pki, "_issue_leaf", _issue_leaf)  # The simulation would reuse the old certificates.
+    for days in (4, 8):
+        days_later(monkeypatch, days, (renewal, pki, ca))
+        cluster.ask("renew")
+    cluster.supervisor._renewal = forked[-1]  # A standby takes over with the state of its fork.
+    assert cluster.ask("renew") == {"restarted": []}
+
+
+def test_another_clock_does_not_stop_a_member_that_has_the_only_data(cluster, monkeypatch):
+    shutil.rmtree(cluster.home.stores / "store-1")
+    days_later(monkeypatch, 8, (up,))
+    assert "the data of store-1 is missing" in cluster.balsa("up")
+    assert signals_to(cluster, "store-1") == []
+
+
+def test_the_successor_of_a_member_without_power_does_not_restart_in_a_loop(cluster):
+    cluster.ask("inject", fault={"kind": "power-loss"}, processes=["store-1"], for_s=60)
+    cluster.ask("restart", process="store-1")
+    cluster.processes.end(cluster.processes["store-1"], signal.SIGKILL)  # It obeys the fault at its start.
+    cluster.clock.sleep(5)
+    assert cluster.row("store-1")["state"] == "restarting"
