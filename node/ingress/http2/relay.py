@@ -117,6 +117,7 @@ class _Call:
         self._waiting: list[tuple[bytes, bool]] = []
         self._timer: asyncio.TimerHandle | None = None
         self._is_head = self._is_refused = False
+        self._resets_when_sent = False
         self._missing_bytes: int | None = None  # of the content-length
         self.answered = False
         self.silent_since_s = 0.0
@@ -191,8 +192,16 @@ class _Call:
     def sent(self, size: int) -> None:
         if self._over_http1 is not None:
             self._over_http1.sent(size)
+        elif self._resets_when_sent and not self.stream.unsent_bytes:
+            self.stream.reset(ErrorCode.NO_ERROR)
         elif self._server is not None:
             self._server.took(size)
+
+    def reset_when_sent(self) -> None:
+        """Discard the rest of the request, and end the stream once the client has the queued response."""
+        assert self._server is not None
+        self._is_refused = self._resets_when_sent = True
+        self.stream.took(self._server.unsent_bytes)
 
     def stop_timer(self) -> None:
         if self._timer is not None:
@@ -259,6 +268,7 @@ class _Answer:
 
     def __init__(self, call: _Call) -> None:
         self._call = call
+        self._is_whole = False
 
     def headers(self, headers: Headers, end: bool) -> None:
         plan = self._call._plan
@@ -268,12 +278,14 @@ class _Answer:
             headers = [*status, *map(_pair, plan.answer_lines(lines))]
         self._call.answered = True
         if end:
+            self._is_whole = True
             self._call.stop_timer()
         self._call.stream.send_headers(headers, end)
 
     def data(self, data: bytes, end: bool) -> None:
         self._call.silent_since_s = 0.0
         if end:
+            self._is_whole = True
             self._call.stop_timer()
         self._call.stream.send_data(data, end)
 
@@ -282,7 +294,11 @@ class _Answer:
 
     def reset(self, code: int) -> None:
         self._call.stop_timer()
-        self._call.stream.reset(code)
+        # A server may reset a stream after a whole response, to stop the request (RFC 9113, 8.1).
+        if self._is_whole and self._call.stream.unsent_bytes:
+            self._call.reset_when_sent()
+        else:
+            self._call.stream.reset(code)
 
 
 def _request(headers: Headers, end: bool) -> Request:

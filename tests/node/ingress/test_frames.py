@@ -430,3 +430,21 @@ async def test_a_policy_stops_a_request_whose_backend_is_still_connecting(
     wires.proxy.end_forbidden()
     await asyncio.sleep(2)
     assert [payload[":status"] for kind, _, payload, *_ in client.frames() if kind == "headers"] == ["503"]
+
+
+async def test_a_reset_after_a_whole_response_waits_for_a_slow_client(client: Peer, wires: Wires) -> None:
+    wires.lead_to(80, http2=True)
+    await client.send(setting(4, 0), call(flags=0))
+    await wires.servers[0].send(
+        frame("headers", 1, block({":status": "200"}), WHOLE),
+        frame("data", 1, b"xy"),
+        frame("headers", 1, block({"grpc-status": "0"}), WHOLE | END),
+        frame("reset", 1, 0),
+    )
+    assert await client.send(frame("window", 1, 1), frame("window", 1, 1)) == [
+        ("headers", 1, {":status": "200"}),
+        ("data", 1, b"x"),
+        ("data", 1, b"y"),
+        ("headers", 1, {"grpc-status": "0"}, "end"),
+        ("reset", 1, 0),
+    ]
