@@ -150,6 +150,7 @@ class ClientConnection(asyncio.BaseProtocol):
         self._surplus_bytes = 0
         self._since_s = 0.0  # when the state last changed
         self._closing = False
+        self._is_slow = False
         self._shortcut: Shortcut | None = None  # in the place of `exchange`; every event expands it first
         self._decide_plain = (
             proxy.decide_plain
@@ -198,7 +199,8 @@ class ClientConnection(asyncio.BaseProtocol):
             self._since_s = time.monotonic()  # the backend's time begins when it has the whole request
         try:
             for each in self._copies:
-                each.from_client(data)
+                if self._proxy.mirrors.is_open(each):
+                    each.from_client(data)
             return exchange.from_client(data)
         except BadMessage as error:
             self.exchange = None
@@ -302,10 +304,12 @@ class ClientConnection(asyncio.BaseProtocol):
         return False
 
     def pause_writing(self) -> None:
+        self._is_slow = True
         if (exchange := self._expanded()) is not None:
             exchange.client_is_slow(True)
 
     def resume_writing(self) -> None:
+        self._is_slow = False
         if (exchange := self._expanded()) is not None:
             exchange.client_is_slow(False)
 
@@ -332,6 +336,9 @@ class ClientConnection(asyncio.BaseProtocol):
     def write(self, data: bytes) -> None:
         if self._transport is not None:
             self._transport.write(data)
+        # The transport reports a full buffer only once, which may have been during an earlier response.
+        if self._is_slow and self.exchange is not None:
+            self.exchange.client_is_slow(True)
 
     def hold_back(self, yes: bool) -> None:
         if self._transport is not None:

@@ -30,6 +30,9 @@ class Mirrors:
         exchange.start(body)
         return exchange
 
+    def is_open(self, exchange: Exchange) -> bool:
+        return exchange in self._open
+
     def check(self, now_s: float) -> None:
         for exchange in [each for each, since_s in self._open.items() if now_s - since_s > TIMEOUT_S]:
             self.end(exchange)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+import sys
 
 import pytest
 
@@ -346,3 +347,27 @@ async def test_copies_have_a_bound_and_a_timeout(wires: Wires, monkeypatch: pyte
     assert (wires.dialed.count(81), second.state, first.take()[:4]) == (2, "open", b"GET ")
     await asyncio.sleep(1)
     assert second.state == "aborted"
+
+
+async def test_an_upload_is_not_kept_for_a_mirror_that_has_failed(wires: Wires) -> None:
+    wires.lead_to()
+    wires.lead_to(80, mirrors=(wires.plan,))
+    client = await begin(wires, request("PUT /", f"Content-Length: {2 * KIB}"))
+    part = bytes(KIB)
+    references = sys.getrefcount(part)
+    await client.send(part)
+    assert sys.getrefcount(part) == references
+
+
+@pytest.mark.parametrize("has_caught_up", [False, True])
+async def test_a_client_that_is_still_slow_holds_back_its_next_response(
+    wires: Wires, has_caught_up: bool
+) -> None:
+    client = await begin(wires)
+    client.protocol.pause_writing()
+    await wires.servers[0].send(OK)
+    await client.send(request())
+    if has_caught_up:
+        client.protocol.resume_writing()
+    await wires.servers[0].send(OK[:-1])
+    assert wires.servers[0].is_reading == has_caught_up
