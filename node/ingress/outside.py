@@ -43,7 +43,10 @@ class Dialer:
             return [HOST_ADDRESS]
         if not self._resolves:
             return []
-        found = await asyncio.get_running_loop().getaddrinfo(name, port, type=socket.SOCK_STREAM)
+        try:
+            found = await asyncio.get_running_loop().getaddrinfo(name, port, type=socket.SOCK_STREAM)
+        except UnicodeError as error:  # The API accepts labels that are too long for DNS.
+            raise OSError(errno.EINVAL, "not a valid host name") from error
         return [str(each[4][0]) for each in found]
 
 

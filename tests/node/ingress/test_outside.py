@@ -39,3 +39,9 @@ def test_the_port_of_an_external_name(port, number):
     ports = [{"name": "web", "port": 80, "targetPort": 8080}]
     service = {"spec": {"type": "ExternalName", "externalName": "shop.test.", "ports": ports}}
     assert external_backend(service, port) == (number and Backend("shop.test", number))
+
+
+async def test_a_name_that_cannot_be_encoded_is_unreachable():
+    resolving = Dialer(Inside(""), Policy(Egress.ON, []), offline=False)
+    with pytest.raises(OSError, match="not a valid host name"):
+        await resolving.dial("a" * 64 + ".localhost", 80, 10)
