@@ -204,6 +204,7 @@ def _of_method(method: Mapping[str, Any]) -> tuple[str, PathKind]:
     """Convert a gRPC method match into a path match. gRPC requests have the path /SERVICE/METHOD."""
     service, name = method.get("service") or "", method.get("method") or ""
     if method.get("type") == "RegularExpression":
+        service, name = (f"(?:{part})" if "|" in part else part for part in (service, name))
         return f"/{service or '[^/]+'}/{name or '[^/]+'}", PathKind.PATTERN
     if service and name:
         return f"/{service}/{name}", PathKind.EXACT

@@ -116,3 +116,10 @@ def test_the_shorter_timeout_counts_and_zero_is_none(timeouts: dict[str, str], t
 def test_patterns_that_take_too_long_to_compile_refuse_the_route() -> None:
     found = read(matches=[{"path": {"type": "RegularExpression", "value": "a{0,1000}" * 12}}])
     assert (found.routes, "too long to compile" in found.accepted.message) == ([], True)
+
+
+@pytest.mark.parametrize(("path", "fits"), [("/a/Get", True), ("/b/List", True), ("/a", False)])
+def test_alternatives_stay_within_a_grpc_service_or_method(path: str, fits: bool) -> None:
+    method = {"type": "RegularExpression", "service": "a|b", "method": "Get|List"}
+    (route,) = read(GRPC_ROUTE, matches=[{"method": method}]).routes
+    assert bool(route.path_fits(path)) == fits
