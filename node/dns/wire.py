@@ -181,7 +181,7 @@ def read_name(data: bytes, at: int, follow: bool = True) -> tuple[Name, int]:
         size += length + 1
         if size > MAX_NAME or at + length > len(data):
             raise Malformed
-        labels.append(data[at : at + length].decode("latin-1").lower())
+        labels.append(data[at : at + length].lower().decode("latin-1"))
         at += length
 
 

@@ -210,6 +210,8 @@ class Zone:
         for each in self._directory.slices_with(address):
             metadata = each["metadata"]
             service = (metadata.get("labels") or {}).get(SERVICE_NAME_LABEL, "")
+            if not service:
+                continue
             host = (service, metadata["namespace"], SERVICES, *self._domain)
             for place in _endpoints([each], host, "", "", ""):
                 if place.address == address and place.host not in seen:

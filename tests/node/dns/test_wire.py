@@ -94,3 +94,8 @@ def test_whatever_comes_is_answered_or_ignored(noise: bytes, at: int, change: by
 )
 def test_names_from_text(text: str, name: tuple[str, ...]) -> None:
     assert wire.name_of(text) == name
+
+
+def test_only_ascii_letters_of_a_name_change_their_case() -> None:
+    name, _ = wire.read_name("\5Café\0".encode(), 0)
+    assert wire.plain(name) == "\5café\0".encode()

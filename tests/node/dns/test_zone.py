@@ -274,3 +274,9 @@ def test_the_address_of_a_reverse_name(name: str, address: str) -> None:
 def test_only_pointers_are_answered_for_an_address(kind: int) -> None:
     made = zone.Zone("cluster.local", CLUSTER, str, int)
     assert (made.answer(("1", "1", "96", "10", "in-addr", "arpa"), kind) is not None) == (kind == 12)
+
+
+def test_a_slice_without_a_service_gives_an_address_no_name() -> None:
+    slices = [slice_of(name, SQL, endpoint("10.244.1.4", "db-0")) for name in ("", "db")]
+    answer = ask(resolver(FixedDirectory([], slices)), "4.1.244.10.in-addr.arpa.", "PTR")
+    assert lines(answer.answer) == [f"4.1.244.10.in-addr.arpa. 5 PTR db-0.{DB}"]
