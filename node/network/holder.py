@@ -15,6 +15,7 @@ Standard library only: it runs in an interpreter without other packages.
 
 from __future__ import annotations
 
+import contextlib
 import fcntl
 import json
 import os
@@ -37,6 +38,7 @@ BACKLOG = 128
 class Holder:
     def __init__(self) -> None:
         self.namespaces: dict[str, tuple[int, Any]] = {}  # name -> descriptor, label
+        self._next_fd = 0
 
     def answer(self, request: dict[str, Any]) -> dict[str, Any]:
         op, name = request["op"], request.get("name", "")
@@ -58,9 +60,21 @@ class Holder:
                 return {"error": f"there are {MAX_NAMESPACES} namespaces already"}
             linux.unshare(linux.CLONE_NEWNET)  # this moves the holder too, which needs no network
             fd = os.open("/proc/self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
-            self.namespaces[name] = (fd, label)
+            self.namespaces[name] = (self._renumber(fd), label)
         fd, label = self.namespaces[name]
         return {"fd": fd, "label": label, "created": created}
+
+    def _renumber(self, fd: int) -> int:
+        """Move a descriptor to the next number in turn. The number is part of the namespace's path, so if it
+        were reused at once, late work for a removed pod would enter the next pod.
+        """
+        if fd < self._next_fd:
+            with contextlib.suppress(OSError):  # At the process's limit, the numbers begin again.
+                moved = fcntl.fcntl(fd, fcntl.F_DUPFD_CLOEXEC, self._next_fd)
+                os.close(fd)
+                fd = moved
+        self._next_fd = (fd + 1) % (2 * MAX_NAMESPACES)
+        return fd
 
     def _list(self, after: str) -> dict[str, Any]:
         names = sorted(name for name in self.namespaces if name > after)[:LIST_PAGE]

@@ -401,3 +401,12 @@ def test_the_overlay_knows_its_peers_and_hears_no_others(
         assert (under.links["eth0"]["0x17"], far.links["eth0"]["0x2c"]) == ("False", "True")
     overlay.close()
     assert list(outer.links) == ["lo", "br0"]
+
+
+async def test_late_work_for_a_removed_pod_does_not_enter_the_next_pod(start: Start) -> None:
+    network = await start()
+    removed = await network.setup_pod("old")
+    await network.teardown_pod("old")
+    await network.setup_pod("new")
+    with pytest.raises(HolderGone):
+        run_in(removed.netns_path, lambda: None)
