@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
-from cluster.application import collisions, helm, inventory, losses, other_clusters
+from cluster.application import collisions, helm, inventory, losses, other_clusters, routes
 from cluster.application.doubts import Doubts
 from cluster.application.inventory import Inventory
 from cluster.application.losses import Losses
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle.manifests import Manifest, refused
-from cluster.lifecycle.objects import BUILT_IN_GROUPS, MANAGER, Key, Objects, Refusal
+from cluster.lifecycle.objects import BUILT_IN_GROUPS, MANAGER, Key, Objects, Refusal, manifests_of
 from cluster.lifecycle.progress import Progress
 from cluster.wording import some
 from control_plane.api import meta
@@ -114,10 +114,12 @@ def check_scaling(run: Run, live: Object, wanted: Object, manager: str) -> None:
         raise ClusterError(f"scaling {Key.of(live)} down would delete {losses.named(lost)}; {TO_AGREE}")
 
 
-def check_replacing(run: Run, live: Object, wanted: Object, why: str, *, is_own: bool) -> None:
+def check_replacing(
+    run: Run, live: Object, wanted: Object, why: str, *, is_own: bool, planned: Sequence[Object] = ()
+) -> None:
     """Raise ClusterError unless the object `live`, whose update the API has refused for `why`, may be deleted
     and created anew as `wanted`. It must be Balsa's own and hold no data, and the user must agree to any
-    other loss."""
+    other loss. `planned` has the objects that are applied together with it."""
     key = Key.of(live)
     run.objects.check_creation(wanted)
     stays = f"{key} cannot be changed ({why})"
@@ -127,11 +129,27 @@ def check_replacing(run: Run, live: Object, wanted: Object, why: str, *, is_own:
         raise ClusterError(
             f"{stays}, and is not replaced because {reason}; to give it up: kubectl delete {key}{place}"
         )
+    if holder := _colliding_service(run, wanted, planned):
+        raise ClusterError(
+            f"{stays}, and is not replaced because {meta.key_of(holder)} has its new cluster IP or node port"
+        )
     is_generated = run.inventory.is_generated(live)
     along = (each for each in Losses(run.objects).of_deleting([live]) if each is not live)
     lost = losses.named([live] if is_generated else along) or _other_content(live, wanted)
     if lost and not run.may_lose(lost, [live]):
         raise ClusterError(f"{stays}, and replacing it would delete {lost}; {TO_AGREE}")
+
+
+def _colliding_service(run: Run, wanted: Object, planned: Sequence[Object]) -> Object | None:
+    """Return another Service that keeps the cluster IP or a node port which `wanted` asks for. A dry run does not
+    tell whether these are held by another Service or by the one that is being replaced."""
+    if Key.of(wanted)[:2] != routes.SERVICE:
+        return None
+    for service in run.objects.list("v1", "Service", "services"):
+        afterwards = next(iter(manifests_of(service, planned)), service)
+        if Key.of(service) != Key.of(wanted) and collisions.collides(run.objects, afterwards, wanted):
+            return service
+    return None
 
 
 def _other_content(live: Object, wanted: Object) -> str:

@@ -321,7 +321,9 @@ def _remove_unchangeable(
             run.objects.await_gone(live)
         elif live and (why := _why_unchangeable(run, live, before.get(Key.of(wanted), wanted), wanted)):
             with suppress(Refusal):  # the object is invalid, which Helm will say
-                applying.check_replacing(run, live, wanted, why, is_own=helm.release_of(live) == name)
+                applying.check_replacing(
+                    run, live, wanted, why, is_own=helm.release_of(live) == name, planned=planned
+                )
                 replaced.append(live)
     for each in replaced:
         applying.remove(run, each)

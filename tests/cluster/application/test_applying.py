@@ -112,3 +112,22 @@ def test_traefik_is_not_recommended_for_a_refusal_that_it_would_not_cure(project
     monkeypatch.setattr(project.objects, "apply", Mock(side_effect=objects.Refusal(403, "forbidden")))
     with pytest.raises(ClusterError, match=r"forbidden$"):
         project.up(project.make("Middleware", "a", "traefik.io/v1alpha1"))
+
+
+@pytest.mark.parametrize("is_chart", [False, True], ids=["manifest", "chart"])
+@pytest.mark.parametrize("taken", ["address", "node port"])
+def test_a_service_is_not_deleted_for_a_successor_that_needs_what_another_has(project, taken, is_chart):
+    def up(**spec):
+        service = project.make("Service", "web", spec={"ports": [{"port": 80}]} | spec)
+        project.up(project.chart(service) if is_chart else service)
+        return service
+
+    other = project.by_hand(project.make("Service", "b", spec={"type": "NodePort", "ports": [{"port": 80}]}))
+    freed = project.by_hand(project.make("Service", "c", spec={"ports": [{"port": 80}]}))
+    before = project.uid(service := up())
+    project.objects.delete(freed)
+    address = (other if taken == "address" else freed)["spec"]["clusterIP"]
+    ports = {} if taken == "address" else {"type": "NodePort", "ports": other["spec"]["ports"]}
+    with pytest.raises(ClusterError, match="/b has its new"):
+        up(clusterIP=address, **ports)
+    assert project.uid(service) == before
