@@ -80,6 +80,8 @@ def lift_restrictions(
     its workloads do not get ready. Raises ClusterError."""
     pruner = _Pruner(run, listed, charts, of_charts)
     for key, live in pruner.own_objects():
+        if manifests_of(live, of_charts):  # An object without a namespace can be listed under another key.
+            continue
         if collisions.restricts(live, [*listed, *of_charts]) and not run.doubts.about(key):
             pruner.delete(key, live)
 

@@ -176,3 +176,12 @@ def test_a_namespace_with_only_the_records_of_a_listed_release_stays(project):
     project.agrees = True
     project.up(chart)
     assert project.uid(namespace)
+
+
+def test_a_webhook_configuration_stays_when_its_chart_drops_a_needless_namespace(project):
+    version = "admissionregistration.k8s.io/v1"
+    webhooks = project.make("ValidatingWebhookConfiguration", project.namespace, version)
+    project.up(project.chart(webhooks | {"metadata": {"name": project.namespace, "namespace": "other"}}))
+    before = project.uid(webhooks)
+    project.up(project.chart(webhooks | {"metadata": {"name": project.namespace}}))
+    assert project.uid(webhooks) == before
