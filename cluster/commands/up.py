@@ -219,7 +219,7 @@ def _start(
         _link_state(home)
     owner.choose(home, args.delete_after)
     if args.cluster_reset:
-        _reset(home, Progress(sys.stdout, began))
+        _reset(home, request, Progress(sys.stdout, began))
     try:
         urls = start.start(
             home,
@@ -277,7 +277,7 @@ def _start(
     return 0
 
 
-def _reset(home: Home, progress: Progress) -> None:
+def _reset(home: Home, request: ChangeRequest, progress: Progress) -> None:
     from cluster.lifecycle import store_reset
     from cluster.machines import recovery
 
@@ -288,6 +288,7 @@ def _reset(home: Home, progress: Progress) -> None:
     if spec.role.is_server:
         recovery.reset(home, progress)
     else:
+        up.specification(home, request)  # A request that is refused must not reset the store.
         store_reset.reset(home, spec, progress)
 
 

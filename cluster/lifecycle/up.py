@@ -99,6 +99,8 @@ def up(
     _check_directory(home)
     # A start from a saved cluster that fails deletes the directory itself.
     with contextlib.nullcontext() if request.fill else shortages.noticing_deletion(home):
+        if instances.absent(home):
+            specification(home, request)  # A request that is refused must not turn the machines on.
         instances.restore(home)
         adaptation.adapt(home, request, progress, check=lambda: specification(home, request))
         upgrade.upgrade(home, began, progress, check=lambda: specification(home, request))

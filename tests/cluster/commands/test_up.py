@@ -4,13 +4,16 @@ import errno
 import os
 import signal
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from cluster.commands import up as up_command
 from cluster.commands.doctor.finding import Finding
 from cluster.home import Home
-from cluster.state import images, intents, pki, spec_file
+from cluster.lifecycle import store_reset
+from cluster.state import images, instances, intents, pki, spec_file
+from control_plane.cloud.local.state import STOPPED
 from node.proxy import host_ports
 from tests.cluster.simulated.cluster import SMALL, names_in
 from tests.tables import text
@@ -416,3 +419,17 @@ def test_a_cluster_file_with_manifests(sim):
 def test_a_path_with_a_colon_is_not_put_into_a_list(monkeypatch):
     monkeypatch.setattr(up_command, "_kubectl", lambda: Finding("kubectl", "is there"))
     assert up_command.advice(Home(Path("/a:b")))[1:] == ["kubectl --kubeconfig /a:b/kubeconfig get nodes"]
+
+
+def test_a_refused_change_turns_no_machine_on(sim):
+    sim.balsa(f"up {SMALL} --nodes 1")
+    instances.save(sim.home, instances.load(sim.home).with_instance("node-1", STOPPED))
+    assert "nothing was changed" in sim.balsa("up --etcd-prefix /a")
+    assert instances.absent(sim.home) == {"node-1"}
+
+
+def test_a_refused_change_does_not_reset_the_store(sim, monkeypatch):
+    sim.balsa(f"up {TINY}")
+    monkeypatch.setattr(store_reset, "reset", reset := Mock())
+    assert "nothing was changed" in sim.balsa("up --cluster-reset --etcd-prefix /a")
+    reset.assert_not_called()
