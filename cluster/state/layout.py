@@ -84,7 +84,16 @@ def holds_cluster(home: Home) -> bool:
     if isinstance(document, dict) and {"format", "token"} <= document.keys():
         return True
     has_authority = any((home.pki / name).is_file() for name in ("ca.crt", "store-ca.crt"))
-    return has_authority and any(_entries_matching(home.stores, MADE["store"]))
+    return has_authority and (any(_entries_matching(home.stores, MADE["store"])) or _has_run_on_etcd(home))
+
+
+def _has_run_on_etcd(home: Home) -> bool:
+    """Tell whether the last start used an existing etcd, so that no data of a store are to be expected here."""
+    try:
+        document = json.loads(home.good_components.read_bytes())
+    except (OSError, ValueError):
+        return False
+    return isinstance(document, dict) and bool(document.get("etcd_servers")) and home.good_spec.is_file()
 
 
 def check_usable(home: Home) -> None:

@@ -11,7 +11,7 @@ import pytest
 from cluster import settings
 from cluster.components import plan
 from cluster.home import Home
-from cluster.state import spec_file
+from cluster.state import layout, spec_file
 
 
 def test_format_2_opens_without_members_and_goes_back_to_1(tmp_path: Path) -> None:
@@ -61,3 +61,15 @@ def test_settings_that_need_others(chosen: dict, conflict: str) -> None:
 def test_wrong_values_are_refused(key: str, text: str) -> None:
     with pytest.raises(ValueError, match=r"is no"):
         settings.by_key()[key].parse(text)
+
+
+def test_a_cluster_with_a_damaged_specification_is_not_taken_for_remains(tmp_path: Path) -> None:
+    home, spec = Home(tmp_path), spec_file.create(etcd_servers="http://127.0.0.1:1")
+    spec_file.write(home, spec)
+    spec_file.keep_copy(home, spec)
+    home.pki.mkdir()
+    (home.pki / "ca.crt").touch()
+    home.lock.touch()
+    home.spec.write_text("{")
+    layout.check_usable(home)
+    assert layout.holds_cluster(home)
