@@ -14,6 +14,8 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
+import msgspec
+
 from certs.errors import CertsError
 from cluster import control
 from cluster.client import ClusterClient
@@ -143,6 +145,11 @@ class ServerAgent:
             if record is not None and record.roster.has_split_from(local):
                 raise ClusterError("a member of a second cluster answers in place of this one's")
             if record is None or record.roster.epoch < local.epoch:  # the store was reset, or restored
+                if record is not None and record.roster.generation > local.generation:
+                    # These settings were stored before this machine could adopt them. Objects may depend on
+                    # them, as they do on a new encryption key.
+                    local = msgspec.structs.replace(local, generation=record.roster.generation)
+                    return Record(local.with_server(own), record.sealed)
                 return Record.of(self._home, local.with_server(own), self._agreed_settings(local))
             return Record(record.roster.with_server(own), record.sealed) if record.roster.has(own) else record
 

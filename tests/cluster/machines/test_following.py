@@ -237,3 +237,14 @@ def test_a_second_cluster_is_named_until_it_falls_silent_or_its_machine_joins(ho
     assert found.names() == ["m2"]
     now.now_s = 20
     assert found.names() == []
+
+
+async def test_a_reset_keeps_stored_settings_that_the_survivor_had_not_adopted_yet(machine):
+    earlier = shared_settings.of(spec_file.load(machine.home))
+    Trial(command="x", generation=1, previous=msgspec.to_builtins(earlier)).write(machine.home)
+    machine.store_has(msgspec.structs.replace(SERVERS, generation=2), "stored.test")
+    roster.write(machine.home, after_reset := SERVERS.after_reset(OWN))
+    await machine.step()
+    assert machine.record.shared(machine.home).fields["tls_san"] == "stored.test"
+    assert spec_file.load(machine.home).tls_san == "stored.test"
+    assert roster.load(machine.home) == msgspec.structs.replace(after_reset, generation=2)
