@@ -8,6 +8,7 @@ import sys
 import time
 from argparse import ArgumentParser, ArgumentTypeError, BooleanOptionalAction, Namespace
 from collections.abc import Callable
+from dataclasses import replace
 from functools import cache, partial
 from pathlib import Path
 from typing import Any
@@ -278,17 +279,20 @@ def _start(
 
 
 def _reset(home: Home, request: ChangeRequest, progress: Progress) -> None:
-    from cluster.lifecycle import store_reset
+    from cluster.lifecycle import reconfigure, store_reset
     from cluster.machines import recovery
 
     if (spec := spec_file.load(home)) is None or spec.etcd_servers:
         raise ClusterError(
             "--cluster-reset is for an existing cluster on Balsa's own store; nothing was changed"
         )
+    # A request that is refused must not reset the store.
     if spec.role.is_server:
+        after_reset = replace(spec.with_counts({"stores": 1}), servers=(spec.own_server(),), joining=[])
+        reconfigure.wanted(home, after_reset, request)
         recovery.reset(home, progress)
     else:
-        up.specification(home, request)  # A request that is refused must not reset the store.
+        up.specification(home, request)
         store_reset.reset(home, spec, progress)
 
 

@@ -274,7 +274,9 @@ def test_a_join_names_what_is_in_its_way(site, monkeypatch):
 
 def test_a_join_waits_for_its_agent_and_takes_a_node_that_a_reset_has_left(site, monkeypatch):
     [first], second = site.grow(1), site.machines[1]
-    abandoned = site.api.create(NODES, enrolment.joined_node("m2", "10.244.99.0/24", {}))
+    abandoned = enrolment.joined_node("m2", "10.244.99.0/24", {machines.ADDRESS: "192.0.2.77"})
+    abandoned["metadata"]["labels"][machines.ROLE_LABEL] = ""
+    abandoned = site.api.create(NODES, abandoned)
     monkeypatch.setattr(member, "start", lambda *_: setattr(second, "runs", False))
     monkeypatch.setattr("time.sleep", lambda _: setattr(second, "runs", True))
     assert "is the control-plane machine m2" in second.join(first)
@@ -471,3 +473,22 @@ def test_a_reset_frees_the_leases_of_the_lost_machines_only(site):
         "kube-controller-manager",
         "of-a-user",
     ]
+
+
+def test_a_reset_with_a_refused_setting_drops_no_machine(site, monkeypatch):
+    first, second = site.grow(2)
+    first.runs = second.runs = False
+    before = roster.load(second.home)
+    monkeypatch.setattr(up, "up", lambda home, request, **_: up.specification(home, request))
+    assert "nothing was changed" in second.balsa("up --cluster-reset --etcd-prefix /a")
+    assert roster.load(second.home) == before
+
+
+def test_a_reset_accepts_a_setting_that_needs_the_machine_to_be_alone(site, monkeypatch):
+    def kill_before_start(*_, **__):
+        raise Killed
+
+    first, second = site.grow(2)
+    first.runs = second.runs = False
+    monkeypatch.setattr(up, "up", kill_before_start)
+    assert "store reset" in first.balsa("up --cluster-reset --stores 3")
