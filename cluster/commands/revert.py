@@ -303,6 +303,10 @@ class Reversal:
             lines.append(
                 f"note: {owner['kind'].lower()}/{owner['name']} controls it, and may change it again"
             )
+        if revert.keeps_reclaim_policy(past, before):
+            lines.append(
+                "note: the reclaim policy Delete is left out, since it could delete the volume's data"
+            )
         if not before and after["kind"] in NOT_WITH_IT:
             lines.append(f"note: {NOT_WITH_IT[after['kind']]}")
         return [history_text.printable(each) for each in lines]

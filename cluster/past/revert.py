@@ -33,6 +33,7 @@ _JOB_LABELS = (
     ("spec", "template", "metadata", "labels"),
 )
 _ACCOUNT_NAME, _ACCOUNT_UID = "kubernetes.io/service-account.name", "kubernetes.io/service-account.uid"
+_RECLAIM_POLICY = ("spec", "persistentVolumeReclaimPolicy")
 HIDDEN = "***"
 
 
@@ -52,6 +53,8 @@ def replacement(past: Object, present: Object | None) -> Object:
 
 def _assigned(past: Object, present: Object | None) -> Iterator[Field]:
     """Yield the server-assigned fields, which keep their present value or are removed instead of being reverted."""
+    if keeps_reclaim_policy(past, present):
+        yield _RECLAIM_POLICY
     match past["apiVersion"].rpartition("/")[0], past["kind"]:
         case "apps", "Deployment":
             yield (*_ANNOTATIONS, "deployment.kubernetes.io/revision")
@@ -81,6 +84,18 @@ def _keeps_binding(past: Object, present: Object) -> bool:
     was_claimed = bool(meta.nested(past, "spec", "claimRef", "uid"))
     goes_with_claim = past["spec"].get("persistentVolumeReclaimPolicy") == "Delete"
     return meta.nested(present, "status", "phase") == "Bound" or (was_claimed and goes_with_claim)
+
+
+def keeps_reclaim_policy(past: Object, present: Object | None) -> bool:
+    """Tell whether the object is a PersistentVolume whose past policy could delete data that was retained since."""
+    if past["kind"] != "PersistentVolume" or _value_at_path(past, _RECLAIM_POLICY) != "Delete":
+        return False
+    if not meta.nested(past, "spec", "claimRef", "uid"):
+        return False
+    if present is None:  # Without a policy, the API server chooses Retain.
+        return True
+    is_released = meta.nested(present, "status", "phase") in ("Released", "Failed")
+    return is_released and _value_at_path(present, _RECLAIM_POLICY) != "Delete"
 
 
 def token_account(obj: Object) -> str:

@@ -152,3 +152,20 @@ def test_a_token_secret_is_created_for_its_present_account(account_uid: str, tok
     written = api.send.call_args.args[2]
     assert serviceaccount_token.belongs_to(written, account), "the token controller would delete it"
     assert written["data"] == {"own": "eQ==", **token}
+
+
+@pytest.mark.parametrize(
+    "present", [volume("former", "Released", "Retain"), None], ids=["released", "deleted"]
+)
+def test_a_retained_volume_does_not_get_the_policy_that_deletes_its_data(present: Object | None) -> None:
+    api = Mock(find=lambda _: present, send=Mock(side_effect=lambda _method, _path, body: body))
+    target, past = Reference("", "persistentvolumes", "", "a"), Past(volume("former", "Bound"), 5, 0)
+    lines = Reversal(api, target, past).carry_out(dry_run=False)
+    assert api.send.call_args.args[2]["spec"].get("persistentVolumeReclaimPolicy", "Retain") == "Retain"
+    assert lines[-1].startswith("note: the reclaim policy")
+
+
+@pytest.mark.parametrize(("claim_uid", "phase"), [("former", "Bound"), ("", "Available")])
+def test_a_volume_that_is_not_released_gets_its_past_policy(claim_uid: str, phase: str) -> None:
+    body = replacement(volume("former", "Bound"), volume(claim_uid, phase, "Retain"))
+    assert body["spec"]["persistentVolumeReclaimPolicy"] == "Delete"
