@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 
 from control_plane.api import lost_volumes, meta
 from control_plane.api.meta import Object
+from control_plane.api.support import storage
 from control_plane.apiserver.storage import codec
 
 ROOT = b"/registry/"
@@ -52,7 +53,7 @@ class Plan:
     mark: dict[bytes, bytes] = field(default_factory=dict)
     delete: set[bytes] = field(default_factory=set)
     put: dict[bytes, bytes] = field(default_factory=dict)
-    again: dict[bytes, bytes] = field(default_factory=dict)  # pods that start again
+    again: dict[bytes, bytes] = field(default_factory=dict)  # pods that start again, and rebound volumes
 
     @property
     def size(self) -> int:
@@ -73,7 +74,7 @@ def make(before: Values, present: Set[bytes], changed: Values, now: str) -> Plan
     """
     plan = Plan()
     for key in present - before.keys():
-        if not (_is_of_controller(key, before) or _attaches_restored_volume(key, changed[key], before)):
+        if not (_is_of_controller(key, before) or _is_left_to_attacher(key, changed[key], before)):
             _plan_deletion(plan, key, changed[key], now)
     for key, value in before.items():
         if not _is_restored(key):
@@ -82,7 +83,11 @@ def make(before: Values, present: Set[bytes], changed: Values, now: str) -> Plan
         is_unchanged = current is None or current == value
         if key in present and is_unchanged:
             continue
-        if not key.startswith(PODS) or not _put_pod(plan, key, value, current, now):
+        if is_volume(key) and current is not None and _is_deleted_with_other_claim(value, current):
+            # The volume is absent while its claim is replaced, so that an interruption cannot release it.
+            plan.delete.add(key)
+            plan.again[key] = value
+        elif not key.startswith(PODS) or not _put_pod(plan, key, value, current, now):
             plan.put[key] = value
     return plan
 
@@ -116,12 +121,22 @@ def _is_restored(key: bytes) -> bool:
     return key.startswith(ROOT) and not is_kept(key) and not key.startswith(_ATTACHMENTS)
 
 
-def _attaches_restored_volume(key: bytes, value: bytes, before: Values) -> bool:
-    """Tell whether a stored object is the VolumeAttachment of a PersistentVolume that the snapshot has."""
+def _is_deleted_with_other_claim(recorded: bytes, current: bytes) -> bool:
+    """Tell whether a stored PersistentVolume has the policy Delete and a claim other than the snapshot's."""
+    was, volume = _decoded(recorded) or {}, _decoded(current) or {}
+    claim_uid = meta.nested(volume, "spec", "claimRef", "uid")
+    is_rebound = bool(claim_uid) and claim_uid != meta.nested(was, "spec", "claimRef", "uid")
+    return is_rebound and meta.nested(volume, "spec", "persistentVolumeReclaimPolicy") == "Delete"
+
+
+def _is_left_to_attacher(key: bytes, value: bytes, before: Values) -> bool:
+    """Tell whether a stored object is a VolumeAttachment that its driver can still detach after the restore. Only
+    the built-in driver can do that without the PersistentVolume."""
     if not key.startswith(_ATTACHMENTS):
         return False
-    name = meta.nested(_decoded(value) or {}, "spec", "source", "persistentVolumeName", default="")
-    return _VOLUMES + name.encode() in before
+    spec = (_decoded(value) or {}).get("spec") or {}
+    name = meta.nested(spec, "source", "persistentVolumeName", default="")
+    return spec.get("attacher") == storage.DISK or _VOLUMES + name.encode() in before
 
 
 def _is_of_controller(key: bytes, before: Values) -> bool:

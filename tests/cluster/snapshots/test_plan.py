@@ -214,9 +214,14 @@ def test_only_a_pods_own_event_says_that_its_data_is_lost() -> None:
 VOLUME = {b"/registry/persistentvolumes/data": b"{}"}
 
 
-def attachment(node: str) -> dict[bytes, bytes]:
+def attachment(node: str, **spec: str) -> dict[bytes, bytes]:
     built = builders.build(
-        "storage.k8s.io/v1", "VolumeAttachment", node, nodeName=node, source={"persistentVolumeName": "data"}
+        "storage.k8s.io/v1",
+        "VolumeAttachment",
+        node,
+        nodeName=node,
+        source={"persistentVolumeName": "data"},
+        **spec,
     )
     return {
         f"/registry/volumeattachments/{node}".encode(): codec.encode(built | {"status": {"attached": True}})
@@ -232,3 +237,9 @@ def test_a_disk_that_has_moved_is_left_for_the_controllers_to_move_back() -> Non
 def test_an_attachment_is_deleted_with_its_volume() -> None:
     now = VOLUME | attachment("node-1")
     assert plan({}, now).delete == now.keys()
+
+
+def test_a_built_in_disk_is_left_for_the_controllers_to_detach_when_its_volume_is_deleted() -> None:
+    """Otherwise it would stay attached, and no other node could use it once a restore brings it back."""
+    now = VOLUME | attachment("node-1", attacher="disk.balsa.dev")
+    assert plan({}, now).delete == VOLUME.keys()

@@ -385,3 +385,29 @@ async def test_the_pause_lasts_as_long_as_a_slow_restore(store, states, monkeypa
     assert min(left_s) > 0
     await asyncio.sleep(restore.LONGEST_PAUSE_S)
     assert paused_until[-1] < loop.time(), "the pause is renewed after the restore"
+
+
+@pytest.mark.parametrize("new_claim", ["data", "other"])
+async def test_no_transaction_releases_a_volume_that_was_bound_again(store, states, monkeypatch, new_claim):
+    volume_key, claims = "/registry/persistentvolumes/data", "/registry/persistentvolumeclaims/ns/"
+
+    def bound_to(name: str, uid: str) -> dict[str, str]:
+        spec = {"claimRef": {"name": name, "uid": uid}, "persistentVolumeReclaimPolicy": "Delete"}
+        volume = builders.build("v1", "PersistentVolume", "data", **spec)
+        return {volume_key: json.dumps(volume), claims + name: uid}
+
+    async def note_release(operation):
+        answer, stored = await operate(operation), store.values()
+        if volume_key in stored:
+            claim = json.loads(stored[volume_key])["spec"]["claimRef"]
+            is_released.append(stored.get(claims + claim["name"]) != claim["uid"])
+        return answer
+
+    store.put(original := bound_to("data", "first"))
+    state, operate, is_released = await states.take(), store._operate, []
+    store.put(bound_to(new_claim, "second"))
+    monkeypatch.setattr(restore, "MAX_OPERATIONS", 1)
+    monkeypatch.setattr(store, "_operate", note_release)
+    await states.wait_for_pods(state, await states.restore(state), 1)
+    assert not any(is_released)
+    assert store.values() == original
