@@ -5,6 +5,7 @@
     .balsa/snapshots/NAME~     the snapshot that NAME has replaced
     .balsa/snapshots/@before   the state that the last restore has replaced
     .balsa/snapshots/@before~  the state that the last restore of @before has replaced
+    .balsa/snapshots/@unfinished, @unfinished~   the same, if the restore before it had not finished
 
 `--listen` is for test suites, which restore more often than a program can start. Each line of standard input is
 `snapshot NAME` or `restore NAME SECONDS`, and is answered by a line of JSON: {"objects": 3}, how many were recorded
@@ -41,7 +42,7 @@ from component_base.program.flags import parse_duration
 from store.client.errors import StoreError
 
 MAX_IN_MEMORY = 16
-_BEFORE = "@before"
+_BEFORE, _UNFINISHED = "@before", "@unfinished"
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
 
 
@@ -119,15 +120,16 @@ def _check_addresses(state: State, spec: ClusterSpec, name: str) -> None:
 
 def run_restore(args: Namespace) -> int:
     home, spec = spec_file.existing()
-    if args.name.removesuffix("~") != _BEFORE:
+    if args.name.removesuffix("~") not in (_BEFORE, _UNFINISHED):
         _validate_snapshot_name(args.name.removesuffix("~"))
     state = _read_snapshot(home, args.name)
     _check_addresses(state, spec, args.name)
     health.require(home)  # check only once, since a restore pauses the API servers itself
-    # The state that an interrupted restore has left is a mixture, and the one before it is kept already.
-    # That does not hold for a test suite's restore, whose mark has no name.
-    keeps = not unfinished_restore.snapshot(home)
-    kept_as = f"{_BEFORE}~" if args.name == _BEFORE else _BEFORE
+    # The state that an interrupted restore has left is a mixture, and must not replace the one before it.
+    # A test suite's restore, whose mark has no name, has kept no such state.
+    kept_as = _UNFINISHED if unfinished_restore.snapshot(home) else _BEFORE
+    if kept_as == args.name:
+        kept_as += "~"
 
     def keep(present: State) -> None:
         write_atomic(home.snapshots / kept_as, snapshot_file.encode(present))
@@ -136,10 +138,10 @@ def run_restore(args: Namespace) -> int:
         plan = with_states(
             home,
             spec,
-            lambda states: _restore_and_wait(states, state, args.timeout, args.name, keep if keeps else None),
+            lambda states: _restore_and_wait(states, state, args.timeout, args.name, keep),
         )
     print(f"brought back {counted(plan.size, 'object')}; {len(state.values)} are as they were")
-    if keeps and plan.size:
+    if plan.size:
         print(as_typed(f"until the next restore, `balsa restore {kept_as}` undoes this one"))
     return 0
 

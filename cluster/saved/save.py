@@ -27,7 +27,7 @@ from cluster.saved import file, freeze, objects
 from cluster.saved.file import Image, ImageName, Index, Part
 from cluster.settings.kinds import Setting
 from cluster.snapshots.restore import State, States, with_states
-from cluster.state import pod_rights, relocation
+from cluster.state import pod_rights, relocation, unfinished_restore
 from cluster.wording import some
 from component_base.program import durability
 from control_plane.apiserver.storage import keys
@@ -66,6 +66,8 @@ class Summary:
 def save(home: Home, spec: ClusterSpec, path: Path, progress: Progress) -> Summary:
     """Save the cluster to a file, which appears only when it is complete. Raises ClusterError, OSError."""
     health.require(home, api=False)
+    if mixture := unfinished_restore.warning(home):
+        progress.warn(mixture)
     with _write_through_draft(path) as out:
         out.write(file.HEAD)
         out.flush()

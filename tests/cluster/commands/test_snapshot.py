@@ -158,3 +158,22 @@ def test_undoing_a_restore_keeps_the_objects_that_were_created_since(sim, store)
     assert "`balsa restore @before~` undoes this one" in sim.balsa("restore @before")
     sim.balsa("restore @before~")
     assert store.values() == config_map("a") | config_map("since")
+
+
+def test_objects_that_were_created_after_an_interrupted_restore_are_kept(sim, store):
+    sim.balsa("snapshot")
+    unfinished_restore.mark(sim.home, "default")
+    store.put(config_map("since"))
+    sim.session("restore", "restore @unfinished")
+    assert store.values() == config_map("a") | config_map("since")
+
+
+def test_repeating_an_interrupted_restore_does_not_overwrite_its_source(sim, store):
+    sim.balsa("snapshot")
+    source = (sim.home.snapshots / "default").rename(sim.home.snapshots / "@unfinished")
+    recorded = source.read_bytes()
+    unfinished_restore.mark(sim.home, source.name)
+    store.put(config_map("since"))
+    sim.balsa("restore @unfinished")
+    assert store.values() == config_map("a")
+    assert source.read_bytes() == recorded

@@ -20,7 +20,7 @@ from cluster.home import Home
 from cluster.lifecycle.progress import Progress
 from cluster.saved import file, freeze, objects, save
 from cluster.snapshots.restore import State
-from cluster.state import pod_rights, spec_file
+from cluster.state import pod_rights, spec_file, unfinished_restore
 from control_plane.api import machines
 from control_plane.api.machines import Server
 from node.images.store import Store
@@ -247,3 +247,9 @@ def test_a_key_that_no_copy_would_accept_is_left_out_and_named(running):
     summary, _ = running.save()
     assert objects.loadable(file.read(running.path).objects()) == {}
     assert summary.left_out == ["keys of kinds that Balsa does not serve: /registry/podsecuritypolicy/old"]
+
+
+def test_saving_a_half_restored_cluster_warns(running):
+    unfinished_restore.mark(running.home, "clean")
+    save.save(running.home, running.spec, running.path, Progress(output := io.StringIO(), 0))
+    assert "the restore of the snapshot 'clean' has not finished" in output.getvalue()
