@@ -129,6 +129,8 @@ async def _start(ctx: Context, options: ListOptions, version: int, chosen: Selec
         return Start(position, await chosen.matching(entries), revision)
     if not version:
         return Start(cache.end, [], core.feed.revision)
+    if version < cache.redefined_at:
+        raise errors.expired(f"too old resource version: {version} ({max(cache.floor, cache.redefined_at)})")
     position = cache.position_after(max(version, cache.floor))
     if version >= cache.floor:
         return Start(position, [], version)

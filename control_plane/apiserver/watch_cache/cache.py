@@ -52,6 +52,7 @@ class ResourceCache:
         # Each entry is a time, and the position of the first change after it.
         self._ages: deque[tuple[float, int]] = deque()
         self.changed_at = floor  # the revision of the last change
+        self.redefined_at = 0  # No watch may begin before this revision, at which the definition changed.
         self._entries: SortedDict[str, Entry] = SortedDict()
         # These items exist in the store, but cannot be decoded. Their entries are missing or outdated.
         self.unreadable: set[str] = set()
@@ -262,6 +263,7 @@ class ResourceCache:
         self._decoded_bytes = 0
         self._all = None
         self.floor = self.changed_at = revision
+        self.redefined_at = 0
         self._forget_old()
 
     def wrap(self, normal: Normal) -> None:
@@ -283,7 +285,8 @@ class ResourceCache:
 
         Their clients list again. Open watches are woken, and can still read the changes that they have not sent.
         """
-        self.floor = max(revision, self.changed_at)
+        # A higher floor would keep the journal from catching up on the changes of all other resources.
+        self.floor, self.redefined_at = self.changed_at, revision
         self.wake_all()
 
     def _forget_copies(self) -> None:

@@ -14,6 +14,7 @@ from control_plane.apiserver.recording import backlog
 from control_plane.journal import Journal, Kind, Moment, Reference
 from control_plane.journal.catch_up import catch_up
 from tests.control_plane.apiserver.local import MERGE, Local
+from tests.control_plane.apiserver.races import CRD, install, schema_with
 from tests.control_plane.apiserver.storage.encryption.test_http import SECRETS, key, write_config
 
 MAPS = "/api/v1/namespaces/default/configmaps"
@@ -144,3 +145,17 @@ def test_the_size_of_the_journal(text: str, is_accepted: bool, capsys) -> None:
     with suppress(SystemExit):
         config.parser().parse_known_args([f"--journal-max-bytes={text}"])
     assert ("is neither 0 nor a number of bytes" not in capsys.readouterr().err) is is_accepted
+
+
+def test_a_definition_that_changes_while_nobody_records_leaves_no_gap(tmp_path, journal) -> None:
+    journal.directory.mkdir(parents=True)
+    with (journal.directory / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        with Local(tmp_path, f"--journal-directory={journal.directory}") as api:
+            install(api)
+            api.create(MAPS, named("a"))
+            api.request("DELETE", MAPS + "/a")
+            api.patch(CRD, {"spec": {"versions": schema_with(size={"type": "integer"})}})
+            lock.close()
+            api.wait(10)
+            assert [change.kind for change in changes(journal, "a")] == [Kind.ADDED, Kind.DELETED]
