@@ -102,20 +102,12 @@ def test_other_writers_are_tracked_once_the_object_was_applied(client: Client) -
     ("entry", "message"),
     [
         (
-            {"operation": "Delete"},
-            'metadata.managedFields[0].operation: Invalid value: "Delete": must be `Apply` or',
-        ),
-        (
-            {"fieldsType": "V2"},
-            'metadata.managedFields[0].fieldsType: Invalid value: "V2": must be `FieldsV1`',
-        ),
-        (
             {"manager": "m" * 129},
             "metadata.managedFields[0].manager: Too long: may not be more than 128 bytes",
         ),
         ({"manager": "a\nb"}, "should only contain printable characters"),
     ],
-    ids=["operation", "type", "a long name", "a name that cannot be read"],
+    ids=["a long name", "a name that cannot be read"],
 )
 def test_managed_fields_that_are_refused(api: Harness, client: Client, entry: Object, message: str) -> None:
     made = api.create(client.path.removesuffix("/c"), config_map(a="1"))
@@ -251,3 +243,13 @@ def test_from_client_side_to_server_side_apply(api: Harness, namespace: str, bin
     assert api.get(path)["spec"]["template"]["spec"]["containers"][0]["image"] == "nginx:2"
     apply(image="3")
     assert api.get(path)["spec"]["template"]["spec"]["containers"][0]["image"] == "nginx:3"
+
+
+@pytest.mark.parametrize("entry", [{"operation": "Delete"}, {"fieldsType": "V2"}], ids=["operation", "type"])
+def test_managed_fields_that_cannot_be_decoded_are_ignored(api, client, entry):
+    made = api.create(client.path.removesuffix("/c"), config_map(a="1"))
+    (stored,) = made["metadata"]["managedFields"]
+    made["metadata"]["managedFields"] = [stored | entry]
+
+    assert api.request("PUT", client.path, made).status == 200
+    assert api.get(client.path)["metadata"]["managedFields"] == [stored]
