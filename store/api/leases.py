@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 
 from component_base.program import logs
 from component_base.program.ticks import tick
@@ -38,9 +38,8 @@ class LeaseKeeper:
         self._terms_led = 0
         self._led_at = now()  # when there last was a leader, as far as this member knows
         self._is_leaderless = False
-        self._outages_s = (
-            0.0  # the time without a leader before `_led_at` that the deadlines do not include yet
-        )
+        # This is the time without a leader before `_led_at` that the deadlines do not include yet.
+        self._outages_s = 0.0
 
     # -- LeaseObserver --
 
@@ -91,11 +90,11 @@ class LeaseKeeper:
                 continue
             if table() and can_enable_conditions(engine, table()):
                 await _propose(engine, c.EnableConditions())
-            await self._expire(engine, table(), with_stamps=table().has_agreed_stamps)
+            await self._expire(self._for_this_term(engine), table(), with_stamps=table().has_agreed_stamps)
             if self._now() >= checkpoint_at:
                 checkpoint_at = self._now() + CHECKPOINT_INTERVAL_S
                 if table().has_agreed_stamps:
-                    await self._checkpoint(engine, table())
+                    await self._checkpoint(self._for_this_term(engine), table())
 
     def _is_due_soon(self) -> bool:
         deadline = self._clock.next_deadline()
@@ -113,43 +112,45 @@ class LeaseKeeper:
             return [c.ExpireIfUnchanged(id, stamp) for id, stamp in expired]
         return [c.LeaseExpire(id, renewals) for id, (_, renewals) in expired]
 
-    async def _expire(self, engine: Engine, table: LeaseTable, with_stamps: bool = True) -> None:
-        await self._propose_while_leading(engine, self._expiries(table, with_stamps), MAX_EXPIRIES_IN_FLIGHT)
+    async def _expire(self, proposer: _TermProposer, table: LeaseTable, with_stamps: bool = True) -> None:
+        due = self._expiries(table, with_stamps)
+        for start in range(0, len(due), MAX_EXPIRIES_IN_FLIGHT):
+            commands = due[start : start + MAX_EXPIRIES_IN_FLIGHT]
+            await asyncio.gather(*(_propose(proposer, command) for command in commands))
 
-    async def _checkpoint(self, engine: Engine, table: LeaseTable) -> None:
+    async def _checkpoint(self, proposer: _TermProposer, table: LeaseTable) -> None:
         remaining = [
             (id, stamp, remaining_s)
             for id, remaining_s in self._clock.checkpoints(table, self._now())
             if (stamp := table.stamp(id))
         ]
-        checkpoints = [
-            c.CheckpointIfUnchanged(remaining[start : start + _LEASES_PER_CHECKPOINT])
-            for start in range(0, len(remaining), _LEASES_PER_CHECKPOINT)
-        ]
-        await self._propose_while_leading(engine, checkpoints, at_once=1)
+        for start in range(0, len(remaining), _LEASES_PER_CHECKPOINT):
+            batch = remaining[start : start + _LEASES_PER_CHECKPOINT]
+            await _propose(proposer, c.CheckpointIfUnchanged(batch))
 
-    async def _propose_while_leading(
-        self, engine: Engine, commands: Sequence[c.Command], at_once: int
-    ) -> None:
-        """Propose commands that follow from this leader's deadlines, and drop the rest when its term is over.
-
-        The engine would forward them to the next leader, which has extended the deadlines. A leader that was paused
-        may not know of its successor yet, so it asks a quorum first.
-        """
-        if not commands:
-            return
+    def _for_this_term(self, engine: Engine) -> _TermProposer:
         terms_led = self._terms_led
-        try:
-            await engine.read_index()
-        except RaftError as error:
-            log.debug("could not confirm the leadership", reason=error)
-            return
-        for start in range(0, len(commands), at_once):
-            if not self._leading or self._terms_led != terms_led:
-                return
-            await asyncio.gather(
-                *(_propose(engine, command) for command in commands[start : start + at_once])
-            )
+        return _TermProposer(engine, lambda: self._leading and self._terms_led == terms_led)
+
+
+class _TermProposer:
+    """Proposes commands that follow from a leader's deadlines, and drops them once that leader's term is over.
+
+    The engine would forward them to the next leader, which has extended the deadlines. A leader that was paused
+    may not know of its successor yet, so a quorum is asked before the first command.
+    """
+
+    def __init__(self, engine: Engine, is_leading: Callable[[], bool]) -> None:
+        self._engine = engine
+        self._is_leading = is_leading
+        self._is_confirmed = False
+
+    async def propose(self, command: bytes) -> None:
+        if self._is_leading() and not self._is_confirmed:
+            await self._engine.read_index()
+            self._is_confirmed = True
+        if self._is_leading():
+            await self._engine.propose(command)
 
 
 def can_enable_conditions(engine: Engine, table: LeaseTable) -> bool:
@@ -157,7 +158,7 @@ def can_enable_conditions(engine: Engine, table: LeaseTable) -> bool:
     return not table.has_agreed_stamps and engine.common_version() >= c.CONDITIONS_VERSION
 
 
-async def _propose(engine: Engine, command: c.Command) -> None:
+async def _propose(engine: Engine | _TermProposer, command: c.Command) -> None:
     """Propose a command, and only log a failure: it falls due again, here or on the next leader."""
     try:
         await engine.propose(c.encode(command))
