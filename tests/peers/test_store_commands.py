@@ -62,7 +62,7 @@ DAMAGE = [
     "--limit=-1",
     "-w",
     "-wyaml",
-    "zz",
+    "kk",  # As the name of a lock, whose key is random, this stays outside the watched range.
     '"',
     "\\",
 ]
@@ -170,6 +170,9 @@ def test_no_command_line_is_misread(servers, seed):
         if is_damaged and is_refused and (ours.returncode == 2 or b"invalid line" in ours.stderr):
             continue
         theirs = run(etcdctl, servers[1], *line)
+        if "lock" in line[0]:  # Balsa revokes the lease of a released lock, and etcdctl lets it expire.
+            for lease in run(etcdctl, servers[1], ["lease", "list"]).stdout.decode().splitlines()[1:]:
+                run(etcdctl, servers[1], ["lease", "revoke", lease])
         if is_refused and not ours.stdout:
             assert theirs.returncode != 0, (line, ours.stderr)
         else:

@@ -49,7 +49,7 @@ KNOWN: dict[str, str] = {  # patterns of `call: etcd ≠ Balsa`, with their reas
         "etcd drops the request while a watch catches up or starts at the next revision. Balsa answers it."
     ),
     r"^Observe \d+: status 0 ≠ status (7|16) ": "etcd ends an observer that it refuses as if all were well.",
-    r"^Observe \d+: at .* ≠ status (7|16) ": "etcd notices a revocation only when the leader changes.",
+    r"^Observe \d+: (at .*|nothing) ≠ status (7|16) ": "etcd notices a revocation only when the leader changes.",
     r"^(Observe \d+: status 0|(Lock|Campaign) \d+: status 2 rpc error: .*) ≠ (nothing|at )": (
         "etcd's waiting calls share a watch stream, which has the credentials of whichever call opened it."
     ),
