@@ -250,7 +250,10 @@ $ describe node node-1
 Name:               node-1
 Roles:              <none>
 Labels:             beta.kubernetes.io/arch=<hash>
+                    beta.kubernetes.io/instance-type=balsa.process
                     beta.kubernetes.io/os=linux
+                    failure-domain.beta.kubernetes.io/region=local
+                    failure-domain.beta.kubernetes.io/zone=local-a
                     kubernetes.io/arch=<hash>
                     kubernetes.io/hostname=node-1
                     kubernetes.io/os=linux

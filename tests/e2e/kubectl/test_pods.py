@@ -174,15 +174,23 @@ Error from server (NotFound): pods "nobody" not found
 
 
 def test_events(kubectl: Kubectl, pod: str) -> None:
+    """Only the scheduler's Event has microseconds, so kubectl sorts it after the others of the same second."""
     check(
         kubectl,
         """
 $? events --for pod/web
 LAST SEEN   TYPE     REASON      OBJECT    MESSAGE
-<age>       Normal   Scheduled   Pod/web   Successfully assigned {namespace}/web to node-<number>
+...
 <age>       Warning  ImageNotPulled   Pod/web   Image "python:3" was not pulled<*>
+...
 <age>       Normal   Created     Pod/web   {Created container: web|Created container web|Container created}
+...
 <age>       Normal   Started     Pod/web   {Started container web|Container started}
+...
+$ events --for pod/web
+...
+<age>       Normal   Scheduled   Pod/web   Successfully assigned {namespace}/web to node-<number>
+...
 $ events --types=Warning
 LAST SEEN   TYPE      REASON           OBJECT    MESSAGE
 <age>       Warning   ImageNotPulled   Pod/web   <*>
