@@ -16,10 +16,14 @@ pytestmark = pytest.mark.slow
 HERE = Path(__file__).parent
 PLUGINS = ("tiers", "isolation", "leaks", "timeouts", "failures")
 HEAD = """
-import socket, subprocess, time, pytest
+import socket, subprocess, sys, time, pytest
 from pathlib import Path
 from tests import leaks
 leaks._END_TIMEOUT_S = 0.1
+def leave_a_process():
+    # The process is a plain fork, because the environment of a process reads as empty while it calls exec.
+    code = "import os, time; print(os.fork() or time.sleep(600))"
+    with open("pid", "w") as pid_file: subprocess.run([sys.executable, "-c", code], stdout=pid_file)
 """
 
 
@@ -65,7 +69,7 @@ def test_next(): ...
 
 def test_a_process_fails_the_test_that_left_it_and_is_killed(run, tmp_path):
     suite = """
-def test_leaks(): subprocess.run("sleep 600 & echo $! > pid", shell=True)
+def test_leaks(): leave_a_process()
 def test_next(): subprocess.run("true")
 """
     output = run(suite)
@@ -78,9 +82,9 @@ def test_next(): subprocess.run("true")
 def test_a_lasting_fixture_may_keep_processes_until_its_end(run):
     suite = """
 @pytest.fixture(scope="module")
-def server(): subprocess.run("sleep 600 &", shell=True)
+def server(): leave_a_process()
 def test_first(server): ...
-def test_restarts_it(server): subprocess.run("sleep 600 &", shell=True)
+def test_restarts_it(server): leave_a_process()
 def test_last(): ...
 """
     output = run(suite)
