@@ -33,6 +33,11 @@ def fill(obj: Object) -> bool:
     return plan is not None and _fill(obj, plan)
 
 
+def fill_template(template: Object) -> None:
+    """Set the unset and empty nullable fields of a workload's pod template to null, in place."""
+    fill({"apiVersion": "v1", "kind": "PodTemplate", "template": template})
+
+
 def _fill(value: object, plan: _Plan) -> bool:
     changed = False
     if type(value) is list:

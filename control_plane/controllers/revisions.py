@@ -62,7 +62,7 @@ def _content(data: Object) -> Object:
     Kubernetes wrote `creationTimestamp: null` before 1.34, and Balsa 0.6.0 wrote no null for an empty list.
     """
     template: Object = copied(meta.nested(data, "spec", "template", default={}))
-    nulls.fill({"apiVersion": "v1", "kind": "PodTemplate", "template": template})
+    nulls.fill_template(template)
     metadata = template.get("metadata") or {}
     plain = {key: value for key, value in metadata.items() if (key, value) != ("creationTimestamp", None)}
     return {**template, "metadata": plain}
