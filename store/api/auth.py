@@ -22,6 +22,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeVar
 
+from component_base.program import logs
 from store.api.machine import StoreMachine
 from store.auth import errors as e
 from store.auth import messages as m
@@ -34,6 +35,8 @@ MAX_PASSWORD_CHECKS = 2  # this many run at a time, since each takes 16 MiB and 
 MAX_PASSWORD_BYTES = 1024
 MAX_ATTEMPTS = 3  # for a command that changes of users or roles keep overtaking
 _UNMATCHABLE_HASH = b"*"  # an empty hash would mean a user who was created without a password
+
+_log = logs.get("auth")
 
 T = TypeVar("T")
 
@@ -184,7 +187,12 @@ class AuthService:
                 password_hash = b64decode(hashed_password, validate=True) or _UNMATCHABLE_HASH
             except ValueError:
                 raise e.NoPassword from None
-        return await self.change(m.UserChangePassword(name, password_hash))
+        table = self._service.machine.auth
+        had_no_password = name in table.user_names() and not table.user(name).password_hash
+        result = await self.change(m.UserChangePassword(name, password_hash))
+        if had_no_password:
+            _log.warning("a user who was added without a password got one; etcd would ignore it", user=name)
+        return result
 
     async def user_roles(self, name: str) -> list[str]:
         await self._service.linearize()

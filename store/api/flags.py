@@ -49,6 +49,12 @@ def of_environment(environment: Mapping[str, str]) -> list[str]:
     return [f"{flag}={environment[name]}" for flag, name in variables.items() if environment.get(name)]
 
 
+def overridden(variable_flags: Sequence[str], argv: Sequence[str]) -> list[str]:
+    """Return the flags that are set both by a variable and on the command line."""
+    given = {word.partition("=")[0] for word in argv}
+    return [name for flag in variable_flags if (name := flag.partition("=")[0]) in given]
+
+
 def _other_flags_of_etcd(parser: Parser) -> None:
     add = parser.add_argument
     add(

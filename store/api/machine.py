@@ -400,6 +400,8 @@ class StoreMachine:
     def _refuse_under_alarm(self, command: c.Command) -> None:
         if isinstance(command, _ALLOWED_UNDER_ALARM):
             return
+        if isinstance(command, auth.ManagementCommand) and self.version >= c.CONDITIONS_VERSION:
+            return  # Members of earlier releases refuse these, and all members must have the same result.
         if self.has_alarm("CORRUPT"):
             raise Corrupt
         if self.has_alarm("NOSPACE") and needs_space(command):

@@ -79,9 +79,17 @@ def main(argv: list[str]) -> int:
         return int(command.main(argv[1:]))
     if argv[:1] == ["serve"]:
         argv = argv[1:]
-    if watchdog.VARIABLE not in os.environ:  # a cluster's members do not follow the shell that started it
-        argv = [*flags.of_environment(os.environ), *argv]
-    return process.run("store", parser(), config_file.expanded(argv), serve, works_in_batches=True)
+    # A cluster's members do not follow the shell that started it.
+    variable_flags = [] if watchdog.VARIABLE in os.environ else flags.of_environment(os.environ)
+
+    async def warn_and_serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
+        if not args.config_file:
+            for flag in flags.overridden(variable_flags, argv):
+                log.warning("a flag overrides its ETCD_ variable; etcd would refuse to start", flag=flag)
+        await serve(args, lifecycle)
+
+    words = config_file.expanded([*variable_flags, *argv])
+    return process.run("store", parser(), words, warn_and_serve, works_in_batches=True)
 
 
 async def serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:

@@ -113,3 +113,9 @@ def test_etcds_variables_are_flags_that_the_command_line_overrides() -> None:
     args = flags.parser().parse([*flags.of_environment(variables | more), "--name=b"])
     assert (str(args.data_dir), args.name, args.v, args.auth_token_ttl) == ("/d", "b", 4, 9)
     assert parse("--log-level=warn").v == parse("").v
+
+
+def test_only_flags_that_override_a_variable_are_reported():
+    variable_flags = flags.of_environment({"ETCD_DATA_DIR": "/d", "ETCD_NAME": "a", "ETCD_METRICS": "basic"})
+    argv = ["--name", "b", "--metrics=basic", "--snapshot-count=5"]
+    assert flags.overridden(variable_flags, argv) == ["--name", "--metrics"]

@@ -117,6 +117,22 @@ async def test_root_can_log_in_under_the_corrupt_alarm(service, root):
     assert await service.auth.authenticate("root", "old")
 
 
+async def test_users_can_be_changed_under_the_corrupt_alarm_once_no_member_is_older(service, root):
+    await root.propose(c.SetAlarm(1, "CORRUPT", active=True))
+    with pytest.raises(RequestError, match="corrupt"):
+        await root.auth.add_user("eve", "", no_password=True)
+    await service.as_member().propose(c.EnableConditions())
+    await root.auth.add_user("eve", "", no_password=True)
+    assert "eve" in service.machine.auth.user_names()
+
+
+@pytest.mark.parametrize("no_password", [False, True])
+async def test_a_password_that_etcd_would_ignore_is_logged(service, caplog, no_password):
+    await service.auth.add_user("eve", "old", no_password)
+    await service.auth.change_password("eve", "new")
+    assert ("etcd would ignore it" in caplog.text) is no_password
+
+
 @pytest.mark.parametrize("attempt", ["", "old"])
 async def test_a_change_to_an_empty_password_lets_nobody_log_in(service, root, attempt):
     await change_password(root, password="")
