@@ -121,7 +121,8 @@ class Router:
         forwarded_headers: bytes,
         scheme: str,
     ) -> Forward:
-        authority, target, lines = request.authority, request.target, request.lines
+        client_host = (route.like_nginx and request.overridden_host) or request.authority
+        authority, target, lines = client_host, request.target, request.lines
         answer_changes: list[HeaderChanges] = []
         mirrors: tuple[Destination, ...] = ()
         for changes in (route.changes, destination.changes):
@@ -144,7 +145,7 @@ class Router:
                 answer_changes.append(HeaderChanges(tuple(allowed.items()), (("Vary", "Origin"),)))
             mirrors += changes.mirrors
         head = b"%b %b HTTP/1.1\r\nHost: %b\r\n%bX-Forwarded-Host: %b\r\n" % (
-            request.method, target, authority, forwarded_headers, request.authority,
+            request.method, target, authority, forwarded_headers, client_host,
         )  # fmt: skip
         if lines:
             head += b"\r\n".join(lines) + b"\r\n"

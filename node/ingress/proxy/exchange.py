@@ -15,11 +15,13 @@ from typing import Protocol
 
 from component_base.transport.http_syntax import (
     CHUNKED,
+    LAST_CHUNK,
     UNTIL_CLOSE,
     BadMessage,
     Body,
     Chunks,
     body_of,
+    chunk,
     read_body,
     split_response,
 )
@@ -86,6 +88,7 @@ class Client(Protocol):
 
 class Exchange:
     __slots__ = (
+        "_adds_chunks",
         "_answer",
         "_answer_body",
         "_attempts",
@@ -125,6 +128,7 @@ class Exchange:
         self._answer_body: Body | None = None
         self._timer: asyncio.TimerHandle | None = None
         self.is_tunnel = False
+        self._adds_chunks = False  # With chunks, the client can tell a cut answer from a whole one.
         self._is_buffering = plan.like_nginx and request.length == CHUNKED and not request.waits
         self._silent_since_s = 0.0  # each read resets it, which is cheaper than a look at the clock
 
@@ -376,11 +380,12 @@ class Exchange:
         else:
             self._answer_body = body_of(answer.length)
             if answer.length == UNTIL_CLOSE:
+                self._adds_chunks = self._plan.like_nginx and bool(self._request.minor)
                 self._request.keep_alive = False
         return _head(answer, self._framing(answer))
 
     def _framing(self, answer: Response) -> bytes:
-        if answer.length == CHUNKED and self._request.minor:
+        if self._adds_chunks or (answer.length == CHUNKED and self._request.minor):
             lines = b"Transfer-Encoding: chunked\r\n"
         elif answer.said_length is not None and answer.status != 204:
             lines = b"Content-Length: " + answer.said_length + b"\r\n"
@@ -400,7 +405,7 @@ class Exchange:
         else:
             surplus, part = bool(data), b""
         if head or part:
-            self._client.write(head + part)
+            self._client.write(head + (chunk(part) if self._adds_chunks else part))
         if body.done:
             self._done(reusable=not surplus)
 
@@ -432,6 +437,8 @@ class Exchange:
             self._client.answered(False)
         elif self._answer is not None:
             if self._answer.length == UNTIL_CLOSE and error is None:
+                if self._adds_chunks:
+                    self._client.write(LAST_CHUNK)
                 self._client.answered(False)
             else:
                 self._client.abort()

@@ -57,6 +57,7 @@ class Request:
     upgrade: bytes = b""  # the protocol that the client wants to switch to
     trailers: bool = False  # whether the client accepts trailers
     waits: bool = False  # the client may wait for 100 Continue before it sends the body
+    overridden_host: bytes = b""  # The `Host` header of a request with an absolute target.
 
 
 @dataclass(slots=True)
@@ -81,6 +82,7 @@ def read_request(head: bytes) -> Request:
     rest = head[len(start) :]
     method, authority, target, is_http_10 = parse_request_line(start)
     length, (lines, taken, options, keep_alive) = _request_fields(is_http_10, rest)
+    overridden_host = taken.get(b"host", b"") if authority else b""
     authority = authority or taken.get(b"host", b"")  # an absolute target overrides `Host`
     host = _HOST.fullmatch(authority)
     if host is None or (not is_http_10 and b"host" not in taken):
@@ -97,6 +99,7 @@ def read_request(head: bytes) -> Request:
         taken.get(b"upgrade", b"") if b"upgrade" in options and not is_http_10 else b"",
         b"trailers" in taken.get(b"te", b"").lower(),
         b"100-continue" in rest,
+        overridden_host if _HOST.fullmatch(overridden_host) else b"",
     )
 
 

@@ -413,3 +413,26 @@ async def test_the_class_nginx_gives_a_chunked_request_its_length(rig: Rig) -> N
     got = (await client.answer())[2]
     assert got.endswith(b"Content-Length: 3\r\n\r\nabc")
     assert b"chunked" not in got
+
+
+async def test_the_class_nginx_puts_an_answer_without_a_length_into_chunks(rig: Rig) -> None:
+    async def server(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(b"HTTP/1.0 200 OK\r\n\r\nabc")
+
+    await rig.start(server, route=Route("ingress default/web", like_nginx=True))
+    client = await rig.connect()
+    client.send(GET)
+    head, _, body = (await client.rest()).partition(b"\r\n\r\n")
+    assert b"Transfer-Encoding: chunked" in head
+    assert body == b"3\r\nabc\r\n0\r\n\r\n"
+
+
+@pytest.mark.parametrize(("like_nginx", "host"), [(True, b"shop.localhost"), (False, b"other")])
+async def test_the_host_that_a_backend_gets_for_an_absolute_target(
+    rig: Rig, like_nginx: bool, host: bytes
+) -> None:
+    await rig.start(echo, route=Route("ingress default/web", like_nginx=like_nginx))
+    client = await rig.connect()
+    client.send(head_of("GET http://other/ HTTP/1.1"))
+    assert b"\r\nHost: %b\r\n" % host in (await client.answer())[2]

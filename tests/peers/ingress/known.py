@@ -1,4 +1,4 @@
-"""The differences from nginx that may stay. docs/maintainers/differences.md has their reasons."""
+"""The differences from nginx that may stay. docs/maintainers/differences.md describes them."""
 
 from __future__ import annotations
 
@@ -22,9 +22,7 @@ def without(case: Case, found: dict[str, tuple]) -> dict[str, tuple]:
 
 def _statuses(case: Case) -> Iterator[tuple]:
     if case.is_http2 and set(case.fields) & set(MALFORMED_FIELDS):
-        yield 400, "broken"
-    if not case.is_http2 and (case.framing, case.mishap) == ("close", "stalls"):
-        yield case.status, "broken"
+        yield 400, "broken"  # nginx 1.22 resets the stream, and later versions answer 400.
     if not case.has_length and case.size > MAX_BODY_BYTES and case.mishap == "early":
         yield 401, 413
 
@@ -32,5 +30,3 @@ def _statuses(case: Case) -> Iterator[tuple]:
 def _names(case: Case) -> Iterator[str]:
     if not case.has_length and (case.size > _BUFFERED_BYTES or (case.is_http2 and not case.size)):
         yield "content-length"
-    if case.malformed == "absolute target":
-        yield from ("host", "x-forwarded-host")
