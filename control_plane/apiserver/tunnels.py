@@ -9,15 +9,16 @@ server stops they get DRAIN_S to finish.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from multidict import CIMultiDict
 
 from component_base.transport import proxying
 from component_base.transport.http_syntax import UNTIL_CLOSE, BadMessage, body_of, read_body, response_length
 from control_plane.api import errors
+from control_plane.apiserver import warning_headers
 from control_plane.apiserver.exec_outcome import ExecBackend
 from control_plane.apiserver.messages import Request, Response
 from control_plane.client.streams import handshake
@@ -60,12 +61,13 @@ class Tunnels:
         target: str,
         stopping: asyncio.Event,
         more: Iterable[tuple[str, str]] = (),
+        warnings: Sequence[str] = (),
     ) -> Response:
         """Forward a client's upgrade request to a backend, and return a response that joins the two connections, or
         else the backend's refusal.
 
-        `target` is the path and query, and `more` are extra headers. The backend is closed here, or when the
-        client's connection has ended. Raises StatusError.
+        `target` is the path and query, and `more` are extra headers. `warnings` go to the client. The backend is
+        closed here, or when the client's connection has ended. Raises StatusError.
         """
         if self._free <= 0:
             backend.close()
@@ -86,7 +88,7 @@ class Tunnels:
         async def joined(client: Duplex) -> None:
             self._free -= 1
             try:
-                await self._join(client, backend, head, stopping)
+                await self._join(client, backend, _with_warnings(head, warnings), stopping)
             finally:
                 self._free += 1
                 backend.close()
@@ -104,6 +106,12 @@ class Tunnels:
             with suppress(ConnectionError, TimeoutError):
                 async with asyncio.timeout(DRAIN_S):
                     await client.write(failure)
+
+
+def _with_warnings(head: Head, warnings: Sequence[str]) -> Head:
+    status_line, newline, rest = head.raw.partition(b"\n")
+    lines = "".join(f"Warning: {value}\r\n" for value in warning_headers.headers(warnings))
+    return replace(head, raw=status_line + newline + lines.encode("utf-8", "surrogateescape") + rest)
 
 
 async def _drained(stopping: asyncio.Event) -> None:

@@ -7,10 +7,11 @@ messages are binary or base64 text.
 from __future__ import annotations
 
 from base64 import b64encode
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from hashlib import sha1
 
 from control_plane.api import errors
+from control_plane.apiserver import warning_headers
 from control_plane.apiserver.messages import Request, Response
 from control_plane.client.streams.duplex import Duplex, first_of
 from control_plane.client.streams.handshake import WEBSOCKET_PROTOCOL, offered, upgrade_of
@@ -38,7 +39,7 @@ def answer(request: Request, produce: Callable[[Write], Awaitable[None]]) -> Res
     """
     protocol = _choose_protocol(request)
     return _upgrade_response(
-        request, protocol, produce, lambda piece: frame(piece, in_text=protocol == _BASE64)
+        request, protocol, produce, lambda piece: frame(piece, in_text=protocol == _BASE64), request.warnings
     )
 
 
@@ -74,6 +75,7 @@ def _upgrade_response(
     protocol: str,
     produce: Callable[[Write], Awaitable[None]],
     framed: Callable[[bytes], bytes],
+    warnings: Sequence[str] = (),
 ) -> Response:
     key = request.headers.get("Sec-WebSocket-Key", "")
     if not key or request.headers.get("Sec-WebSocket-Version") != "13":
@@ -82,6 +84,7 @@ def _upgrade_response(
     lines.append(f"Sec-WebSocket-Accept: {_accept(key)}")
     if protocol:
         lines.append(f"{WEBSOCKET_PROTOCOL}: {protocol}")
+    lines += [f"Warning: {value}" for value in warning_headers.headers(warnings)]
     head = ("\r\n".join(lines) + "\r\n\r\n").encode("latin-1")
 
     async def run(client: Duplex) -> None:

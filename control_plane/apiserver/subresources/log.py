@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from dataclasses import replace
 
 import orjson
@@ -26,10 +27,14 @@ _TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)")
 async def get(ctx: Context) -> Response:
     query = log_query(ctx.request, ctx.info.name)
     pod = codec.decode(await read_raw(ctx))
-    container = chosen_container(pod, ctx.request.first("container"))
+    container = chosen_container(pod, ctx.request.first("container"), ctx.warn)
+    if "stream" in query:
+        ctx.warn(
+            "Kubernetes refuses the option `stream`, unless the alpha gate PodLogsQuerySplitStreams is on"
+        )
     node_name = (pod.get("spec") or {}).get("nodeName")
     if not node_name:
-        return Response(200, b"", "text/plain")
+        return Response(200, b"", "text/plain", warnings=ctx.warnings)
     node = ctx.core.feed.cache("", "nodes").object(keys.item("", node_name))
     if node is None:
         raise errors.not_found("", "nodes", node_name)
@@ -38,7 +43,7 @@ async def get(ctx: Context) -> Response:
     if answer.status != 200:
         text = (await answer.content.read(kubelet.MAX_ERROR_SIZE_BYTES)).decode("utf-8", "replace")
         answer.close()
-        raise _refused(answer.status, text)
+        raise _refused(answer.status, text, ctx.info.name)
     if websocket.is_asked_for(ctx.request):
         try:
             return replace(
@@ -48,7 +53,11 @@ async def get(ctx: Context) -> Response:
             answer.close()
             raise
     return Response(
-        200, content_type="text/plain", stream=lambda write: kubelet.copy(answer, write), lingers=True
+        200,
+        content_type="text/plain",
+        stream=lambda write: kubelet.copy(answer, write),
+        warnings=ctx.warnings,
+        lingers=True,
     )
 
 
@@ -95,7 +104,7 @@ def _whole_seconds(text: str) -> str:
     return meta.rfc3339(min(max(seconds, 0), _LAST_TIME_S))
 
 
-def chosen_container(pod: Object, name: str) -> str:
+def chosen_container(pod: Object, name: str, warn: Callable[[str], None] = lambda _: None) -> str:
     """Return the requested container's name or, if none was given, that of the only or the annotated one.
 
     Raises StatusError.
@@ -112,6 +121,7 @@ def chosen_container(pod: Object, name: str) -> str:
     annotations = pod["metadata"].get("annotations") or {}
     default = annotations.get("kubectl.kubernetes.io/default-container")
     if default in known["containers"]:
+        warn("Kubernetes refuses a request that names no container if the pod has several")
         return str(default)
     choices = " ".join(each for names in known.values() for each in names)
     raise errors.bad_request(
@@ -119,8 +129,13 @@ def chosen_container(pod: Object, name: str) -> str:
     )
 
 
-def _refused(status: int, text: str) -> errors.StatusError:
-    """Turn the node agent's error response into a StatusError, keeping its text or its own Status."""
+def _refused(status: int, text: str, pod_name: str) -> errors.StatusError:
+    """Turn the node agent's error response into a StatusError."""
+    if status == 500:
+        return errors.internal(text)
+    if status == 404:
+        message = f"the server could not find the requested resource ( pods/log {pod_name})"
+        return errors.StatusError(404, "NotFound", message, {"name": pod_name, "kind": "pods/log"})
     try:
         parsed = orjson.loads(text)
         if isinstance(parsed, dict) and parsed.get("kind") == "Status":
@@ -128,5 +143,5 @@ def _refused(status: int, text: str) -> errors.StatusError:
     except ValueError:
         pass
     text = text.strip() or "the server rejected our request for an unknown reason"
-    reason = {400: "BadRequest", 404: "NotFound", 403: "Forbidden"}.get(status, "InternalError")
+    reason = {400: "BadRequest", 403: "Forbidden"}.get(status, "InternalError")
     return errors.StatusError(status, reason, text)

@@ -39,7 +39,7 @@ async def connect(ctx: Context) -> Response:
         path: Sequence[str] = ("portForward", ctx.namespace, ctx.info.name)
         query = [("port", str(port)) for port in options.get("ports", ())]
     else:
-        container = chosen_container(pod, options.get("container", ""))
+        container = chosen_container(pod, options.get("container", ""), ctx.warn)
         path = (what, ctx.namespace, ctx.info.name, container)
         query = [(theirs, "1") for ours, theirs in _STREAMS.items() if options.get(ours)]
         query += [("command", word) for word in options.get("command", ())]
@@ -48,7 +48,9 @@ async def connect(ctx: Context) -> Response:
         raise errors.bad_request("Upgrade request required")
     backend, host = await ctx.core.kubelet.dial(node)
     target = "/" + "/".join(quote(part, safe="") for part in path) + (f"?{urlencode(query)}" if query else "")
-    return await ctx.core.tunnels.open(ctx.request, backend, host, target, ctx.core.stopping)
+    return await ctx.core.tunnels.open(
+        ctx.request, backend, host, target, ctx.core.stopping, warnings=ctx.warnings
+    )
 
 
 async def may_create(ctx: Context) -> None:

@@ -155,6 +155,33 @@ def test_logs(api, path: str, expected: str) -> None:
     assert outcome(api, f"{PODS}/{path}") == expected
 
 
+@pytest.mark.parametrize(("query", "warnings"), [("", 0), ("stream=Stderr", 1)])
+def test_choosing_a_stream_of_a_log_gets_a_warning(api, query: str, warnings: int) -> None:
+    assert len(api.request("GET", f"{PODS}/one/log?{query}").warnings) == warnings
+
+
+@pytest.mark.parametrize(("query", "warnings"), [("container=b", 0), ("", 1)])
+def test_relying_on_the_default_container_gets_a_warning(api, query: str, warnings: int) -> None:
+    def annotate(name: str | None) -> None:
+        api.patch(
+            f"{PODS}/two", {"metadata": {"annotations": {"kubectl.kubernetes.io/default-container": name}}}
+        )
+
+    async def upgrade_warnings(path: str) -> list[str]:
+        async with api.session().ws_connect(api.url(f"{PODS}/two/{path}{query}")) as socket:
+            await socket.send_str("hello")
+            await socket.receive()
+            return socket._response.headers.getall("Warning", [])
+
+    annotate("b")
+    try:
+        assert len(api.request("GET", f"{PODS}/two/log?{query}").warnings) == warnings
+        assert len(api.run(upgrade_warnings("exec?command=x&"))) == warnings
+        assert len(api.run(upgrade_warnings("log?"))) == warnings
+    finally:
+        annotate(None)
+
+
 def test_the_log_of_a_pod_without_a_node_is_empty(api) -> None:
     answer = api.request("GET", f"{PODS}/pending/log")
     assert (answer.status, answer.raw) == (200, b"")
@@ -166,8 +193,8 @@ def test_the_log_of_a_pod_without_a_node_is_empty(api) -> None:
     [
         (400, "waiting to start\n", "BadRequest", "waiting to start"),
         (403, '{"kind": "Other"}', "Forbidden", '{"kind": "Other"}'),
-        (404, "[]", "NotFound", "[]"),
-        (500, '{"kind": "Table"}', "InternalError", '{"kind": "Table"}'),
+        (404, "[]", "NotFound", "the server could not find the requested resource ( pods/log one)"),
+        (500, '{"kind": "Table"}', "InternalError", 'Internal error occurred: {"kind": "Table"}'),
         (502, "", "InternalError", "the server rejected our request for an unknown reason"),
         (410, '{"kind": "Status", "reason": "Gone", "message": "deleted"}', "Gone", "deleted"),
     ],
