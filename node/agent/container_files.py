@@ -101,6 +101,10 @@ def last_words(pod_directory: Path, container: Object, ended: ContainerStatus) -
     if text:
         return text
     if container.get("terminationMessagePolicy") == "FallbackToLogsOnError" and ended.exit_code:
+        if ended.reason != "StartError" and not Path(ended.log_path).exists():
+            return (
+                f"Error on reading termination message from logs: {cri_log.missing_message(ended.log_path)}"
+            )
         return cri_log.tail_text(Path(ended.log_path), FALLBACK_LINES, FALLBACK_BYTES)
     return ""
 

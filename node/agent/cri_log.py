@@ -98,3 +98,8 @@ def tail_text(path: Path, lines: int, limit_bytes: int) -> str:
     except OSError:
         return ""
     return shown[-limit_bytes:].decode(errors="replace")
+
+
+def missing_message(path: str) -> str:
+    """Return a kubelet's message for a log file that does not exist."""
+    return f'failed to try resolving symlinks in path "{path}": lstat {path}: no such file or directory'

@@ -6,6 +6,7 @@ Earlier releases behaved in these ways, so programs may rely on them. See `contr
 from __future__ import annotations
 
 from collections.abc import Sequence
+from pathlib import Path
 
 from control_plane.api.differences import REASON
 from control_plane.api.meta import Object
@@ -21,7 +22,7 @@ from node.agent.pod_spec import (
 )
 from node.agent.stopper import QUICK_STOP_ANNOTATION
 from node.agent.view import View, has_exited, is_running
-from node.runtime.interface import ContainerStatus
+from node.runtime.interface import ContainerConfig, ContainerStatus, ImageStatus, SandboxStatus
 
 _WAITING_HOOK_S = 2.0  # A hook that takes this long has probably waited for something.
 
@@ -72,6 +73,24 @@ def sandbox_begins(parts: Parts, view: View) -> None:
                 f"Kubernetes would run container {name} again in a new sandbox, despite restartPolicy: Never"
             )
             parts.warn(view.pod, REASON, text, name)
+
+
+def check_image_group(parts: Parts, pod: Object, config: ContainerConfig, image: ImageStatus) -> None:
+    if image.changes_group and config.security.run_as_user is None and config.security.run_as_group is None:
+        text = f"Kubernetes would ignore the group in the image's USER for container {config.name}; set runAsGroup"
+        parts.warn(pod, REASON, text, config.name)
+
+
+def check_memory_volumes(parts: Parts, pod: Object, container: Object, sandbox: SandboxStatus) -> None:
+    """Warn of a container's memory-backed volumes that are on disk, because the sandbox began without them."""
+    in_memory = {Path(volume.host_path).name for volume in sandbox.config.memory_volumes}
+    on_disk = {mount["name"] for mount in container.get("volumeMounts") or ()} - in_memory
+    for volume in pod["spec"].get("volumes") or ():
+        if volume["name"] in on_disk and (volume.get("emptyDir") or {}).get("medium") == "Memory":
+            text = (
+                f"Kubernetes would keep volume {volume['name']} in memory, and refuse writes beyond its size"
+            )
+            parts.warn(pod, REASON, text, container["name"])
 
 
 def container_ended(parts: Parts, pod: Object, ended: ContainerStatus) -> None:

@@ -25,11 +25,13 @@ _TIME = re.compile(rb"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d+))?(Z|[+-]\d\d:\d
 IsRunning = Callable[[], Awaitable[bool]]
 
 
-async def read(path: Path, options: LogOptions, is_running: IsRunning) -> AsyncIterator[bytes]:
+async def read(
+    path: Path, options: LogOptions, is_running: IsRunning, warn: Callable[[str], None] = lambda _: None
+) -> AsyncIterator[bytes]:
     """Yield a container's log in chunks, formatted for the client and cut off at `options.limit_bytes`.
-    Raises OSError if there is no log."""
+    `warn` is told if a kubelet would return less. Raises OSError if there is no log."""
     left = options.limit_bytes
-    async for chunk in _read_chunks(path, options, is_running):
+    async for chunk in _read_chunks(path, options, is_running, warn):
         shown = chunk[:left]
         if left is not None:
             left -= len(shown)
@@ -40,13 +42,17 @@ async def read(path: Path, options: LogOptions, is_running: IsRunning) -> AsyncI
         await asyncio.sleep(0)
 
 
-async def _read_chunks(path: Path, options: LogOptions, is_running: IsRunning) -> AsyncIterator[bytes]:
+async def _read_chunks(
+    path: Path, options: LogOptions, is_running: IsRunning, warn: Callable[[str], None]
+) -> AsyncIterator[bytes]:
     view = _View(options)
     file = path.open("rb")
     try:
         asked_end = cri_log.end_of_records(file)
         tail = options.tail_lines
         file.seek(0 if tail is None else cri_log.offset_of_tail(file, tail, asked_end))
+        if _is_at_damaged_record(file):
+            warn("Kubernetes would fail to read this log, because its first record is damaged")
         if not options.follow:
             while (chunk := _some(file, view, asked_end)) is not None:
                 yield chunk
@@ -59,7 +65,9 @@ async def _read_chunks(path: Path, options: LogOptions, is_running: IsRunning) -
             while (chunk := _some(file, view)) is not None:
                 yield chunk
             if is_rotated:
-                file = _next_file(path, file)
+                finished, file = file, _next_file(path, file)
+                if file is not finished and file.name != str(path):
+                    warn("Kubernetes would skip rotated files of this log, because its follower is too slow")
                 await asyncio.sleep(0)
             elif running or _was_rotated(path, file):
                 await asyncio.sleep(POLL_S)
@@ -67,6 +75,13 @@ async def _read_chunks(path: Path, options: LogOptions, is_running: IsRunning) -
                 return
     finally:
         file.close()
+
+
+def _is_at_damaged_record(file: BufferedReader) -> bool:
+    line = file.readline(cri_log.MAX_LINE_BYTES)
+    file.seek(-len(line), os.SEEK_CUR)
+    record = cri_log.parse(line)
+    return line.endswith(b"\n") and (record is None or _time(record.timestamp) is None)
 
 
 async def _may_be_running(is_running: IsRunning) -> bool:

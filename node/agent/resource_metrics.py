@@ -41,7 +41,7 @@ _FAMILIES: tuple[tuple[str, tuple[tuple[str, str, str, Value], ...]], ...] = (
 )
 
 
-def text(summary: Object) -> str:
+def text(summary: Object, measured_at_s: float | None = None) -> str:
     """Render a /stats/summary document as /metrics/resource in Prometheus' text format, which requires all
     lines of a metric to be together."""
     used = {
@@ -53,8 +53,11 @@ def text(summary: Object) -> str:
     for whose, metrics in _FAMILIES:
         for name, kind, says, value in metrics:
             lines += [f"# HELP {whose}_{name} {says}", f"# TYPE {whose}_{name} {kind}"]
+            timestamp = "" if measured_at_s is None or value is _start_s else f" {int(measured_at_s * 1000)}"
             values = ((labels, value(each)) for labels, each in used[whose])
-            lines += [f"{whose}_{name}{labels} {each}" for labels, each in values if each is not None]
+            lines += [
+                f"{whose}_{name}{labels} {each}{timestamp}" for labels, each in values if each is not None
+            ]
     lines += [
         "# HELP resource_scrape_error 1 if there was an error while getting container metrics, 0 otherwise"
     ]

@@ -14,6 +14,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
+import time
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from functools import cached_property, partial
@@ -27,8 +28,18 @@ from prometheus_client import CONTENT_TYPE_LATEST
 from certs.client_certificates import shown_by_client
 from component_base.program import health
 from component_base.transport import tls_layer
+from control_plane.api import differences
 from control_plane.client.clock import Clock
-from node.agent import leniency, log_reader, log_request, machine, metrics, pod_metrics, resource_metrics
+from node.agent import (
+    cri_log,
+    leniency,
+    log_reader,
+    log_request,
+    machine,
+    metrics,
+    pod_metrics,
+    resource_metrics,
+)
 from node.agent.access import Access
 from node.agent.errors import Forbidden, LogError, Unauthorized
 from node.agent.log_request import LogOptions
@@ -90,7 +101,7 @@ class KubeletServer:
         app.router.add_get("/stats/summary", self._serve_summary)
         _add_node_logs(app, self._parts.log_root)
         app.router.add_get("/containerLogs/{namespace}/{pod}/{container}", self._serve_logs)
-        StreamingServer(self._manager, self._parts.runtime, self._network).add_to(app)
+        StreamingServer(self._manager, self._parts.runtime, self._network, self._parts.warn).add_to(app)
         self._runner = web.AppRunner(
             app,
             access_log=None,
@@ -153,7 +164,9 @@ class KubeletServer:
 
     async def _resource_metrics(self, request: web.Request) -> web.Response:
         """Serve the resource metrics that metrics-server reads."""
-        return _metrics_response(resource_metrics.text(await self._stats.cpu_and_memory()).encode())
+        summary = await self._stats.cpu_and_memory()
+        # The cluster's clock may have skipped ahead, and Prometheus drops samples from the future.
+        return _metrics_response(resource_metrics.text(summary, time.time()).encode())
 
     async def _serve_summary(self, request: web.Request) -> web.Response:
         is_brief = request.query.get("only_cpu_and_memory") == "true"
@@ -194,12 +207,14 @@ class KubeletServer:
             found = await runtime.container_status(container_id)
             if Path(found.log_path).is_file():
                 leniency.log_is_read(self._parts, worker.pod, found, worker.containers, worker.is_released)
-                return await self._stream_log(request, found, options)
+                warn = partial(self._parts.warn, worker.pod, differences.REASON, container=container)
+                return await self._stream_log(request, found, options, warn)
+            return web.Response(text=cri_log.missing_message(found.log_path))
         # A kubelet has answered 200 by the time it looks for the log.
         return web.Response(text=f"unable to retrieve container logs for {runtime.name}://{container_id}")
 
     async def _stream_log(
-        self, request: web.Request, status: ContainerStatus, options: LogOptions
+        self, request: web.Request, status: ContainerStatus, options: LogOptions, warn: Callable[[str], None]
     ) -> web.StreamResponse:
         async def is_running() -> bool:
             try:
@@ -211,7 +226,7 @@ class KubeletServer:
         tls_layer.linger(request.transport)
         response = web.StreamResponse(headers={"Content-Type": "text/plain"})
         await response.prepare(request)
-        async for piece in log_reader.read(Path(status.log_path), options, is_running):
+        async for piece in log_reader.read(Path(status.log_path), options, is_running, warn):
             await response.write(piece)
         await response.write_eof()
         return response

@@ -30,7 +30,7 @@ from node.agent.handlers import Target
 from node.agent.image_pulls import Wanted
 from node.agent.parts import Parts
 from node.agent.plugins.edits import Edits
-from node.agent.pod_spec import full_name, grace_s, uid
+from node.agent.pod_spec import Role, full_name, grace_s, uid
 from node.agent.stopper import Stopper
 from node.agent.view import Problem, StartContainer, StopContainer
 from node.runtime.interface import (
@@ -91,6 +91,9 @@ class Starter:
             container_id = await self._create(pod, spec, sandbox, config)
             container_files.link_log(self.parts.log_root, pod, config, container_id)
             await self._start(pod, spec, container_id)
+            leniency.check_image_group(self.parts, pod, config, image)
+            if action.role is Role.EPHEMERAL:
+                leniency.check_memory_volumes(self.parts, pod, spec, sandbox)
             if config.security.apparmor:
                 await self._check_confinement(pod, spec, container_id)
             started_s = self.parts.clock.monotonic()

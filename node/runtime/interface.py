@@ -248,6 +248,7 @@ class ImageStatus:
     is_local: bool = False
     instead: str = ""  # why its containers run this machine's programs, where it cannot be pulled
     pulled_with: tuple[str, ...] = ()  # fingerprints of pull secrets; a pod without one must ask the registry
+    changes_group: bool = False  # The runtime follows a group in `USER` that is not the user's own.
 
 
 @dataclass(frozen=True, slots=True)

@@ -68,7 +68,7 @@ class Listeners:
         return self._port, b"/healthz"
 
     async def kubelet(self) -> tuple[int, bytes]:
-        parts = SimpleNamespace(log_root=self._directory, runtime=None)
+        parts = SimpleNamespace(log_root=self._directory, runtime=None, warn=None)
         server = KubeletServer("node", parts, None, None, None, lambda _: None, AsyncMock())
         await server.start(self._sock, None)
         self._stack.push_async_callback(server.stop)

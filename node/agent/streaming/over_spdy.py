@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Collection
 
 from aiohttp import web
 
@@ -11,7 +12,7 @@ from control_plane.client.streams.duplex import first_of
 from control_plane.client.streams.errors import StreamReset
 from control_plane.client.streams.spdy.session import Session, Stream
 from control_plane.client.streams.takeover import Taken, TakenConnection
-from node.agent.streaming.command import Options, Run, attended, terminal_sizes
+from node.agent.streaming.command import BadOptions, Options, Run, attended, terminal_sizes
 from node.runtime.interface import Streams
 
 VERSIONS = {
@@ -26,10 +27,22 @@ CREATION_TIMEOUT_S = 30.0  # the time for the client to open its streams
 LINGER_S = 5.0  # the time for the client to hang up first
 
 
+def negotiate(request: web.Request, known: Collection[str]) -> str:
+    """Choose the protocol of a SPDY connection. Raises NotAnUpgrade, or BadOptions if none is offered."""
+    header = handshake.STREAM_PROTOCOL
+    values = request.headers.getall(header, [])
+    if offers := handshake.offered(values):
+        return handshake.chosen(offers, known)
+    if values:
+        problem = f"contains [{' '.join(values)}], but no valid protocols"
+    else:
+        problem = f"does not exist in request with {len(request.headers)} headers"
+    raise BadOptions(f"unable to upgrade: header {header} {problem}")
+
+
 async def serve(request: web.Request, options: Options, run: Run, what: str) -> web.StreamResponse:
-    """Serve exec or attach over SPDY. Raises NotAnUpgrade."""
-    offers = handshake.offered(request.headers.getall(handshake.STREAM_PROTOCOL, []))
-    protocol = handshake.chosen(offers, VERSIONS)
+    """Serve exec or attach over SPDY. Raises NotAnUpgrade, BadOptions."""
+    protocol = negotiate(request, VERSIONS)
     connection = TakenConnection(request)
     await connection.write(handshake.spdy_answer(protocol))
     command = _Command(options, VERSIONS[protocol])

@@ -134,7 +134,12 @@ class Channels:
             self._client_ready.set()
             if not data:
                 continue
-            message = self.codec.decode(data)
+            try:
+                message = self.codec.decode(data)
+            except ProtocolError:
+                if self.codec.is_text:  # Kubernetes skips a message that is not base64.
+                    continue
+                raise
             pipe = self._inputs.get(message.channel)
             if pipe is None:
                 continue

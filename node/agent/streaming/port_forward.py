@@ -24,7 +24,7 @@ from control_plane.client.streams.duplex import Duplex
 from control_plane.client.streams.errors import StreamReset
 from control_plane.client.streams.spdy.session import Session, Stream
 from control_plane.client.streams.takeover import Taken, TakenConnection
-from node.agent.streaming import over_websocket
+from node.agent.streaming import over_spdy, over_websocket
 from node.agent.streaming.command import BadOptions
 from node.agent.streaming.departure import Departure
 from node.agent.streaming.over_websocket import Channels
@@ -45,19 +45,20 @@ CHANNEL_PROTOCOLS = (
 Dial = Callable[[int], Awaitable[socket.socket]]
 
 
-async def serve(request: web.Request, pod: str, dial: Dial) -> web.StreamResponse:
+async def serve(
+    request: web.Request, pod: str, dial: Dial, warn: Callable[[str], None] = lambda _: None
+) -> web.StreamResponse:
     """Serve port forwarding in the protocol that the client offers. Raises NotAnUpgrade, BadOptions."""
     if handshake.upgrade_of(request.headers) != "websocket":
         return await _serve_over_spdy(request, pod, dial)
     offers = handshake.offered(request.headers.getall(handshake.WEBSOCKET_PROTOCOL, []))
     if handshake.TUNNELED_PORT_FORWARD in offers:
         return await _serve_over_websocket(request, pod, dial)
-    return await _serve_over_channels(request, pod, dial)
+    return await _serve_over_channels(request, pod, dial, warn)
 
 
 async def _serve_over_spdy(request: web.Request, pod: str, dial: Dial) -> web.StreamResponse:
-    offers = handshake.offered(request.headers.getall(handshake.STREAM_PROTOCOL, []))
-    protocol = handshake.chosen(offers, (handshake.PORT_FORWARD,))
+    protocol = over_spdy.negotiate(request, (handshake.PORT_FORWARD,))
     connection = TakenConnection(request)
     await connection.write(handshake.spdy_answer(protocol))
     await _Forwarder(connection, pod, dial).run()
@@ -223,7 +224,9 @@ async def forward(local: Local, port: int, pod: str, dial: Dial, ended: asyncio.
 # ---- over channels
 
 
-async def _serve_over_channels(request: web.Request, pod: str, dial: Dial) -> web.StreamResponse:
+async def _serve_over_channels(
+    request: web.Request, pod: str, dial: Dial, warn: Callable[[str], None]
+) -> web.StreamResponse:
     ports = [
         _parse_port(text) for value in request.query.getall("port", []) for text in value.split(",") if text
     ]
@@ -232,7 +235,7 @@ async def _serve_over_channels(request: web.Request, pod: str, dial: Dial) -> we
     if len(ports) > MAX_PORTS:
         raise BadOptions(f"at most {MAX_PORTS} ports")
     channels = await Channels.accept(request, CHANNEL_PROTOCOLS)
-    connections = [_ChannelConnection(channels, index) for index in range(len(ports))]
+    connections = [_ChannelConnection(channels, index, warn) for index in range(len(ports))]
 
     async def all_ports() -> None:
         with contextlib.suppress(ConnectionError):  # the client may have sent all and left already
@@ -247,7 +250,9 @@ async def _serve_over_channels(request: web.Request, pod: str, dial: Dial) -> we
 
 
 class _ChannelConnection:
-    def __init__(self, channels: Channels, index: int) -> None:
+    def __init__(self, channels: Channels, index: int, warn: Callable[[str], None]) -> None:
+        self._warn = warn
+        self._warn_after_s: float | None = None
         self._channels = channels
         self._data, self._error = 2 * index, 2 * index + 1
         self._input = channels.input(self._data)
@@ -270,6 +275,11 @@ class _ChannelConnection:
         self._waiting_since_s = asyncio.get_running_loop().time()
         data = await self._input.read()
         self._waiting_since_s = None
+        if data and self._warn_after_s is not None and asyncio.get_running_loop().time() > self._warn_after_s:
+            self._warn_after_s = None
+            self._warn(
+                "Kubernetes would close a forwarded connection a second after the pod has ended its side"
+            )
         return data
 
     async def write(self, data: bytes) -> None:
@@ -279,6 +289,7 @@ class _ChannelConnection:
         """End the input too, once the client is silent. The protocol has no half-close, so the client would
         otherwise wait forever.
         """
+        self._warn_after_s = asyncio.get_running_loop().time() + SILENCE_S
         while not self._channels.ended.is_set():
             before_s = self._waiting_since_s
             with contextlib.suppress(TimeoutError):

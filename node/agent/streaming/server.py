@@ -14,10 +14,13 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Awaitable, Callable
+from functools import partial
 
 from aiohttp import web
 
 from component_base.transport import tls_layer
+from control_plane.api import differences
+from control_plane.api.meta import Object
 from control_plane.client.streams import handshake
 from control_plane.client.streams.errors import NotAnUpgrade
 from control_plane.client.streams.takeover import Taken
@@ -40,7 +43,15 @@ class _Absent(Exception):
 
 
 class StreamingServer:
-    def __init__(self, manager: PodManager, runtime: Runtime, network: Network) -> None:
+    def __init__(
+        self,
+        manager: PodManager,
+        runtime: Runtime,
+        network: Network,
+        warn: Callable[[Object, str, str], None] = lambda *_: None,
+    ) -> None:
+        """Set up the handlers. `warn` records a Warning Event, given a pod, a reason and a message."""
+        self._warn = warn
         self._manager = manager
         self._runtime = runtime
         self._network = network
@@ -95,12 +106,21 @@ class StreamingServer:
         options = Options.parse(request.query, request.query.getall("command", []))
         if not options.command:
             raise BadOptions("no command given")
+        pod = self._find_pod(request)
         container_id = await self._container(request)
         if not container_id:
             raise _Absent(500, f'container not found ("{request.match_info["container"]}")')
 
         async def run(streams: Streams) -> int:
-            return await self._runtime.exec(container_id, options.command, streams)
+            try:
+                return await self._runtime.exec(container_id, options.command, streams)
+            except asyncio.CancelledError:
+                if self._runtime.name == "process":  # Other runtimes send no signal.
+                    text = (
+                        "Kubernetes would let the command of an exec go on without its client; it got SIGHUP"
+                    )
+                    self._warn(pod, differences.REASON, text)
+                raise
 
         return await _upgrade_and_run(request, options, run, "error executing command in container")
 
@@ -134,7 +154,9 @@ class StreamingServer:
 
         if handshake.upgrade_of(request.headers) not in ("websocket", handshake.SPDY.lower()):
             raise BadOptions("Upgrade request required")
-        return await port_forward.serve(request, full_name(pod), dial)
+        return await port_forward.serve(
+            request, full_name(pod), dial, partial(self._warn, pod, differences.REASON)
+        )
 
     # ---- finding the target
 

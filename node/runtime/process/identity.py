@@ -49,6 +49,18 @@ def identity_of(config: ContainerConfig, image: UnpackedImage) -> Identity:
     return Identity(user.uid, gid, (*given, *sorted(more - {*given, gid})), home)
 
 
+def changes_group(image: UnpackedImage) -> bool:
+    """Tell whether the group in an image's `USER` differs from the user's own, which Kubernetes would take."""
+    wanted, group, *_ = f"{image.config.get('User') or ''}:".split(":")
+    if not group or not image.layers:
+        return False
+    try:
+        user = _find_user(_read_etc_table(image.layers, "passwd"), wanted or "0")
+    except CreateError:
+        return False
+    return _find_group(_read_etc_table(image.layers, "group"), group, user.gid) != user.gid
+
+
 def _find_user(entries: Entries, wanted: str) -> _User:
     """Look a user up by number, which needs no entry in /etc/passwd, or else by name."""
     for name, _, uid, gid, *_ in entries:

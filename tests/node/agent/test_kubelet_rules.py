@@ -28,6 +28,7 @@ from node.runtime.interface import (
     ExecResult,
     ExecTimeout,
     ImageError,
+    ImageStatus,
     RuntimeError_,
     StartError,
 )
@@ -1033,3 +1034,21 @@ async def test_a_container_gets_the_groups_of_its_volumes(life):
 async def test_a_hook_with_a_tcp_socket_fails_in_a_kubelets_words(life):
     await life.start(containers=main(lifecycle={"postStart": {"tcpSocket": {"port": 80}}}))
     assert "TCPSocket:&TCPSocketAction{Port:{0 80 },Host:,}" in life.message(life.pod, "main")
+
+
+@pytest.mark.parametrize(("context", "warnings"), [({}, 1), ({"runAsUser": 5}, 0), ({"runAsGroup": 5}, 0)])
+async def test_running_with_the_group_of_an_images_user_gets_a_warning(life, context, warnings):
+    life.runtime.images["app:1"] = ImageStatus("app:1", uid=1000, changes_group=True)
+    await life.start(containers=[{"name": "main", "image": "app:1"}], securityContext=context)
+    assert len(life.messages(differences.REASON)) == warnings
+
+
+@pytest.mark.parametrize(("is_shared", "warnings"), [(True, 0), (False, 1)])
+async def test_a_memory_volume_that_only_an_ephemeral_container_mounts_gets_a_warning(
+    life, is_shared, warnings
+):
+    volumes, mounts = [{"name": "v", "emptyDir": {"medium": "Memory"}}], [{"name": "v", "mountPath": "/v"}]
+    await life.start(containers=main(volumeMounts=mounts if is_shared else []), volumes=volumes)
+    debug = {"name": "debug", "image": "busybox", "volumeMounts": mounts}
+    await life.edit(lambda pod: pod["spec"].update(ephemeralContainers=[debug]))
+    assert len(life.messages(differences.REASON)) == warnings

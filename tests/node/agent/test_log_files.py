@@ -137,7 +137,6 @@ def ended(log: Path, exit_code: int = 1) -> ContainerStatus:
         ),
         pytest.param("", ["log"], "FallbackToLogsOnError", 0, "", id="no error"),
         pytest.param("", ["log"], "File", 1, "", id="no fallback"),
-        pytest.param("", [], "FallbackToLogsOnError", 1, "", id="no log"),
     ],
 )
 def test_last_words(
@@ -208,3 +207,11 @@ def test_the_oldest_logs_of_ended_pods_make_room(
         "labels": {"a": "b"},
         "ended": pods[-1][0],
     }
+
+
+def test_the_termination_message_names_a_missing_log(tmp_path: Path) -> None:
+    container, log = {"name": "main", "terminationMessagePolicy": "FallbackToLogsOnError"}, tmp_path / "log"
+    assert container_files.last_words(tmp_path, container, ended(log)) == (
+        "Error on reading termination message from logs: "
+        f'failed to try resolving symlinks in path "{log}": lstat {log}: no such file or directory'
+    )

@@ -253,3 +253,25 @@ def test_why_there_is_no_log(given: Object, previous: bool, message: str) -> Non
     with pytest.raises(LogError) as raised:
         log_request.container_id(given, "web", "main", previous)
     assert str(raised.value) == message
+
+
+@pytest.mark.parametrize(("tail_lines", "expected"), [(None, 1), (2, 0), (0, 0)])
+async def test_only_a_damaged_first_record_gets_a_warning(tmp_path: Path, tail_lines, expected) -> None:
+    path, warnings = write(tmp_path / "0.log", "damaged\n", line(1, "a"), "damaged\n"), []
+    async for _ in log_reader.read(path, LogOptions(tail_lines=tail_lines), AsyncMock(), warnings.append):
+        pass
+    assert len(warnings) == expected
+
+
+@pytest.mark.parametrize(("rotations", "expected"), [(1, 0), (2, 1)])
+async def test_a_follower_that_is_a_whole_file_behind_gets_a_warning(
+    tmp_path: Path, rotations, expected
+) -> None:
+    path, warnings = write(tmp_path / "0.log", line(1, "a")), []
+    chunks = log_reader.read(path, LogOptions(follow=True), AsyncMock(return_value=False), warnings.append)
+    await anext(chunks)
+    for number in range(rotations):
+        path.rename(f"{path}.{number}")
+        write(path, line(2, "b"))
+    assert [chunk async for chunk in chunks] == [b"b\n"] * rotations
+    assert len(warnings) == expected

@@ -22,3 +22,11 @@ def test_every_metric_is_one_group_with_kubelets_names() -> None:
     assert samples["pod_cpu_usage_seconds"] == [(where, 1.5), (where, 1.5)]
     assert samples["node_memory_working_set_bytes"] == [({}, 4096)]
     assert text.count("# TYPE ") == len(found), "none comes twice"
+
+
+def test_only_measurements_have_timestamps() -> None:
+    families = text_string_to_metric_families(resource_metrics.text({"node": USED, "pods": [POD]}, 200.5))
+    timestamps = {sample.name: sample.timestamp for family in families for sample in family.samples}
+    assert timestamps.pop("container_start_time_seconds") is None
+    assert timestamps.pop("resource_scrape_error") is None
+    assert set(timestamps.values()) == {200.5}

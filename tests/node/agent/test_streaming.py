@@ -15,7 +15,7 @@ from aiohttp import ClientSession, WSMsgType, WSServerHandshakeError, web
 from control_plane.client.streams import handshake
 from control_plane.client.streams.duplex import SocketDuplex
 from control_plane.client.streams.spdy.session import Session, Stream
-from node.agent.streaming import over_websocket
+from node.agent.streaming import over_websocket, port_forward
 from node.agent.streaming.server import StreamingServer
 from node.runtime.interface import ContainerState, RuntimeError_, SandboxState, Streams
 
@@ -26,6 +26,8 @@ POD = {"metadata": {"name": "p", "namespace": "ns", "uid": "u"}, "spec": {"conta
 class Runtime:
     """`exec` echoes its input, then its command's last word as exit code."""
 
+    name = "process"
+
     async def list_pod_sandboxes(self) -> list[Any]:
         config = SimpleNamespace(uid="u")
         return [SimpleNamespace(id="s", config=config, state=SandboxState.READY, created_at_ns=1)]
@@ -34,6 +36,8 @@ class Runtime:
         return [SimpleNamespace(id="c1", config=SimpleNamespace(name="c"), state=ContainerState.RUNNING)]
 
     async def exec(self, container_id: str, command: list[str], streams: Streams) -> int:
+        if command[0] == "hang":
+            await asyncio.Future()
         if command[0] == "broken":
             raise RuntimeError_("no such program")
         if streams.sizes is not None:
@@ -75,14 +79,19 @@ async def upper(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
 
 
 @pytest.fixture
-async def port() -> AsyncIterator[int]:
+def warnings() -> asyncio.Queue[str]:
+    return asyncio.Queue()
+
+
+@pytest.fixture
+async def port(warnings: asyncio.Queue[str]) -> AsyncIterator[int]:
     backend = await asyncio.start_server(upper, "127.0.0.1", 0)
     manager = SimpleNamespace(
         worker=lambda namespace, name: SimpleNamespace(pod=POD, uid="u") if name == "p" else None
     )
     network = Network(backend.sockets[0].getsockname()[1])
     app = web.Application()
-    StreamingServer(manager, Runtime(), network).add_to(app)  # type: ignore[arg-type]
+    StreamingServer(manager, Runtime(), network, lambda *event: warnings.put_nowait(event[-1])).add_to(app)
     runner = web.AppRunner(app, handler_cancellation=True, shutdown_timeout=1)
     await runner.setup()
     site = web.TCPSite(runner, "127.0.0.1", 0)
@@ -278,3 +287,44 @@ async def test_unknown_protocols_are_refused(http: ClientSession, port: int) -> 
     _, task, head = await spdy(port, EXEC, "v9.channel.k8s.io")
     assert b" 403 " in head
     await task
+
+
+@pytest.mark.parametrize("path", [EXEC, "/portForward/ns/p"])
+@pytest.mark.parametrize("offers", [(), (",",)])
+async def test_spdy_without_a_protocol_is_a_bad_request(port: int, path: str, offers: tuple) -> None:
+    _, task, head = await spdy(port, path, *offers)
+    task.cancel()
+    await asyncio.gather(task, return_exceptions=True)
+    assert b" 400 " in head
+
+
+async def test_a_message_that_is_not_base64_is_skipped(http: ClientSession) -> None:
+    async with http.ws_connect(EXEC + "&input=1", protocols=["v4.base64.channel.k8s.io"]) as websocket:
+        await websocket.receive()
+        for message in ("0!!", "!", "0aGk="):
+            await websocket.send_str(message)
+        assert await websocket.receive_str() == "1aGk="
+
+
+async def test_only_a_command_that_ends_with_its_client_gets_a_warning(http: ClientSession, warnings) -> None:
+    async with http.ws_connect(EXEC) as websocket:
+        await messages(websocket)
+    assert warnings.empty()
+    async with http.ws_connect("/exec/ns/p/c?command=hang&output=1") as websocket:
+        await websocket.receive()
+    assert "SIGHUP" in await warnings.get()
+
+
+@pytest.mark.parametrize(("silence_s", "expected"), [(60, 0), (-1, 1)], ids=["in time", "late"])
+async def test_input_after_the_pods_end_gets_a_warning_if_it_is_late(
+    monkeypatch, silence_s, expected
+) -> None:
+    monkeypatch.setattr(port_forward, "SILENCE_S", silence_s)
+    pipe, warnings = over_websocket.Pipe(), []
+    channels = SimpleNamespace(input=lambda _: pipe, ended=asyncio.Event())
+    connection = port_forward._ChannelConnection(channels, 0, warnings.append)
+    await pipe.feed(b"more")
+    channels.ended.set()
+    await connection.end()
+    assert await connection.read() == b"more"
+    assert len(warnings) == expected

@@ -60,7 +60,7 @@ async def served(runtime: Any, directory: Path) -> AsyncIterator[tuple[int, Any]
         pod = {"metadata": {"name": name, "namespace": namespace, "uid": uid}, "spec": {}}
         return SimpleNamespace(uid=uid, pod=pod)
 
-    parts = SimpleNamespace(runtime=runtime, log_root=directory / "logs")
+    parts = SimpleNamespace(runtime=runtime, log_root=directory / "logs", warn=lambda *_: None)
     agent = KubeletServer("node", parts, SimpleNamespace(worker=worker), _Loopback(), None, None, AsyncMock())
     listener = socket.create_server((HOST, 0))
     status = {

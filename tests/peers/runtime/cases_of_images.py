@@ -24,7 +24,7 @@ from tests.peers.runtime.case import (
 
 TRAPS = 'for each in 1 2 3 10 15 28 37; do trap "echo got $each; exit 0" $each; done; '
 BIND_SERVICE = struct.pack("<5I", 0x02000001, 1 << 10, 0, 0, 0).decode("latin-1")  # cap_net_bind_service=ep
-KEEPS_GROUP = "Kubernetes drops the group of an image's user, Balsa keeps it"
+KEEPS_GROUP = "Kubernetes drops the group of an image's user, Balsa keeps it and warns"
 SCRIPT = "#!/bin/sh\necho ran $0 >/dev/termination-log\n"
 
 
@@ -78,7 +78,7 @@ CASES = [
     user("name-and-group", "app:audio", differs=KEEPS_GROUP),
     user("name-and-gid", "app:2000", differs=KEEPS_GROUP),
     user("uid-and-group", "1000:video", differs=KEEPS_GROUP),
-    user("uid-and-gid", "1000:2000", differs=KEEPS_GROUP),
+    user("uid-and-gid", "1000:2000", differs=KEEPS_GROUP, shows="DiffersFromKubernetes"),
     user("empty-group", "1000:"),
     user("name-and-empty-group", "app:"),
     user("only-group", ":audio", differs=KEEPS_GROUP),

@@ -160,7 +160,7 @@ class Container:
         if code > 0 and any(map(one_user.is_refused_chown, self._last_output.splitlines())):
             self.status["message"] = one_user.WHY_NO_OWNER
         reason = (
-            "OOMKilled" if (oom_killed or self.is_over_limit) and code else "Error" if code else "Completed"
+            "OOMKilled" if oom_killed or (self.is_over_limit and code) else "Error" if code else "Completed"
         )
         self.status |= {
             "state": "exited",

@@ -61,7 +61,7 @@ def running(tmp_path: Path) -> Iterator[Callable[..., tuple[Container, int]]]:
         pytest.param(11, {"killed_for": 15}, False, (139, "Error"), id="a crash before that"),
         pytest.param(0, {"killed_for": 15}, False, (0, "Completed"), id="an exit before that"),
         pytest.param(9, {}, True, (137, "OOMKilled"), id="by its cgroup"),
-        pytest.param(0, {}, True, (0, "Completed"), id="only a child was killed"),
+        pytest.param(0, {}, True, (0, "OOMKilled"), id="only a child was killed"),
         pytest.param(
             9, {"is_over_limit": True, "killed_for": 15}, False, (137, "OOMKilled"), id="by the watch"
         ),
