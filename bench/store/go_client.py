@@ -1,6 +1,6 @@
 """The store beside the etcd of tests/peers/go, measured with etcd's own Go client: three members each, with TLS
-and every sync on the checkout's disk, in turns. Each load that writes gets new stores. A ratio is Balsa's figure
-divided by etcd's. BENCH_ROWS, a regular expression, chooses loads by their names."""
+and every sync on the checkout's disk, in turns. Each load that writes gets new stores. A load's ratio says how many
+times as fast Balsa is. BENCH_ROWS, a regular expression, chooses loads by their names."""
 
 from __future__ import annotations
 
@@ -49,9 +49,12 @@ class _Group:
     rows: Mapping[str, str]
     prepare: Sequence[str] = ()
     before_each: Sequence[str] = ()
+    is_latency: bool = False  # The rows show the worst latency instead of the throughput.
 
 
 _FILL = "--work=put --clients=256 --total=20000"
+_FILL_LARGE = "--work=txn --clients=8 --keys=200000 --total=2000"
+_LARGE_VALUES = "--keys=1000 --size=65536 --values=bytes --clients=8"
 _OTHER_FLAGS = "--keys=20000 --for=2s"
 _OTHER_REST_S = 0.3
 _OTHER_LOADS = (
@@ -59,6 +62,7 @@ _OTHER_LOADS = (
         {
             "ranges of 100 keys, 16 clients": "--work=range --span=100 --clients=16",
             "ranges of 10,000 keys, 2 clients": "--work=range --span=10000 --clients=2",
+            "10,000 keys without their values, 2 clients": "--work=keys --span=10000 --clients=2",
             "ranges of 1,000 keys sorted by revision, 4 clients": "--work=sorted --span=1000 --clients=4",
             "watches that catch up on 20,000 events, 4 clients": "--work=catch-up --clients=4",
         },
@@ -72,12 +76,34 @@ _OTHER_LOADS = (
         prepare=[_FILL, "--work=txn --clients=8 --total=700"],
     ),
     _Group({"puts of 64 KiB, 8 clients": "--work=put --size=65536 --values=bytes --clients=8"}),
+    _Group(
+        {"reads of 64 KiB, 8 clients": f"--work=range --span=1 {_LARGE_VALUES}"},
+        prepare=[f"--work=put --total=1000 {_LARGE_VALUES}"],
+    ),
+    _Group(
+        {
+            "reads of 200,000 keys at once, 1 client": "--work=range --keys=200000 --span=200000 --total=2",
+            "10,000 of 200,000 keys without their values, 2 clients": (
+                "--work=keys --keys=200000 --span=10000 --clients=2"
+            ),
+        },
+        prepare=[_FILL_LARGE],
+    ),
+    _Group(
+        {"the worst small put during a compaction of 200,000 keys": "--work=compact"},
+        before_each=[_FILL_LARGE],
+        is_latency=True,
+    ),
     _Group({"transactions of 100 puts, 8 clients": "--work=txn --clients=8"}),
     _Group(
         {"deletions of 100 keys, 8 clients": "--work=delete --clients=8 --keys=40000 --total=400"},
         before_each=["--work=txn --clients=8 --keys=40000 --total=400"],
     ),
     _Group({"renewals of a lease, 16 clients": "--work=renew --clients=16"}),
+    _Group({"renewals of 10,000 leases, on 16 streams": "--work=renew-streams --leases=10000 --clients=16"}),
+    _Group(
+        {"renewals of 10,000 leases, one at a time, 16 clients": "--work=renew --leases=10000 --clients=16"}
+    ),
     _Group({"new leases with a key each, 64 clients": "--work=leases --clients=64"}),
     _Group({"turns at one lock, 16 clients": "--work=lock --clients=16"}),
 )
@@ -132,14 +158,16 @@ def _run(groups: Sequence[_Group], common: str, rest_s: float) -> dict[str, Any]
 async def _requests(
     programs: dict[str, list[str]], group: _Group, rows: Sequence[str], common: str, rest_s: float
 ) -> dict[str, Any]:
+    figure, unit, exponent = ("max_ms", "ms", -1) if group.is_latency else ("per_s", "per s", 1)
+
     async def rates(turn: int, *loads: str) -> dict[str, float]:
-        """Run these loads on each store, and return the rates of the last."""
+        """Run these loads on each store, and return the figures of the last."""
         found = {}
         for kind, cluster in clusters.items():
             first = (leaders[kind] + turn) % len(NAMES)
             for flags in loads:
                 await asyncio.sleep(rest_s)
-                found[kind] = (await _load(cluster, first, *common.split(), *flags.split()))["per_s"]
+                found[kind] = (await _load(cluster, first, *common.split(), *flags.split()))[figure]
         return found
 
     figures = {}
@@ -148,10 +176,10 @@ async def _requests(
         await rates(0, *group.prepare)
         for row in rows:
             turns = [await rates(turn, *group.before_each, group.rows[row]) for turn in range(_ROUNDS)]
-            by_round = [round(each["balsa"] / each["etcd"], 2) for each in turns]
+            by_round = [round((each["balsa"] / each["etcd"]) ** exponent, 2) for each in turns]
             ratios = {"ratio": statistics.median(by_round), "by round": by_round}
-            figures[f"{row}, per s"] = {**_compared(turns), **ratios}
-            print(row, figures[f"{row}, per s"], flush=True)
+            figures[f"{row}, {unit}"] = {**_compared(turns), **ratios}
+            print(row, figures[f"{row}, {unit}"], flush=True)
     return figures
 
 

@@ -25,7 +25,7 @@ import (
 )
 
 var (
-	work     = flag.String("work", "put", "put, get, scan, watch, txn, delete, range, sorted, page, catch-up, renew, leases or lock")
+	work     = flag.String("work", "put", "put, get, scan, watch, txn, delete, range, keys, sorted, page, catch-up, compact, renew, renew-streams, leases or lock")
 	clients  = flag.Int("clients", 1, "how many requests are under way at once")
 	watchers = flag.Int("watchers", 100, "how many watches there are, for watch")
 	idle     = flag.Int("idle-watches", 0, "how many watches of other prefixes each member has meanwhile")
@@ -35,6 +35,7 @@ var (
 	size     = flag.Int("size", 256, "bytes in a value")
 	values   = flag.String("values", "random", "random: text, bytes: which do not compress, or pods: JSON objects that differ in names, IDs and numbers")
 	span     = flag.Int64("span", 100, "how many keys a txn or a range has; for page, how many revisions take turns")
+	leases   = flag.Int("leases", 1, "how many leases are renewed in turn")
 	revision = flag.Int64("revision", 0, "the first revision that page reads")
 )
 
@@ -48,6 +49,7 @@ type result struct {
 	PerS   float64 `json:"per_s"`
 	P50Ms  float64 `json:"p50_ms"`
 	P99Ms  float64 `json:"p99_ms"`
+	MaxMs  float64 `json:"max_ms"`
 	Done   int     `json:"done"`
 	Failed int64   `json:"failed"`
 }
@@ -82,14 +84,20 @@ func main() {
 		measured = measure(members, deleteSpan)
 	case "range":
 		measured = measure(members, getSpan())
+	case "keys":
+		measured = measure(members, getSpan(clientv3.WithKeysOnly()))
 	case "sorted":
 		measured = measure(members, getSpan(clientv3.WithSort(clientv3.SortByModRevision, clientv3.SortDescend)))
 	case "page":
 		measured = measure(members, getPage)
 	case "catch-up":
 		measured = measure(members, catchUp)
+	case "compact":
+		measured = measureDuringCompaction(members[0])
 	case "renew":
-		measured = measure(members, renew(members[0]))
+		measured = measure(members, renew(grantLeases(members[0])))
+	case "renew-streams":
+		measured = measureStreams(members, grantLeases(members[0]))
 	case "leases":
 		measured = measure(members, putWithLease)
 	case "lock":
@@ -215,13 +223,16 @@ func measure(members []*clientv3.Client, ask request) result {
 		})
 	}
 	group.Wait()
-	elapsed := time.Since(began)
-	all := slices.Sorted(slices.Values(slices.Concat(latencies...)))
+	return summarize(time.Since(began), slices.Concat(latencies...), failed.Load())
+}
+
+func summarize(elapsed time.Duration, all []time.Duration, failed int64) result {
+	slices.Sort(all)
 	if len(all) == 0 {
 		log.Fatal("no request has succeeded")
 	}
 	quantile := func(share float64) float64 { return all[int(share*float64(len(all)-1))].Seconds() * 1000 }
-	return result{float64(len(all)) / elapsed.Seconds(), quantile(0.5), quantile(0.99), len(all), failed.Load()}
+	return result{float64(len(all)) / elapsed.Seconds(), quantile(0.5), quantile(0.99), quantile(1), len(all), failed}
 }
 
 // measureEvents counts the events a second, from the first put until every watcher has seen the last one.

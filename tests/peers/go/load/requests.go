@@ -81,20 +81,6 @@ func catchUp(ctx context.Context, member *clientv3.Client, _ int64) error {
 	return expect("events", seen, *keys)
 }
 
-// renew grants one lease, and returns a request that renews it on a stream of its own.
-func renew(granter *clientv3.Client) request {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
-	lease, err := granter.Grant(ctx, leaseTTL)
-	if err != nil {
-		log.Fatal(err)
-	}
-	return func(ctx context.Context, member *clientv3.Client, _ int64) error {
-		_, err := member.KeepAliveOnce(ctx, lease.ID)
-		return err
-	}
-}
-
 // putWithLease grants a new lease, and attaches a key to it.
 func putWithLease(ctx context.Context, member *clientv3.Client, number int64) error {
 	lease, err := member.Grant(ctx, leaseTTL)
