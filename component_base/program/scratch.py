@@ -131,6 +131,13 @@ class ScratchFile:
             self._space._report_damage(f"the bytes at offset {offset} do not match their checksum")
         return data
 
+    def read_unchecked(self, offset: int, size_bytes: int) -> bytes:
+        """Read several pieces at once, or nothing after an error. The caller has to check each piece's checksum."""
+        try:
+            return os.pread(self._number, size_bytes, offset)
+        except OSError:
+            return b""
+
 
 class _Descriptor:
     """An open file, which is closed with the last reference to it."""

@@ -5,7 +5,7 @@ The result is a list of pieces, since even to copy a whole answer may take long.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import TypeGuard
 
 from msgspec.structs import astuple
@@ -40,7 +40,7 @@ def _count(response: object) -> int:
     return count
 
 
-def _pieces(encode: Callable[[list[Record]], bytes], records: list[Record]) -> Steps[list[bytes]]:
+def _pieces(encode: Callable[[Sequence[Record]], bytes], records: Sequence[Record]) -> Steps[list[bytes]]:
     pieces = []
     for start in range(0, len(records), YIELD_RECORDS):
         pieces.append(encode(records[start : start + YIELD_RECORDS]))
@@ -97,7 +97,7 @@ def as_json(header: bytes, response: _Answer) -> Steps[list[bytes]]:
     return [json_encode.encode_kv(header, response)]
 
 
-def _json_list(records: list[Record]) -> Steps[list[bytes]]:
+def _json_list(records: Sequence[Record]) -> Steps[list[bytes]]:
     pieces = yield from _pieces(lambda part: b"," + b",".join(map(json_encode.encode_record, part)), records)
     return [b"[" + pieces[0][1:], *pieces[1:], b"]"]
 
@@ -128,7 +128,7 @@ def as_msgpack(response: _Answer, is_nested: bool = False) -> Steps[list[bytes]]
             return [channel_codec.encode(channel_codec.result(response))]
 
 
-def _key_values(records: list[Record]) -> bytes:
+def _key_values(records: Sequence[Record]) -> bytes:
     return b"".join([channel_codec.encode(t.KeyValue(*astuple(each))) for each in records])
 
 

@@ -7,6 +7,7 @@ record that needs it. When a compaction leaves few records in many files, the st
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Sequence
 from itertools import accumulate
 from struct import Struct
@@ -24,12 +25,14 @@ SMALL_VALUE_BYTES = 64  # smaller values stay in memory, since the saving does n
 BLOCK_BYTES = 256 * 1024
 _BLOCK_RECORDS = 256  # this keeps a record's number among the small integers that Python shares
 _OVERHEAD_BYTES = 256  # a record counts this much beyond its key and value, as in the store's size
+_READ_COST_BYTES = 4096  # One system call takes about as long as copying this much.
 _SPARE_FILES = 2  # the oldest and the newest file are only partly used
 _MOST_FILES_SHARE = 2  # the files may take this multiple of the store's size
 
 # Mod revision, create revision, lease and size of the value; start, size and `Checksum` of what is stored.
 _ROW = Struct("<qqqIIIII")
 _ROW_BYTES, _pack_row, _unpack_row = _ROW.size, _ROW.pack, _ROW.unpack_from
+_unpack_numbers = Struct("<qqq").unpack_from
 _unpack_modified, _unpack_created, _unpack_lease = (Struct(f"<{8 * at}xq").unpack_from for at in range(3))
 
 
@@ -90,6 +93,43 @@ class ColdRecord(msgspec.Struct, frozen=True, gc=False):
             assert block.decompress is not None
             value = block.decompress(value)
         return Record(self.key, value, created, modified, self.version, lease)
+
+    def without_value(self) -> Record:
+        modified, created, lease = _unpack_numbers(self.block.rows, self.number * _ROW_BYTES)
+        return Record(self.key, b"", created, modified, self.version, lease)
+
+
+def read_together(records: Sequence[KeptRecord]) -> list[Record]:
+    """Return the plain form of each record. A block that has many of their values is read with one system call."""
+    blocks = [record.block for record in records if type(record) is ColdRecord]
+    by_id = dict(zip(map(id, blocks), blocks, strict=True))
+    contents = {
+        block_id: _read_if_worthwhile(by_id[block_id], count)
+        for block_id, count in Counter(map(id, blocks)).items()
+        if count > 1
+    }
+    found = []
+    for record in records:
+        if type(record) is ColdRecord and (content := contents.get(id(block := record.block))):
+            row = _unpack_row(block.rows, record.number * _ROW_BYTES)
+            modified, created, lease, value_bytes, start, size_bytes, seed, checksum = row
+            value = content[start : start + size_bytes]
+            if crc32(value, seed) == checksum:  # Otherwise `plain` reads it again, and reports the damage.
+                if size_bytes < value_bytes and block.decompress is not None:
+                    value = block.decompress(value)
+                found.append(Record(record.key, value, created, modified, record.version, lease))
+                continue
+        found.append(record.plain())
+    return found
+
+
+def _read_if_worthwhile(block: _Block, wanted_values: int) -> bytes:
+    _, _, _, _, last_start, last_bytes, _, _ = _unpack_row(block.rows, len(block.rows) - _ROW_BYTES)
+    size_bytes = last_start + last_bytes
+    if block.offset is None or size_bytes > wanted_values * _READ_COST_BYTES:
+        return b""
+    content = block.file.read_unchecked(block.offset, size_bytes)
+    return content if len(content) == size_bytes else b""
 
 
 class ColdValues:

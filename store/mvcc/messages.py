@@ -8,7 +8,7 @@ Responses in msgpack are what sessions keep of named writes, in snapshots too.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Annotated, Literal, Protocol
 
 import msgspec
@@ -176,7 +176,7 @@ Operation = RangeRequest | PutRequest | DeleteRangeRequest | TxnRequest
 
 class RangeResponse(msgspec.Struct, tag=True):
     revision: int
-    kvs: list[Record]
+    kvs: Sequence[Record]
     more: bool = False
     count: int = 0
 

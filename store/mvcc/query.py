@@ -13,9 +13,10 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import islice, repeat
 from operator import attrgetter
 from sys import maxsize
-from typing import Any
+from typing import Any, overload
 
 from store.mvcc import slices
+from store.mvcc.cold import ColdRecord, read_together
 from store.mvcc.errors import Compacted, EmptyKey, FutureRevision
 from store.mvcc.index import TO_THE_END, KeyIndex
 from store.mvcc.log import RevisionLog
@@ -26,6 +27,7 @@ from store.mvcc.slices import Steps
 UNDO_LIMIT = 20_000
 _UNDO_KEYS = 100
 _UNDO_SLICE_BLOCKS = 16
+_READ_TOGETHER_FROM = 32  # Fewer records do not repay the search for blocks that they share.
 
 _SORT_KEYS: dict[str, Callable[[KeptRecord], Any]] = {
     "VERSION": attrgetter("version"),
@@ -67,9 +69,12 @@ def read_range(
 
 
 def reading_range(
-    index: KeyIndex, log: RevisionLog, request: RangeRequest, revision: int, now: int
+    index: KeyIndex, log: RevisionLog, request: RangeRequest, revision: int, now: int, is_lazy: bool = False
 ) -> Steps[RangeResponse]:
-    """Answer a range request as of `revision`, yielding between slices of the work."""
+    """Answer a range request as of `revision`, yielding between slices of the work.
+
+    With `is_lazy`, the values of a long answer are read only as its records are used.
+    """
     key, end = request.key, request.range_end
     if not end:
         return _read_key(index.at(key, revision), request, now)
@@ -91,8 +96,34 @@ def reading_range(
     more = 0 < request.limit < len(found)
     kvs = found[: request.limit] if more else found
     show = _without_values if request.keys_only else plain
-    shown = show(kvs) if len(kvs) <= slices.SLICE_KEYS else (yield from slices.mapping(show, kvs))
+    if len(kvs) <= slices.SLICE_KEYS:
+        return RangeResponse(now, show(kvs), more, count)
+    shown = _LazyRecords(kvs, show) if is_lazy else (yield from slices.mapping(show, kvs))
     return RangeResponse(now, shown, more, count)
+
+
+class _LazyRecords(Sequence[Record]):
+    """Records that are converted when they are used, so that a long answer does not hold all its values twice.
+
+    A kept record never changes, and it keeps its scratch file open. So a later compaction does not affect it.
+    """
+
+    def __init__(self, kept: list[KeptRecord], show: Callable[[Sequence[KeptRecord]], list[Record]]) -> None:
+        self._kept, self._show = kept, show
+
+    def __len__(self) -> int:
+        return len(self._kept)
+
+    @overload
+    def __getitem__(self, index: int) -> Record: ...
+
+    @overload
+    def __getitem__(self, index: slice) -> list[Record]: ...
+
+    def __getitem__(self, index: int | slice) -> Record | list[Record]:
+        if isinstance(index, slice):
+            return self._show(self._kept[index])
+        return self._show([self._kept[index]])[0]
 
 
 def walk(
@@ -117,6 +148,8 @@ def walk(
 
 
 def plain(records: Sequence[KeptRecord]) -> list[Record]:
+    if len(records) >= _READ_TOGETHER_FROM and type(records[0]) is ColdRecord:
+        return read_together(records)
     return [record if type(record) is Record else record.plain() for record in records]
 
 
@@ -126,7 +159,7 @@ def _read_key(record: KeptRecord | None, request: RangeRequest, now: int) -> Ran
         return RangeResponse(now, [])
     if request.count_only or not _passes_revision_filters(request, record):
         return RangeResponse(now, [], count=1)
-    return RangeResponse(now, [_without_value(record) if request.keys_only else record.plain()], count=1)
+    return RangeResponse(now, _without_values([record]) if request.keys_only else [record.plain()], count=1)
 
 
 def _count_in_steps(index: KeyIndex, log: RevisionLog, key: bytes, end: bytes, revision: int) -> Steps[int]:
@@ -201,8 +234,11 @@ def _selecting(request: RangeRequest, records: list[KeptRecord]) -> Steps[list[K
 
 
 def _without_values(records: Sequence[KeptRecord]) -> list[Record]:
-    return list(map(_without_value, records))
-
-
-def _without_value(record: KeptRecord) -> Record:
-    return Record(record.key, b"", record.create_revision, record.mod_revision, record.version, record.lease)
+    return [
+        record.without_value()
+        if type(record) is ColdRecord
+        else Record(
+            record.key, b"", record.create_revision, record.mod_revision, record.version, record.lease
+        )
+        for record in records
+    ]

@@ -153,7 +153,7 @@ class MvccStore:
 
     # -- requests in slices --
 
-    def reading(self, request: RangeRequest) -> Steps[RangeResponse]:
+    def reading(self, request: RangeRequest, is_lazy: bool = False) -> Steps[RangeResponse]:
         """Answer a range request in slices, yielding between them, from the store as it is at the first one. A
         caller that abandons the generator must close it.
         """
@@ -162,7 +162,7 @@ class MvccStore:
         revision = read_revision(request.revision, now, floor)
         self._read_floors.append(floor)
         try:
-            return (yield from reading_range(self.index, self.log, request, revision, now))
+            return (yield from reading_range(self.index, self.log, request, revision, now, is_lazy))
         finally:
             self._read_floors.remove(floor)
 

@@ -5,7 +5,7 @@ Keys, events and headers are on the hot path, so they are put together with few 
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import lru_cache
 
 from component_base.encodings.protobuf import bytes_field, message_field, number_field, text_field, varint
@@ -69,7 +69,7 @@ def record(record: Record) -> bytes:
     return _key_values((record,))[0]
 
 
-def records(records: list[Record]) -> bytes:
+def records(records: Sequence[Record]) -> bytes:
     """Encode records as the repeated field 2 of a range's response."""
     return _repeated(b"\x12", _key_values(records))
 
@@ -111,7 +111,7 @@ def _repeated(tag: bytes, messages: list[bytes]) -> bytes:
     return b"".join(pieces)
 
 
-def previous_records(records: list[Record]) -> bytes:
+def previous_records(records: Sequence[Record]) -> bytes:
     """Encode records as the repeated field 3 of a deletion's response."""
     return _repeated(b"\x1a", _key_values(records))
 

@@ -12,8 +12,9 @@ from store.api import commands as c
 from store.api import housekeeping
 from store.api.leases import LeaseKeeper
 from store.api.machine import StoreMachine
+from store.mvcc import slices
 from store.mvcc.cold import ColdRecord
-from store.mvcc.messages import PutRequest, RangeRequest
+from store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest
 from tests.store import scratch_files
 from tests.store.scratch_files import FILE_BYTES, Ended, tend
 
@@ -63,3 +64,38 @@ def test_damage_is_logged_and_ends_the_process(monkeypatch, caplog) -> None:
     with pytest.raises(Ended, match="1"):
         housekeeping.exit_on_damage("a file is damaged")
     assert "cannot go on" in caplog.text
+
+
+@pytest.mark.parametrize("keys_only", [False, True])
+def test_a_lazy_answer_outlasts_the_compaction_of_its_keys(space, monkeypatch, keys_only):
+    monkeypatch.setattr(slices, "SLICE_KEYS", 50)
+    machine, request = filled(200, space), RangeRequest(b"k050", b"\0", keys_only=keys_only)
+    answer = slices.finished(machine.store.reading(request, is_lazy=True))
+    machine.store.delete_range(DeleteRangeRequest(b"\0", b"\0"))
+    machine.store.take_events()
+    machine.store.compact(CompactionRequest(machine.store.revision))
+    while machine.release_some(100):
+        pass
+    tend(space)
+    expected = filled(200).store.range(request).kvs
+    assert answer.kvs[:] == expected
+    assert list(answer.kvs) == expected
+
+
+def test_neighbours_in_a_file_are_read_with_one_call(space, monkeypatch):
+    machine, reads, pread = filled(200, space), [], os.pread
+    monkeypatch.setattr(os, "pread", lambda *arguments: reads.append(arguments) or pread(*arguments))
+    assert len(machine.store.range(RangeRequest(b"k100", b"\0")).kvs) == 100
+    assert len(reads) < 60  # A block has two of these values.
+
+
+@pytest.mark.parametrize(
+    "damage", [lambda path: scratch_files.flip_bit(path, 5), lambda path: os.truncate(path, 9)]
+)
+def test_damage_is_noticed_among_values_that_are_read_together(space, tmp_path, damage):
+    machine = filled(200, space)
+    for path in scratch_files.open_files(tmp_path):
+        if path.stat().st_size:
+            damage(path)
+    with pytest.raises(Ended, match="checksum"):
+        machine.store.range(RangeRequest(b"k100", b"\0"))
