@@ -73,10 +73,16 @@ class ExpireSessions(Request):
 
 
 class EnableConditions(Request):
-    """A command that switches the cluster to `CONDITIONS_VERSION`, which the three commands below need.
+    """A command that switches the cluster to `CONDITIONS_VERSION`, which the four commands below need.
 
     Unlike `SetVersion`, it needs no user, and an older member stops at it even where it would refuse that one.
     """
+
+
+class RenewLeases(Request):
+    """A command that renews several leases, while authentication is off."""
+
+    ids: list[int]
 
 
 class ExpireIfUnchanged(Request):
@@ -129,6 +135,7 @@ Command = (
     | ExpireSessions
     | Named
     | EnableConditions
+    | RenewLeases
     | ExpireIfUnchanged
     | CheckpointIfUnchanged
     | NoSpaceUnlessCompacted
@@ -169,6 +176,7 @@ KINDS: dict[int, type[Command]] = {
     30: ExpireIfUnchanged,
     31: CheckpointIfUnchanged,
     32: NoSpaceUnlessCompacted,
+    33: RenewLeases,
 }
 
 _VIEW_BYTES = 4096  # a view of a shorter command costs more than a copy

@@ -40,6 +40,9 @@ async def renewals(
                 continue
             if wants_leader:
                 await require_leader_after_election(service)
+            if together := await service.renew_together(ids):
+                yield together
+                continue
             results: list[LeaseResult] = []
             for outcome in await _renew_all(service, ids):
                 if isinstance(outcome, RequestError):

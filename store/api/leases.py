@@ -4,6 +4,9 @@ It observes the state machine. Every member keeps deadlines; only the leader act
 
 Its commands name the stamp of each lease (see `store.lease.table`), which members of earlier releases cannot read.
 While the cluster may have such a member, the leader proposes their kind of expiry, and no checkpoints.
+
+The leader waits `_GRACE_S` beyond each deadline. So a renewal in the log also covers the renewals of that lease
+which follow within this time, and those need no entry of their own (docs/adr/lease-renewals.md).
 """
 
 from __future__ import annotations
@@ -19,7 +22,9 @@ from store.lease.clock import CHECKPOINT_INTERVAL_S, LeaseClock
 from store.lease.table import Lease, LeaseTable
 from store.raft.interface import Engine, RaftError
 
-EXPIRY_INTERVAL_S = 0.5  # as in etcd
+EXPIRY_INTERVAL_S = 0.5  # As in etcd, a lease expires at most this long after its deadline.
+_GRACE_S = EXPIRY_INTERVAL_S / 2
+_COVERED_S = 0.8 * _GRACE_S  # The rest of the grace period allows for clocks that run at different rates.
 QUIET_INTERVAL_S = 2.0  # while no lease is about to end
 # A longer gap between two looks at the leader counts as an outage.
 _ABSENT_AFTER_S = QUIET_INTERVAL_S + 1.0
@@ -40,6 +45,8 @@ class LeaseKeeper:
         self._is_leaderless = False
         # This is the time without a leader before `_led_at` that the deadlines do not include yet.
         self._outages_s = 0.0
+        self._covered: set[int] = set()
+        self._covered_until = -math.inf
 
     # -- LeaseObserver --
 
@@ -56,6 +63,16 @@ class LeaseKeeper:
 
     def remaining_s(self, id: int) -> int:
         return math.floor(self._clock.remaining_s(id, self._now()))  # etcd rounds down too
+
+    def covered(self) -> set[int]:
+        """Return the leases that this member has renewed so recently that they still have their full TTL.
+
+        Get the set before proposing a renewal, and add the ID once that has succeeded. A new set begins every
+        `_COVERED_S`, so a slow renewal is added to a set that is no longer in use.
+        """
+        if (now := self._now()) >= self._covered_until:
+            self._covered, self._covered_until = set(), now + _COVERED_S
+        return self._covered
 
     # -- on the leader --
 
@@ -84,7 +101,7 @@ class LeaseKeeper:
         cancelled. `table` is a function because a snapshot replaces the table."""
         checkpoint_at = self._now() + CHECKPOINT_INTERVAL_S
         while True:
-            await tick(EXPIRY_INTERVAL_S if self._is_due_soon() else QUIET_INTERVAL_S)
+            await tick(EXPIRY_INTERVAL_S - _GRACE_S if self._is_due_soon() else QUIET_INTERVAL_S)
             self._note_leader(engine.status().leader_id != 0)
             if not self._leading:
                 continue
@@ -107,7 +124,8 @@ class LeaseKeeper:
     def _expiries(self, table: LeaseTable, with_stamps: bool) -> list[c.Command]:
         if not self._leading:
             return []
-        expired = [(id, stamp) for id in self._clock.expired(self._now()) if (stamp := table.stamp(id))]
+        due_by = self._now() - (_GRACE_S if table.has_agreed_stamps else 0)
+        expired = [(id, stamp) for id in self._clock.expired(due_by) if (stamp := table.stamp(id))]
         if with_stamps:
             return [c.ExpireIfUnchanged(id, stamp) for id, stamp in expired]
         return [c.LeaseExpire(id, renewals) for id, (_, renewals) in expired]

@@ -65,7 +65,9 @@ class AlarmResult(msgspec.Struct):
     alarms: list[Alarm]
 
 
-Result = Response | LeaseResult | AlarmResult | auth.AuthResult | RequestError | Refusal | None
+Result = (
+    Response | LeaseResult | list[LeaseResult] | AlarmResult | auth.AuthResult | RequestError | Refusal | None
+)
 
 
 class LeaseObserver(Protocol):
@@ -330,6 +332,8 @@ class StoreMachine:
                 return self._renewed(self.leases.grant(command.id, command.ttl_s))
             case c.LeaseRenew():
                 return self._renewed(self.leases.renew(command.id))
+            case c.RenewLeases():
+                return list(map(self._renew_if_exists, command.ids))
             case c.LeaseRevoke():
                 return self._revoke(command.id)
             case c.ExpireIfUnchanged():
@@ -348,6 +352,11 @@ class StoreMachine:
                 for id, remaining_s in command.remaining:
                     self.leases.checkpoint(id, remaining_s)
         return None
+
+    def _renew_if_exists(self, id: int) -> LeaseResult:
+        if self.leases.exists(id):
+            return self._renewed(self.leases.renew(id))
+        return LeaseResult(self.store.revision, id, 0)
 
     def _renewed(self, lease: Lease) -> LeaseResult:
         self._observer.renewed(lease)
@@ -413,6 +422,7 @@ _ALLOWED_UNDER_ALARM = (
     | c.NoSpaceUnlessCompacted
     | c.EnableConditions
     | c.LeaseRenew
+    | c.RenewLeases
     | c.LeaseCheckpoint
     | c.CheckpointIfUnchanged
     | auth.AssignToken  # an administrator has to log in to clear the alarm
@@ -422,6 +432,7 @@ _NEEDS_USER = (
     | DeleteRangeRequest
     | TxnRequest
     | c.LeaseRevoke
+    | c.RenewLeases
     | c.SetVersion
     | c.OpenSession
     | auth.ManagementCommand

@@ -67,7 +67,7 @@ _OF_MEMBERS: dict[str, Method] = {
 
 
 METHODS: dict[str, Method] = {
-    "KV/Range": (kv.RangeRequest, StoreService.range),
+    "KV/Range": (kv.RangeRequest, lambda service, request: service.range(request, is_lazy=True)),
     "KV/Put": (kv.PutRequest, StoreService.put),
     "KV/DeleteRange": (kv.DeleteRangeRequest, StoreService.delete_range),
     "KV/Txn": (kv.TxnRequest, StoreService.txn),

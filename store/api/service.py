@@ -87,6 +87,8 @@ QUOTA_BYTES = 2 * 1024**3  # etcd's default
 STATUS_AGE_S = 0.02
 NEVER_COMPACTED = -1  # etcd reports this value
 _MIDWAY_POLL_S = 0.01
+# A write needs several rounds of the event loop. Without a real pause, it would wait for one step in each round.
+_RELEASE_PAUSE_S = 0.002
 _CATCH_UP_WITHOUT_USERS_S = 1.0  # This is short, since authentication is very probably off.
 _QUOTA_INTERVAL_S = POLL_S
 _LEARNER = Role.LEARNER  # members of an enumeration are slow to look up
@@ -241,7 +243,7 @@ class StoreService:
 
     # -- keys and values --
 
-    async def range(self, request: RangeRequest) -> RangeResponse:
+    async def range(self, request: RangeRequest, is_lazy: bool = False) -> RangeResponse:
         check_range(request)
         self.counters.range += 1
         self._refuse_corrupt()
@@ -251,7 +253,10 @@ class StoreService:
             await self._authorize_read(request, request.serializable)
         store, began = self.machine.store, time.perf_counter()
         try:
-            response = await self.paced(store.reading(request)) if request.range_end else store.range(request)
+            if request.range_end:
+                response = await self.paced(store.reading(request, is_lazy))
+            else:
+                response = store.range(request)
         except RequestError:
             self.counters.failed_range_times.observe(time.perf_counter() - began)
             raise
@@ -325,17 +330,38 @@ class StoreService:
     async def lease_keep_alive(self, id: int) -> LeaseResult:
         """Renew a lease through the log, so that every member knows of it and a new leader cannot have missed
         it."""
-        command = c.LeaseRenew(id)
-        result: LeaseResult | None = None
-        if not self.machine.auth.enabled and self.machine.version >= c.CONDITIONS_VERSION:
-            try:  # noqa: SIM105  # `suppress` is too slow for this path
-                result = await self.propose(command, attempts=1)
-            except UserEmpty:
-                pass  # authentication has begun meanwhile, so the caller has to be checked after all
-        if result is None:
-            result = await self.propose(command, None, partial(self._authorize_renewal, id))
+        result: LeaseResult = await self.propose(c.LeaseRenew(id), None, partial(self._authorize_renewal, id))
         self.counters.leases_renewed += 1
         return result
+
+    async def renew_together(self, ids: list[int]) -> list[LeaseResult] | None:
+        """Renew leases with at most one command. A lease that does not exist gets a TTL of 0.
+
+        Return None if each lease needs `lease_keep_alive`, because authentication is on or a member is too old.
+        """
+        machine = self.machine
+        if machine.version < c.CONDITIONS_VERSION and machine.leases:
+            await self._enable_conditions()
+        if machine.auth.enabled or machine.version < c.CONDITIONS_VERSION:
+            return None
+        covered = self.leases.covered()
+        if covered.issuperset(ids):
+            await self.linearize()  # This shows any revocation, and fails without a quorum.
+            if machine.auth.enabled:
+                return None
+            leases = list(filter(None, map(machine.leases.find, ids)))
+            if len(leases) == len(ids) and covered is self.leases.covered():
+                self.counters.leases_renewed += len(ids)
+                return [LeaseResult(machine.store.revision, lease.id, lease.ttl_s) for lease in leases]
+            covered = self.leases.covered()
+        try:
+            results: list[LeaseResult] = await self.propose(c.RenewLeases(ids), attempts=1)
+        except (UserEmpty, RequestTooLarge):
+            return None
+        renewed = [result.id for result in results if result.ttl_s]
+        covered.update(renewed)
+        self.counters.leases_renewed += len(renewed)
+        return results
 
     def _authorize_renewal(self, id: int) -> None:
         self.auth.require_user()
@@ -446,7 +472,7 @@ class StoreService:
         more = True
         while more:
             more = self.machine.store.release_some(RELEASE_STEP)
-            await asyncio.sleep(0)
+            await asyncio.sleep(_RELEASE_PAUSE_S if more else 0)
 
     # -- proposing and reading --
 

@@ -36,6 +36,7 @@ def recorded(source):
 
 def test_the_recorded_commands_keep_their_meaning():
     assert [*map(c.decode, recorded("log"))] == COMMANDS
+    assert [*map(c.decode, recorded("renewals"))] == [c.RenewLeases([1, -2])]
 
 
 @pytest.mark.parametrize("source", ["log", "snapshot"])

@@ -1,6 +1,7 @@
 """Leases that are renewed, also at the last moment, and then revoked or abandoned. Their IDs are used again.
 
 A lease lasts for its TTL from when its last acknowledged renewal was sent. One that nobody renews expires.
+A deposed leader that acted by itself would break the first rule, or renew a lease that is gone.
 """
 
 from __future__ import annotations
@@ -90,12 +91,29 @@ async def _use(client: Client, lease: Lease, key: bytes, end_s: float) -> None:
         await asyncio.sleep(lease.ttl_s * rng.choice(_SHARES_OF_TTL) * rng.uniform(0.9, 1.1))
         if now.time_s > end_s or not (is_alive := await lease.renew()):
             break
-    if is_alive and rng.random() < 0.6:
+    if is_alive and rng.random() < 0.5:
+        await lease.renew()
+        await asyncio.sleep(rng.uniform(0.1, 0.22))
+        is_alive = await lease.renew()  # A member may answer this renewal without the log.
+    if is_alive and rng.random() < 0.2:
+        await _revoke_between_renewals(client, lease)
+    elif is_alive and rng.random() < 0.6:
         await asyncio.sleep(lease.ttl_s * rng.choice((0, *_SHARES_OF_TTL)) * rng.uniform(0.9, 1.2))
         await lease.revoke()
     else:
         await asyncio.sleep(lease.trusted_until_s - now.time_s)
     check_kept(client.world, lease, key, "a lease does not expire early")
+
+
+async def _revoke_between_renewals(client: Client, lease: Lease) -> None:
+    """Revoke a lease at any member, and then renew it at one that may not have heard of that."""
+    await lease.renew()
+    renewing_member = client.member
+    client.move_on()
+    await lease.revoke()
+    client.member = renewing_member
+    if await lease.renew():
+        client.world.violate("a revoked lease is not renewed", f"{client.member} renews lease {lease.id}")
 
 
 def check_kept(
