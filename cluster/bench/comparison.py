@@ -130,10 +130,30 @@ def gated(found: Sequence[Row]) -> list[Row]:
 def regressions(found: Sequence[Row], tolerated: float) -> Iterator[str]:
     """Describe each row that has lost more than this share of its baseline's throughput, unless that is noise."""
     for row in gated(found):
-        if row.ratio is not None and row.ratio < 1 - tolerated and not row.is_noise:
-            loss = f"{1 - row.ratio:.0%} less throughput than {row.baseline}"
+        if (loss := _loss(row, tolerated)) and not _may_be_noise(row):
             doubt = " There are too few repeats to put that down to noise." if row.is_noise is None else ""
             yield f"{row} has {loss}; --max-regression allows {tolerated * 100:g}%.{doubt}"
+
+
+def unconfirmed_regressions(found: Sequence[Row], tolerated: float) -> Iterator[str]:
+    """Describe each row that has lost more than this share of the throughput, but passes as possible noise."""
+    for row in gated(found):
+        if (loss := _loss(row, tolerated)) and _may_be_noise(row):
+            why = "the rank test finds no difference" if row.is_noise else "the ranges of the repeats overlap"
+            yield f"{row} has {loss}. That passes, because {why}. Use more repeats to be sure."
+
+
+def _loss(row: Row, tolerated: float) -> str:
+    if row.ratio is None or row.ratio >= 1 - tolerated:
+        return ""
+    return f"{1 - row.ratio:.0%} less throughput than {row.baseline}"
+
+
+def _may_be_noise(slower: Row) -> bool:
+    """Ask the rank test. If there are too few repeats for it, tell whether their ranges overlap."""
+    if slower.is_noise is not None:
+        return slower.is_noise
+    return slower.baseline is not None and slower.bounds[1] >= slower.baseline.bounds[0]
 
 
 def document(row: Row) -> dict[str, Any]:

@@ -14,13 +14,19 @@ def obstacles(runs: Mapping[str, Outcome], rows: Sequence[Row]) -> Iterator[str]
     for name, run in runs.items():
         if run.interrupted or run.failures:
             yield f"{name} did not end as planned."
-        yield from (f"{name} lacks the measurement of {each}." for each in _missing(name, list(runs), rows))
     for row in rows:
         if why := next(filter(None, map(verdict.failure, row.results)), ""):
             yield f"{row} cannot be checked: {why}."
     for row in comparison.gated(rows):
         if row.ratio is None and row.per_s:
             yield f"{row} cannot be checked: its baseline has no throughput."
+
+
+def omissions(runs: Mapping[str, Outcome], rows: Sequence[Row]) -> Iterator[str]:
+    """Describe each row of a baseline that a run lacks. That alone is no obstacle."""
+    for name in runs:
+        for row in _missing(name, list(runs), rows):
+            yield f"{name} lacks the measurement of {row}, so that was not compared."
 
 
 def _missing(name: str, names: Sequence[str], rows: Sequence[Row]) -> Iterator[Row]:

@@ -9,9 +9,8 @@ from collections.abc import Sequence
 from statistics import NormalDist, median, variance
 
 ALPHA = 0.05  # as in benchstat
-ADVISED_REPEATS = 6  # four on each side can show a difference, and two may be outliers
+ADVISED_REPEATS = 6  # Four on each side can show a difference, but only if their ranges do not overlap.
 _MAX_EXACT_PAIRS = 400  # beyond this product of the two sizes, the rank sum is taken as normally distributed
-_OUTLIER_MADS, _OUTLIER_SHARE = 7, 0.2
 
 
 def supports(count: int, percent: float) -> bool:
@@ -25,17 +24,6 @@ def percentile(values: Sequence[float], percent: float) -> float | None:
         return None
     rank = math.ceil(round(len(values) * percent / 100, 6))
     return median(values) if percent == 50 else sorted(values)[rank - 1]
-
-
-def p_value(first: Sequence[float], second: Sequence[float]) -> float | None:
-    """Test whether two samples differ, or return None if they are too small to ever show it.
-
-    One stalled round in five would hide any difference, so samples that show none are tested without outliers.
-    """
-    found = mann_whitney(first, second)
-    if found is None or found < ALPHA:
-        return found
-    return mann_whitney(_without_outliers(first), _without_outliers(second))
 
 
 def mann_whitney(first: Sequence[float], second: Sequence[float]) -> float | None:
@@ -55,6 +43,9 @@ def mann_whitney(first: Sequence[float], second: Sequence[float]) -> float | Non
     return extreme / math.comb(total, size)
 
 
+p_value = mann_whitney
+
+
 def _sums(ranks: Sequence[int], size: int) -> Counter[int]:
     """Count the ways to choose `size` of the ranks, by their sum."""
     by_size = [Counter([0]), *(Counter[int]() for _ in range(size))]
@@ -62,9 +53,3 @@ def _sums(ranks: Sequence[int], size: int) -> Counter[int]:
         for chosen in reversed(range(size)):
             by_size[chosen + 1].update({each + rank: ways for each, ways in by_size[chosen].items()})
     return by_size[size]
-
-
-def _without_outliers(values: Sequence[float]) -> list[float]:
-    middle = median(values)
-    most = max(_OUTLIER_MADS * median(abs(each - middle) for each in values), _OUTLIER_SHARE * middle)
-    return [each for each in values if abs(each - middle) <= most]

@@ -168,6 +168,8 @@ def running(variant: Variant, is_store_only: bool) -> Iterator[Home]:
 
 def _delay_members(home: Home, variant: Variant) -> None:
     for name, kind in _DELAYS.items():
+        if name == "disk-delay" and variant.get(_FSYNC) == "off":
+            continue  # The delay belongs to a sync, and these members never sync.
         if delay_s := _delay_s(variant.get(name, "0")):
             request: control.Inject = {
                 "op": "inject",

@@ -6,6 +6,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 
+from cluster.bench.limits import GENERATOR
 from cluster.bench.result import Impact, Outcome, Result
 from cluster.bench.tally import MISSING
 from cluster.errors import EXIT_INTERRUPTED
@@ -18,6 +19,10 @@ SATURATED_SHARE = 0.9  # the generator is saturated if it ran or waited for a co
 BEHIND_SHARE = 0.01  # the generator is behind if this share of the due requests was never sent
 RECOVERED_SHARE = 0.5  # throughput has recovered at this share of its level before a fault
 _NOTABLE_PAUSE_S = 0.25
+_WHOLE_FAULT_SHARE = 0.8  # A pause of this share of a fault's length has lasted throughout the fault.
+_STORE_LEADER = re.compile(
+    r"store-\S+ \(the leader\)$"
+)  # Saved results name a fault's target only in this text.
 
 
 def status(outcome: Outcome) -> int:
@@ -56,6 +61,7 @@ def of_comparison(
     measured: Outcome | None,
     regressions: Sequence[str],
     obstacles: Sequence[str] = (),
+    warnings: Sequence[str] = (),
 ) -> Verdict:
     """Return the verdict on a comparison of runs, by their names. One of them may just have been `measured`."""
     own = of(measured) if measured else Verdict(GOOD, "Compared", f"{counted(len(runs), 'saved run')}.")
@@ -64,6 +70,7 @@ def of_comparison(
         for name, each in runs.items()
         for why in _unlike(each, next(iter(runs.values())), is_saved=each is not measured)
     ]
+    doubts += warnings
     findings = [*regressions, *obstacles, *own.findings, *doubts]
     if (regressions or obstacles) and own.tone != BAD and not (measured and measured.interrupted):
         headline = "Throughput has regressed" if regressions else "A regression cannot be ruled out"
@@ -160,7 +167,9 @@ def _distinct_doubts(results: Sequence[Result]) -> list[str]:
 
 
 def _doubts(result: Result) -> Iterator[str]:
-    if result.generator_busy_share >= SATURATED_SHARE and result.seconds:
+    # A generator is also busy while it waits for a core. `limited_by` tells that case apart, if it was measured.
+    is_busy = result.generator_busy_share >= SATURATED_SHARE and result.seconds
+    if result.limited_by == GENERATOR or (is_busy and not result.limited_by):
         idle = 1 - result.generator_busy_share
         yield (
             f"the generator was the bottleneck, so the target can do more. It used "
@@ -174,6 +183,11 @@ def _doubts(result: Result) -> Iterator[str]:
     for each in result.compared.differences if result.compared else ():
         yield f"the ratio compares unlike runs: {each}"
     for impact in result.faults:
+        if _ended_before_election(impact, result):
+            yield (
+                f"the fault ended after {duration((impact.to_s - impact.from_s) * 1e3)}, before a new leader was "
+                "elected. So this outage does not measure a failover; use a longer fault or more --seconds"
+            )
         if impact.later_pause_s >= _NOTABLE_PAUSE_S:
             pause = f"{duration(impact.later_pause_s * 1e3)} at {impact.later_pause_from_s:.1f} s"
             yield f"a longer pause, of {pause}, came after the fault had ended, and may have another cause"
@@ -183,6 +197,15 @@ def _doubts(result: Result) -> Iterator[str]:
         yield f"{result.errors[MISSING]:,} events had not reached their watchers by the end"
     if result.latency_ms and not result.succeeded and not result.step.phase:
         yield "no answer came within the time; it takes more --seconds"
+
+
+def _ended_before_election(impact: Impact, result: Result) -> bool:
+    if not (impact.after_per_s and _STORE_LEADER.search(impact.fault)):
+        return False
+    length_s = impact.to_s - impact.from_s
+    was_unavailable = length_s > 0 and impact.pause_s >= _WHOLE_FAULT_SHARE * length_s
+    has_elected = any(impact.from_s <= election.at_s <= impact.to_s for election in result.elections)
+    return was_unavailable and not has_elected
 
 
 def _summary(outcome: Outcome) -> str:

@@ -115,7 +115,13 @@ def _conclude(args: Namespace, runs: dict[str, Outcome], paths: _Paths, measured
     rows = comparison.rows(runs)
     slower = [] if args.max_regression is None else list(comparison.regressions(rows, args.max_regression))
     obstacles = [] if args.max_regression is None else list(gate.obstacles(runs, rows))
-    decided = verdict.of_comparison(runs, measured, slower, obstacles)
+    warnings = []
+    if args.max_regression is not None:
+        warnings = [
+            *comparison.unconfirmed_regressions(rows, args.max_regression),
+            *gate.omissions(runs, rows),
+        ]
+    decided = verdict.of_comparison(runs, measured, slower, obstacles, warnings)
     out = sys.stderr if args.output in output.FOR_PROGRAMS else sys.stdout
     table = [*comparison_views.table(rows), ""] if rows else []
     _say(out, *table, f"{decided.headline}.", *decided.findings, *(measured.remarks if measured else ()))

@@ -172,7 +172,9 @@ def test_a_fault(sim, own, monkeypatch):
         "50.0 before, 0 during, 50.0 after\n"
         "  errors: 50 × timeout\n"
         "\n"
-        "The cluster recovered; the longest pause was 1.02 s.\n"
+        "The cluster recovered; the longest pause was 1.02 s, but read the figures with care.\n"
+        "store-put, 2 clients: the fault ended after 1.00 s, before a new leader was elected. So this outage "
+        "does not measure a failover; use a longer fault or more --seconds.\n"
         "report: r.html\n"
     )
     page = (sim.directory / "r.html").read_text()

@@ -10,6 +10,7 @@ from cluster.bench import result, verdict
 from cluster.bench.generator import Measured
 from cluster.bench.result import Impact
 from cluster.bench.tally import Tally
+from cluster.chaos.elections import Election
 from cluster.chaos.outcome import InjectedFault
 from tests.cluster.bench.test_results import STEP, outcome_of
 
@@ -78,6 +79,17 @@ CASES = {
     "down after the first fault": (
         {"faults": [impact(9, 0), impact(0, 9)]},
         "The cluster answers again, but less than half as fast after 1 of 2 faults.",
+    ),
+    "waiting for a core": (
+        {"generator_busy_share": 0.95, "limited_by": "the machine's 2 cores"},
+        "Measured without errors.",
+    ),
+    "a failover within the fault": (
+        {
+            "faults": [replace(impact(10, 10), fault="pause store-1 (the leader)")],
+            "elections": [Election(1.99, 3, "store-2")],
+        },
+        "The cluster recovered; the longest pause was 999 ms.",
     ),
     "nearly saturated": ({"generator_busy_share": 0.89}, "Measured without errors."),
     "saturated": (

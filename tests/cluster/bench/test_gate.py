@@ -1,6 +1,7 @@
 """The rank test, and all that `--max-regression` must not pass."""
 
 import json
+import random
 
 import pytest
 
@@ -34,14 +35,26 @@ def test_the_approximation_for_large_samples_is_near_the_exact_value(monkeypatch
 @pytest.mark.parametrize(
     ("main", "branch"),
     [
-        ((*BASELINE[:4], 505), HALF),
+        ((850, 1000, 1010), (870, 880, 1020)),
+        ((430, 424, 418, 412, 221, 215), (427, 415, 224, 218, 212, 219)),
         ((*BASELINE[:4], 100), HALF),
         ((*BASELINE[:3], 100, 90), HALF),
         ((*BASELINE[:3], 100), HALF[:4]),
         (BASELINE, (*HALF[:4], 1200)),
     ],
 )
-def test_outliers_hide_no_regression(sim, main, branch):
+def test_a_loss_that_may_be_noise_passes_with_a_warning(sim, main, branch):
+    save(sim, "main", *main)
+    save(sim, "branch", *branch)
+    output = sim.balsa(GATE)
+    assert "That passes, because" in output
+    assert "exit 1" not in output
+
+
+@pytest.mark.parametrize(
+    ("main", "branch"), [((*BASELINE[:4], 505), HALF), (BASELINE[:3], HALF[:3]), (BASELINE[:1], HALF[:1])]
+)
+def test_a_clear_loss_fails(sim, main, branch):
     save(sim, "main", *main)
     save(sim, "branch", *branch)
     assert "Throughput has regressed" in sim.balsa(GATE)
@@ -51,7 +64,42 @@ def test_noise_passes(sim):
     save(sim, "main", 1000, 800, 1200, 900, 1100)
     save(sim, "branch", 850, 750, 1150, 700, 1050)
     output = sim.balsa(GATE)
-    assert ("0.85 × (noise" in output, output.endswith("Compared.\n")) == (True, True)
+    assert "0.85 × (noise" in output
+    assert "exit 1" not in output
+
+
+DISTRIBUTIONS = {
+    "normal": lambda rng: rng.gauss(1000, 50),
+    "two modes": lambda rng: rng.gauss(rng.choice((220, 420)), 5),
+    "outliers": lambda rng: rng.gauss(100 if rng.random() < 0.15 else 1000, 10),
+    "ties": lambda rng: rng.randrange(3),
+}
+
+
+@pytest.mark.parametrize("name", DISTRIBUTIONS)
+@pytest.mark.parametrize("comparisons", [500, pytest.param(10_000, marks=pytest.mark.long)])
+def test_identical_distributions_are_rarely_reported_as_different(name, comparisons):
+    rng, draw, different = random.Random(name), DISTRIBUTIONS[name], 0
+    for _ in range(comparisons):
+        repeats = rng.choice((4, 5, 6, 8, 25))
+        first, second = ([draw(rng) for _ in range(repeats)] for _ in range(2))
+        different += samples.p_value(first, second) < samples.ALPHA
+    assert different / comparisons <= 0.06
+
+
+@pytest.mark.parametrize(
+    "change",
+    [lambda result: result["step"].update(clients=1), lambda result: result.update(settings={"stores": "5"})],
+)
+def test_a_row_that_only_the_baseline_has_gets_a_warning(sim, change):
+    save(sim, "main", *BASELINE)
+    save(sim, "branch", *BASELINE)
+    run = json.loads((sim.directory / "main").read_text())
+    change(run["results"][4])
+    (sim.directory / "main").write_text(json.dumps(run))
+    output = sim.balsa(GATE)
+    assert "branch lacks" in output
+    assert "exit 1" not in output
 
 
 @pytest.mark.parametrize(
@@ -59,8 +107,7 @@ def test_noise_passes(sim):
     [
         ("branch", lambda run: run["results"][2].update(failed=9, errors={"timeout": 9}), "9 × timeout"),
         ("main", lambda run: run["results"][2].update(failed=9, errors={"timeout": 9}), "9 × timeout"),
-        ("main", lambda run: run["results"][4]["step"].update(clients=1), "branch lacks"),
-        ("main", lambda run: run["results"][4].update(settings={"stores": "5"}), "branch lacks"),
+        ("branch", lambda run: run.update(failures=["store-range: timeout."]), "did not end as planned"),
         ("main", lambda run: [each.update(per_s=0) for each in run["results"]], "has no throughput"),
         ("branch", lambda run: run.update(interrupted=True), "did not end as planned"),
     ],

@@ -111,3 +111,16 @@ def test_a_core_that_waits_for_the_disk_is_idle(tmp_path, monkeypatch):
     monkeypatch.setattr(meter, "_STAT", tmp_path / "stat")
     monkeypatch.setattr("os.sched_getaffinity", lambda _: {0})
     assert meter._ticks() == (80, 100)
+
+
+@pytest.mark.parametrize(
+    ("fsync", "faults"), [("on", ["slow-disk", "slow-network"]), ("off", ["slow-network"])]
+)
+def test_only_members_that_sync_get_the_disks_delay(monkeypatch, fsync, faults):
+    injected = []
+    monkeypatch.setattr(variants.health, "processes", lambda home: [])
+    monkeypatch.setattr(
+        variants.control, "call", lambda home, request: injected.append(request["fault"]["kind"])
+    )
+    variants._delay_members(None, {"fsync": fsync, "disk-delay": "5ms", "network-delay": "5ms"})
+    assert injected == faults

@@ -47,7 +47,12 @@ def outcome_of(
         ),
         (outcome_of("...", unsent=500), 0, "Measured without errors, but read", "500 requests were due"),
         (outcome_of("...xx....", KILL), 0, "The cluster recovered; the longest pause was 2.00 s", ""),
-        (outcome_of("...xxx---", KILL), 0, "The cluster answers again, but less than half", ""),
+        (
+            outcome_of("...xxx---", KILL),
+            0,
+            "The cluster answers again, but less than half",
+            "before a new leader",
+        ),
         (
             outcome_of("...xxxxxx", KILL),
             1,
