@@ -14,5 +14,5 @@ outgoing requests  egress (dialling into the cluster) with dial_errors, kubelet,
                    html_links, tunnels (exec, attach, port-forward) with exec_outcome, aggregator/, review_client
                    (webhooks for authn and authz)
 other paths        documents (discovery, OpenAPI, version), health with checks, zpages, profiling
-observability      metrics, tracing/
+observability      metrics, tracing/, difference_events
 """

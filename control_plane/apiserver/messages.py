@@ -17,6 +17,7 @@ from urllib.parse import parse_qsl, unquote
 from multidict import CIMultiDict
 
 from certs.client_certificates import shown_by_client
+from control_plane.api.meta import Object
 from control_plane.client.streams.duplex import Duplex
 
 MAX_BODY_SIZE_BYTES = 3 * 1024 * 1024  # kube-apiserver's limit for a resource request
@@ -72,6 +73,7 @@ class Request:
     begun: Callable[[], None] = lambda: None  # called once a watch has sent its initial events
     _query: Query | None = None
     body: bytes | None = field(default=None, kw_only=True)  # once a handler has read it
+    subject: Object | None = field(default=None, kw_only=True)  # the object of a write that is no dry run
 
     @property
     def query(self) -> Query:

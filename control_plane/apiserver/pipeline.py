@@ -30,6 +30,7 @@ from control_plane.apiserver.authn.user import ANONYMOUS, UserInfo
 from control_plane.apiserver.authz.forbidden import forbidden_error
 from control_plane.apiserver.authz.interface import Attributes, Authorizer, Decision
 from control_plane.apiserver.core import Context, Core
+from control_plane.apiserver.difference_events import DifferenceEvents
 from control_plane.apiserver.limits import Limiter
 from control_plane.apiserver.messages import (
     MAX_BODY_SIZE_BYTES,
@@ -98,6 +99,7 @@ class Pipeline:
         self._auditor = auditor
         self._tracing = tracing
         self._deadlines = Deadlines()
+        self._difference_events = DifferenceEvents(core)
 
     async def __call__(self, request: Request) -> Response:
         began = perf_counter()
@@ -249,7 +251,10 @@ class Pipeline:
             request.warnings.append(resource.custom_kind.deprecation)
         request.warnings.extend(for_read(resource))
         ctx = Context(self._core, request, info, user, resource, request.warnings)
-        return await resource_handler(ctx)(ctx)
+        response = await resource_handler(ctx)(ctx)
+        if request.warnings and request.subject is not None:
+            self._difference_events.record(resource, request.subject, request.warnings)
+        return response
 
 
 def _not_started(error: StoreError | None) -> StatusError:

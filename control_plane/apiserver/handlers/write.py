@@ -108,6 +108,8 @@ def admission_request(
     options: dict[str, Any] | None = None,
     name: str = "",
 ) -> AdmissionRequest:
+    """Describe a write for admission, and note its object as the subject of the request's warnings."""
+    ctx.request.subject = None if dry_run else old or obj
     return AdmissionRequest(
         operation=operation,
         group=ctx.resource.group,

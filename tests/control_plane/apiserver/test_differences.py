@@ -3,8 +3,10 @@
 import pytest
 
 from control_plane.api import differences
+from control_plane.apiserver import difference_events
 from tests.control_plane.apiserver import tolerated
 from tests.control_plane.apiserver.local import Local
+from tests.waiting import until
 
 CORE = "/api/v1/namespaces/default"
 CLASSES = "/apis/storage.k8s.io/v1/storageclasses"
@@ -21,6 +23,41 @@ def api(tmp_path_factory):
 def warning_of(answer):
     assert answer.status < 300, answer.body
     return "\n".join(warning for warning in answer.warnings if "Kubernetes" in warning)
+
+
+def recorded_events(api):
+    return api.request("GET", f"{CORE}/events?fieldSelector=reason={differences.REASON}").body["items"]
+
+
+def messages_about(api, obj):
+    uid = obj["metadata"]["uid"]
+    return [event["message"] for event in recorded_events(api) if event["involvedObject"]["uid"] == uid]
+
+
+@pytest.mark.parametrize("words", tolerated.CASES)
+def test_a_tolerated_patch_gets_an_event(api, words):
+    patched = tolerated.send(api, tolerated.CASES[words]).body
+    (message,) = until(lambda: messages_about(api, patched))
+    assert words in message
+
+
+def test_repeats_dry_runs_and_refusals_add_no_event(api):
+    endpoints = {"metadata": {"generateName": "local-"}, "subsets": [{"addresses": [{"ip": "127.0.0.1"}]}]}
+    created = api.create(f"{CORE}/endpoints", endpoints)
+    path = f"{CORE}/endpoints/{created['metadata']['name']}"
+    assert warning_of(api.request("PUT", path, created))
+    assert warning_of(api.request("PATCH", f"{path}?dryRun=All", {"apiVersion": None}, MERGE))
+    assert warning_of(api.request("DELETE", path, {"dryRun": ["All"], "preconditions": {"uid": ""}}))
+    assert api.request("PATCH", path, {"apiVersion": None, "subsets": [{}]}, MERGE).status == 422
+    later = api.create(f"{CORE}/endpoints", endpoints)
+    expected = until(lambda: messages_about(api, later))
+    assert messages_about(api, created) == expected
+
+
+def test_an_event_quotes_no_value_of_a_custom_object():
+    verdict = "Balsa accepts this, but Kubernetes refuses it"
+    warning = f'spec.key: Invalid value: "c2Vj+mV0": failed rule: size(self) > 0; {verdict}'
+    assert difference_events._without_values(warning) == f"spec.key: {verdict}"
 
 
 @pytest.mark.parametrize("words", tolerated.CASES)
