@@ -24,10 +24,10 @@ from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
 from cluster import control
 from cluster.cluster_spec import ClusterSpec
-from cluster.dashboard import follow, members, past, probe, usage
+from cluster.dashboard import api_probe, follow, members, past, probe, usage
 from cluster.dashboard.board import Board
 from cluster.dashboard.machine import Machine
-from cluster.dashboard.pulse import Pulse
+from cluster.dashboard.pulse import ApiPulse, Pulse
 from cluster.dashboard.server import Server
 from cluster.dashboard.sessions import LINK_LIFETIME_S, Sessions
 from cluster.errors import ClusterError, PortTaken
@@ -116,10 +116,10 @@ async def _serve_dashboard(home: Home, spec: ClusterSpec, config: KubeConfig | N
         )
         await runner.setup()
         port = await _listen(runner, args.port, context)
-        pulse = Pulse()
+        pulse, api_pulse = Pulse(), ApiPulse()
         with_members = partial(members.following, home, spec, board)
         works = [
-            with_members(lambda now: Machine(home, now, board, pulse=pulse).run()),
+            with_members(lambda now: Machine(home, now, board, pulse=pulse, api_pulse=api_pulse).run()),
             with_members(
                 lambda now: probe.run(home, now, board, pulse, server.is_owner, server.raft.is_looked_at)
             ),
@@ -129,6 +129,7 @@ async def _serve_dashboard(home: Home, spec: ClusterSpec, config: KubeConfig | N
         if client and config:
             works += [
                 follow.run(client, board, config.namespace),
+                api_probe.run(client, board, api_pulse),
                 usage.run(client, board),
                 _learn_user(client, about),
             ]

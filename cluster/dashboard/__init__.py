@@ -13,6 +13,7 @@ costs nothing before.
     members.py    restarts the queries to the store when its membership changes
     raft.py       each member's Raft state when a page asks; cuts and heals links between members
     probe.py      probes the store while a page is open
+    api_probe.py  probes the API likewise
     pulse.py      throughput, latency and gaps, from the probe's answers; pure
     incidents.py  kills, pauses and elections, found by comparing two polls of the processes; pure
     usage.py      what pods use, each and by node

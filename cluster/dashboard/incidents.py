@@ -2,7 +2,7 @@
 
 An incident is a row with `at`, `process`, `component` and `cause`. One of the store's leader also has `gap`, the
 longest time in which the probe got no answer; and unless that member led on in its term, `terms` (before and after)
-and `successor`, which is empty while nobody leads.
+and `successor`, which is empty while nobody leads. One of an API server has a `gap` if the API had an outage.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from cluster.dashboard.board import Row
-from cluster.dashboard.pulse import Pulse
+from cluster.dashboard.pulse import ApiPulse, Pulse
 
 OUTAGE_MS = 1000  # a leader that misses one poll has not failed while the probe is answered
 
@@ -30,8 +30,12 @@ class Leadership:
 
 
 class Incidents:
-    def __init__(self, pulse: Pulse) -> None:
+    def __init__(self, pulse: Pulse, api_pulse: ApiPulse | None = None) -> None:
         self._pulse = pulse
+        self._api_pulse = api_pulse or ApiPulse()
+        self._polled_ms = 0
+        # This holds the ID and the row of an API server's incident until the API has answered again.
+        self._api_incident: tuple[str, Row] | None = None
         self._rows: Rows = {}
         self._tenure: Leadership | None = None
         # This holds a leader's term that has ended, while the gap in the store's answers may still last.
@@ -51,13 +55,29 @@ class Incidents:
             for name, what in causes.items()
             if what and name in rows
         }
+        found |= self._follow_api_outage(now_ms, found)
         found |= self._finish_leader_incident(now_ms) | (
             self._follow(now_ms, tenure, leader, term) if tenure else {}
         )
-        self._rows = rows
+        self._rows, self._polled_ms = rows, now_ms
         if leader:
             self._tenure = Leadership(rows[leader], term, now_ms)
         return found
+
+    def _follow_api_outage(self, now_ms: int, new: dict[str, Row]) -> dict[str, Row]:
+        """Add the API's outage to the incident that began it, and return that by its ID, or {} if there is none."""
+        of_servers = ((id_, row) for id_, row in new.items() if row["component"] == "apiserver")
+        followed = self._api_incident or next(of_servers, None)
+        if followed is None:
+            return {}
+        id_, incident = followed
+        gap = self._api_pulse.outage(self._polled_ms, now_ms)
+        is_over = self._api_pulse.answered_ms > incident["at"]
+        # If the API has outlived this server, the next one may have taken it away.
+        self._api_incident = next(of_servers, None) if is_over else followed
+        if gap is None or gap.from_ms > incident["at"]:
+            return {}
+        return {id_: incident | {"at": gap.from_ms, "gap": gap}}
 
     def _follow(self, now_ms: int, tenure: Leadership, leader: str, term: int) -> dict[str, Row]:
         """Update and return the failover incident of the store's last known leader, keyed by the incident's ID.

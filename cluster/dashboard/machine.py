@@ -20,7 +20,7 @@ from cluster.cluster_spec import ClusterSpec, numbered
 from cluster.components import COMPONENTS
 from cluster.dashboard.board import Board, Row
 from cluster.dashboard.incidents import Incidents
-from cluster.dashboard.pulse import Pulse
+from cluster.dashboard.pulse import ApiPulse, Pulse
 from cluster.errors import ClusterError
 from cluster.faults import leases
 from cluster.health import absences, machine_status
@@ -70,9 +70,10 @@ class Machine:
     processor: dict[str, tuple[int, float, float]] = field(default_factory=dict)  # (PID, when, CPU time)
     pulse: Pulse = field(default_factory=Pulse)
     servers: Row = field(default_factory=dict)  # the control-plane machines, if there can be several
+    api_pulse: ApiPulse = field(default_factory=ApiPulse)
 
     async def run(self) -> None:
-        turn, incidents = 0, Incidents(self.pulse)
+        turn, incidents = 0, Incidents(self.pulse, self.api_pulse)
         async with StoreAccess.of(self.home, self.spec).client() as store:
             asking = Thread()
             while True:
@@ -86,7 +87,7 @@ class Machine:
                     await self._refresh_board(store, turn, incidents)
                     turn += 1
                 else:  # events cannot be dated while no page is open
-                    incidents = Incidents(self.pulse)
+                    incidents = Incidents(self.pulse, self.api_pulse)
                 await asyncio.sleep(INTERVAL_S)
 
     async def _refresh_board(self, store: StoreClient, turn: int, incidents: Incidents) -> None:

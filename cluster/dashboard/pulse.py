@@ -1,7 +1,7 @@
-"""The store's throughput and latency, from the answers to a probe. Pure.
+"""The store's throughput and latency, and the API's outages, from the answers to probes. Pure.
 
-Every answer carries the store's revision, which rises by one with each write of anybody that changes a key. So the
-probe also counts the writes of all other clients.
+Every answer of the store carries its revision, which rises by one with each write of anybody that changes a key.
+So the probe also counts the writes of all other clients.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from cluster import outages
 from cluster.dashboard.board import Row
 
 MAX_GAPS = 1200  # a minute of answers
+_SHORTEST_API_OUTAGE_MS = 350  # at least one probe has failed or was late
 
 
 class Gap(NamedTuple):
@@ -74,3 +75,24 @@ class Pulse:
             return None
         gaps = [each for each in self._gaps if each.to_ms > since_ms]
         return max([*gaps, Gap(self.answered_ms, now_ms)], key=lambda each: each.length_ms)
+
+
+class ApiPulse:
+    def __init__(self) -> None:
+        self.reset()
+
+    def reset(self) -> None:
+        """Forget the answers, so that the time without probes does not count as an outage."""
+        self.answered_ms = 0
+        self._last_outage = Gap(0, 0)
+
+    def answered(self, now_ms: int) -> None:
+        self._last_outage = self.outage(self.answered_ms, now_ms) or self._last_outage
+        self.answered_ms = now_ms
+
+    def outage(self, since_ms: int, now_ms: int) -> Gap | None:
+        """Return the longer of the API's current outage and its last one, if that has ended after `since_ms`."""
+        gaps = [self._last_outage] if self._last_outage.to_ms > since_ms else []
+        if self.answered_ms and now_ms - self.answered_ms >= _SHORTEST_API_OUTAGE_MS:
+            gaps.append(Gap(self.answered_ms, now_ms))
+        return max(gaps, key=lambda gap: gap.length_ms, default=None)

@@ -22,8 +22,9 @@ export function freshIncidents(world) {
 }
 
 /** "no write for 140 ms"; empty where nothing was measured. Who may only look has a probe that reads. */
-export function gapText({ gap }, isOwner) {
-  return gap ? `no ${isOwner ? "write" : "read"} for ${milliseconds(gap[1] - gap[0])}` : "";
+export function gapText({ gap, component }, isOwner) {
+  const ofStore = isOwner ? "write" : "read";
+  return gap ? `no ${component === "apiserver" ? "answer from the API" : ofStore} for ${milliseconds(gap[1] - gap[0])}` : "";
 }
 
 /** Returns { tone, title, steps }; a step is [tone, text]. `row` is the incident's process as it is now. */

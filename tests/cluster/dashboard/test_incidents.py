@@ -10,7 +10,7 @@ import pytest
 from cluster.dashboard import probe, usage
 from cluster.dashboard.board import Board, Row
 from cluster.dashboard.incidents import Incidents, cause
-from cluster.dashboard.pulse import Pulse
+from cluster.dashboard.pulse import ApiPulse, Pulse
 from store.client import DeleteRangeResponse, Unavailable
 from tests.cluster.dashboard import crowd
 from tests.waiting import eventually
@@ -167,3 +167,20 @@ def test_a_node_uses_what_its_pods_use() -> None:
     pods = [crowd.pod(1, "node-1"), crowd.pod(2, "node-1"), crowd.pod(3, "node-2")]
     metrics = [measured("web-1", "250000000n", "250m"), measured("web-2", "1"), measured("gone", "1")]
     assert usage.by_node(metrics, pods) == {"node-1": {"cpu": 1.5, "memory": 3072}}
+
+
+@pytest.mark.parametrize(
+    ("killed_ms", "back_ms", "gap"),
+    [(2100, 2100, None), (2100, 2800, (2000, 2800)), (2900, 6400, (2800, 6400)), (2100, 9999, (2000, 8000))],
+    ids=["another server answers", "between two polls", "over several polls", "still away"],
+)
+def test_the_incident_of_an_api_server_has_the_outage_of_the_api(killed_ms, back_ms, gap) -> None:
+    api_pulse, found = ApiPulse(), {}
+    incidents = Incidents(Pulse(), api_pulse)
+    for now_ms in range(1000, 8001, 200):
+        if not killed_ms < now_ms < back_ms:
+            api_pulse.answered(now_ms)
+        if now_ms % 1000 == 0:
+            server = crowd.process("apiserver-1") | (KILLED if now_ms > killed_ms else {})
+            found |= incidents.observe(now_ms, {"apiserver-1": server}, "", 0)
+    assert [incident.get("gap") for incident in found.values()] == [gap]

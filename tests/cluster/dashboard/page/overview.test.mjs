@@ -28,6 +28,12 @@ test("an election is told with its cause, its gap and its term, and outranks wha
   ]);
 });
 
+test("an API server's incident says how long the API was away", () => {
+  const killed = { at: 1000, process: "apiserver-1", component: "apiserver", cause: "was killed", gap: [1000, 1900] };
+  const news = latestNews(worldAt(3000, [killed], { processes: [member("apiserver-1")] }));
+  assert.equal(words(news)[1], "no answer from the API for 900 ms");
+});
+
 test("an incident is news for a while only, and the past does not know how it ended", () => {
   assert.equal(latestNews(worldAt(60_000, [ELECTION])), null);
   assert.equal(latestNews(worldAt(900, [ELECTION], { isLive: false })), null);
