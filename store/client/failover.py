@@ -305,6 +305,8 @@ class _Race(Generic[T]):
         before, self._awake_at = self._awake_at, self._clock()
         if (late_s := self._awake_at - before - waited_s) > _STALL_S:
             self._began += late_s
+            if (outage := self._failover.outage) is not None:
+                outage.stalled(self._awake_at - late_s, self._awake_at)
 
     def _send(self, now: float) -> None:
         if self._latest is not None:

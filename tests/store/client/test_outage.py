@@ -10,7 +10,7 @@ from store.client.endpoints import Endpoints
 from store.client.errors import NoMajority, UnknownWithoutMajority
 from store.client.failover import Failover
 from store.client.outage import Outage
-from tests.virtual_time import now
+from tests.virtual_time import block, now
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 
@@ -124,3 +124,19 @@ async def test_the_majority_of_a_store_that_serves_other_calls_is_not_doubted():
     while not (await asyncio.wait([call], timeout=0.7))[0]:
         store.failover.outage.served()
     assert "majority" not in status_error(call.result()).message
+
+
+@pytest.mark.parametrize("kind", ["read", "write"])
+async def test_a_starved_process_does_not_blame_the_majority(kind):
+    store = Store(999)
+    call = asyncio.create_task(store.call(kind))
+    while not (await asyncio.wait([call], timeout=0.1))[0]:
+        block(2)
+    assert "probably short of CPU" in status_error(call.result()).message
+
+
+async def test_one_stall_that_many_calls_notice_hides_no_outage():
+    store = Store(999)
+    asyncio.get_running_loop().call_later(3, block, 2)
+    errors = await asyncio.gather(*(store.call("write") for _ in range(10)))
+    assert {type(error) for error in errors} == {UnknownWithoutMajority}
