@@ -124,6 +124,14 @@ def condition_is_true(obj: Mapping[str, Any], type_: str) -> bool:
     return found is not None and found.get("status") == "True"
 
 
+def condition_patch(obj: Mapping[str, Any], wanted: Object) -> Object:
+    """Return a strategic merge patch of a status that sets a condition. A new condition comes last, whereas a patch
+    without an order would put it first."""
+    conditions = (*nested(obj, "status", "conditions", default=()), wanted)
+    types = dict.fromkeys(condition["type"] for condition in conditions)
+    return {"conditions": [wanted], "$setElementOrder/conditions": [{"type": type_} for type_ in types]}
+
+
 def group_version(api_version: str) -> tuple[str, str]:
     """Split an apiVersion such as `apps/v1` into group and version. The core group's name is ""."""
     group, slash, version = api_version.rpartition("/")

@@ -115,6 +115,7 @@ class EventCorrelator:
             return False
         similar.messages.pop()  # which one does not matter: the set only has to stay full
         event["message"] = COMBINED_PREFIX + event["message"]
+        event["reportingComponent"] = event["reportingInstance"] = ""  # client-go keeps only the source.
         return True
 
     def _allowed(self, key: Hashable, now_s: float) -> bool:

@@ -122,7 +122,7 @@ class CloudNodeLifecycleController(Controller):
                 "message": f"PodGC: node {node} does not exist",
                 "lastTransitionTime": meta.rfc3339(self.context.now()),
             }
-            status = {"phase": "Failed", "conditions": [condition]}
+            status = {"phase": "Failed", **meta.condition_patch(pod, condition)}
             patch = {"metadata": {"uid": uid}, "status": status}
             await self.client.patch(PODS, name, patch, namespace, "strategic", "status")
         await self.client.delete(PODS, name, namespace, uid=uid, grace_period_s=0)

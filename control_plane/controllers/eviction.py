@@ -20,7 +20,7 @@ async def evict(client: Client, pod: Object, reason: str, message: str, now: flo
         **pods.observed(pod),
     }
     uid, name, namespace = meta.uid_of(pod), meta.name_of(pod), meta.namespace_of(pod)
-    patch = {"metadata": {"uid": uid}, "status": {"conditions": [condition]}}
+    patch = {"metadata": {"uid": uid}, "status": meta.condition_patch(pod, condition)}
     with missing_is_fine():
         await client.patch(PODS, name, patch, namespace, "strategic", "status")
         await client.delete(PODS, name, namespace, uid=uid)

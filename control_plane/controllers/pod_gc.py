@@ -139,7 +139,7 @@ class PodGarbageCollector(Controller):
         status = {
             "phase": "Failed",
             **observed,
-            **({"conditions": [condition | observed]} if because else {}),
+            **(meta.condition_patch(pod, condition | observed) if because else {}),
         }
         patch = {"metadata": {"uid": meta.uid_of(pod)}, "status": status}
         await self.client.patch(PODS, meta.name_of(pod), patch, meta.namespace_of(pod), "strategic", "status")

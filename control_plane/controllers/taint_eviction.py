@@ -121,7 +121,7 @@ class TaintEvictionController(Controller):
             return _STALE_NODE_RECHECK_S
         if wait_s > 0:
             return wait_s
-        self.record(pod, NORMAL, "TaintManagerEviction", f"Marking for deletion Pod {meta.key_of(pod)}")
+        self._report(pod, f"Marking for deletion Pod {meta.key_of(pod)}")
         await evict(self.client, pod, _REASON, "Taint manager: deleting due to NoExecute taint", now)
         return None
 
@@ -131,7 +131,12 @@ class TaintEvictionController(Controller):
             self._due.add(key)
         elif key in self._due:
             self._due.remove(key)
-            self.record(pod, NORMAL, "TaintManagerEviction", f"Cancelling deletion of Pod {key}")
+            self._report(pod, f"Cancelling deletion of Pod {key}")
+
+    def _report(self, pod: Object, message: str) -> None:
+        """Record an Event that names the pod without its UID, as in Kubernetes."""
+        metadata = {"namespace": meta.namespace_of(pod), "name": meta.name_of(pod)}
+        self.record({**pod, "metadata": metadata}, NORMAL, "TaintManagerEviction", message)
 
     def _wait_s(self, pod: Object, node: Object, now: float) -> float | None:
         """Return the seconds until a pod must be evicted from its node, or None for never."""

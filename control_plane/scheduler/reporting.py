@@ -135,7 +135,9 @@ class Reporter:
         }
         if generation := victim.pod["metadata"].get("generation"):
             condition["observedGeneration"] = generation
-        await self._write_status(victim, {"conditions": [condition]})
+        # The cache keeps too few of a pod's conditions to place a new one after them.
+        whole_pod = await self._client.get(PODS, victim.name, victim.namespace)
+        await self._write_status(victim, meta.condition_patch(whole_pod, condition))
         await self._client.delete(PODS, victim.name, victim.namespace, uid=victim.uid)
         log.info("preempted", pod=victim.key, by=preemptor.key, node=node_name)
         text = f"Preempted by pod {preemptor.uid} on node {node_name}"

@@ -15,12 +15,18 @@ from control_plane.api import errors, feature_gates, meta, selectors
 from control_plane.api.meta import Object
 from control_plane.apiserver.admission.interface import Operation
 from control_plane.apiserver.core import Context
-from control_plane.apiserver.handlers import body, respond, write
+from control_plane.apiserver.handlers import body, managers, respond, write
 from control_plane.apiserver.handlers.delete import check_preconditions, delete_object
 from control_plane.apiserver.handlers.get import not_found
-from control_plane.apiserver.handlers.options import DeleteOptions, delete_options, write_options
+from control_plane.apiserver.handlers.options import (
+    DeleteOptions,
+    WriteOptions,
+    delete_options,
+    write_options,
+)
 from control_plane.apiserver.messages import Response
 from control_plane.apiserver.storage.objects import Stored
+from control_plane.apiserver.system_storage import MANAGER
 from control_plane.apiserver.watch_cache.freshness import briefly
 
 EVICTION_GVK = ("policy", "v1", "Eviction")
@@ -185,6 +191,7 @@ async def _spend(ctx: Context, pod: Object, budget: Object, dry_run: bool) -> No
     async def change(current: Stored) -> write.Plan:
         new = deepcopy(current.object)
         _check_and_count(new, pod, meta.rfc3339(ctx.core.clock()))
+        await managers.record(other, new, current.object, WriteOptions(field_manager=MANAGER))
         return write.Plan(new)
 
     await write.guaranteed_update(other, change, dry_run)

@@ -164,6 +164,10 @@ def test_a_budget_refuses_evictions(api: Harness, pods: str, namespace: str) -> 
     after = api.get(budgets + "/b")["status"]
     assert after["disruptionsAllowed"] == 0
     assert list(after["disruptedPods"]) == ["p1"]
+    owned = {
+        entry["manager"]: entry["fieldsV1"] for entry in api.get(budgets + "/b")["metadata"]["managedFields"]
+    }
+    assert "f:disruptedPods" in owned["kube-apiserver"]["f:status"]
     refused = api.request("POST", pods + "/p2/eviction", {"metadata": {"name": "p2"}})
     assert refused.status == 429
     assert refused.body["message"] == "Cannot evict pod as it would violate the pod's disruption budget."

@@ -160,3 +160,12 @@ async def test_an_eviction_resumes_if_the_cache_never_sees_the_taint_go_and_retu
         world.update(NODES, node("n1", taints=[TAINT]))
         await world.clock.advance(60)
         assert not any(pods.is_active(remaining) for remaining in world.list(PODS))
+
+
+async def test_the_mark_of_an_eviction_is_the_last_condition() -> None:
+    async with Stepper(TaintEvictionController) as loop:
+        loop.add(NODES, node("n1", taints=[TAINT]))
+        loop.add(PODS, pod("web", ready=True))
+        await loop.step()
+        types = [condition["type"] for condition in loop.one(PODS)["status"]["conditions"]]
+        assert types == ["Ready", "DisruptionTarget"]

@@ -9,6 +9,7 @@ from typing import Any
 Object = dict[str, Any]
 
 ABSENT = "absent"
+_ORDER = "in order"
 _DRAWN = (
     (re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ"), "<time>"),
     (re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d+Z"), "<time with a fraction>"),
@@ -25,7 +26,7 @@ def plain(value: Any, key: str = "") -> Any:
     if key == "managedFields":
         return {_manager(each): list(_paths(plain(each["fieldsV1"]))) for each in value}
     if key == "conditions" and isinstance(value, list):
-        return {each["type"]: plain(each) for each in value}
+        return {each["type"]: plain(each) for each in value} | {_ORDER: [each["type"] for each in value]}
     if key in ("resourceRules", "nonResourceRules"):
         return sorted(value, key=lambda rule: sorted(rule.items()))
     if isinstance(value, dict):
@@ -70,6 +71,8 @@ def differences(real: Any, ours: Any, path: str = "") -> Iterator[str]:
         yield f"{path}.code: {real.get('code')} {real.get('message')} ≠ {ours.get('code')} {ours.get('message')}"
     elif path.endswith(".managedFields"):
         yield from _of_managers(*({} if each == ABSENT else each for each in (real, ours)), path)
+    elif path.endswith(f".conditions.{_ORDER}"):
+        yield from _of_order(real, ours, path)
     elif isinstance(real, dict) and isinstance(ours, dict):
         for key in real | ours:
             yield from differences(real.get(key, ABSENT), ours.get(key, ABSENT), f"{path}.{key}")
@@ -85,5 +88,10 @@ def _of_managers(real: Object, ours: Object, path: str) -> Iterator[str]:
         theirs, mine = real.get(manager, []), ours.get(manager, [])
         yield from (f"{path}[{manager}] {each}: owned ≠ {ABSENT}" for each in theirs if each not in mine)
         yield from (f"{path}[{manager}] {each}: {ABSENT} ≠ owned" for each in mine if each not in theirs)
-        if [each for each in theirs if each in mine] != [each for each in mine if each in theirs]:
-            yield f"{path}[{manager}] in order: {theirs} ≠ {mine}"
+        yield from _of_order(theirs, mine, f"{path}[{manager}] {_ORDER}")
+
+
+def _of_order(real: list[str], ours: list[str], path: str) -> Iterator[str]:
+    """Compare the order of the items that both sides have. The other items have lines of their own."""
+    if [each for each in real if each in ours] != [each for each in ours if each in real]:
+        yield f"{path}: {real} ≠ {ours}"

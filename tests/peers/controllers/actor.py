@@ -32,7 +32,9 @@ _SUFFIX = re.compile(r"(?<=-)([bcdfghjklmnpqrstvwxz2456789]{5}|[0-9a-f]{8})\b")
 _ADDRESS = re.compile(r"\b(10\.96|192\.0)\.\d+\.\d+")
 _OF_A_STALE_CACHE = re.compile(r'the object has been modified|" already exists|" not found|unbound immediate')
 _NOT_SHOWN = ("Node", "ServiceAccount", "ConfigMap", "Event")
-_BY_CHANCE = ("managedFields", "observedGeneration", _WOKEN)
+_BY_CHANCE = ("observedGeneration", _WOKEN)
+# Their generation counts the writes of a controller, which may join several changes into one.
+_WRITTEN_IN_STEPS = ("ReplicaSet", "EndpointSlice")
 _COUNTS = ("currentHealthy", "desiredHealthy", "expectedPods")  # of a budget
 
 
@@ -77,7 +79,8 @@ class Actor:
         for kind, field in _SLEEPERS.items():
             for each in self._objects(kind):
                 with suppress(ApiError):
-                    self.patch(kind, meta.name_of(each), {"metadata": {field: {_WOKEN: str(next(_wakes))}}})
+                    patch = {"metadata": {field: {_WOKEN: str(next(_wakes))}}}
+                    self._api(kind).patch(meta.name_of(each), patch, fieldManager=_WOKEN)
 
     # A user's steps
 
@@ -302,13 +305,19 @@ def _comparable(value: Any) -> Any:
     if not isinstance(value, dict):
         return value
     fields = {key: _comparable(each) for key, each in value.items() if key not in _BY_CHANCE}
+    if "managedFields" in value:
+        fields["managedFields"] = [each for each in value["managedFields"] if each["manager"] != _WOKEN]
+        for field in ("labels", "annotations"):
+            if value.get(field, {}).keys() == {_WOKEN}:
+                del fields[field]
     if "observedGeneration" in value.get("status", ()):
         fields["status"]["is current"] = value["status"]["observedGeneration"] == value["metadata"].get(
             "generation"
         )
     if "nodeName" in value.get("spec", ()):  # a binding clears the nomination only since 1.35
         fields.get("status", {}).pop("nominatedNodeName", None)
-    fields.pop("generation", None)
+    if "metadata" in value and value.get("kind") in _WRITTEN_IN_STEPS:
+        fields["metadata"].pop("generation", None)
     return fields
 
 
@@ -318,7 +327,7 @@ def _ordered(value: Any, key: str = "") -> Any:
         return {name: _ordered(each, name) for name, each in value.items()}
     if isinstance(value, list):
         items = [_ordered(each) for each in value]
-        is_unordered = key in ("endpoints", "subsets", "addresses", "notReadyAddresses", "ownerReferences")
+        is_unordered = key in ("endpoints", "subsets", "addresses", "notReadyAddresses")
         return sorted(items, key=lambda each: json.dumps(each, sort_keys=True)) if is_unordered else items
     return value
 

@@ -8,12 +8,16 @@ from collections.abc import Iterable
 from tests.peers.api import known
 
 OF_VERSION: dict[str, str] = {
-    r"^\.Job/\S+\.status\.startTime: <time> ≠ absent$": (
+    r"^\.Job/\S+\.status\.startTime: <time> ≠ absent$|^\.Job/.* /status/startTime: owned ≠ absent$": (
         "pkg/controller/job/job_controller.go: a Job that is suspended loses its start time"
     ),
-    r"^\.Job/\S+\.status\.active: absent ≠ \d+$": (
+    r"^\.Job/\S+\.status\.active: absent ≠ \d+$|^\.Job/.* /status/active: absent ≠ owned$": (
         "pkg/controller/job/job_controller.go of 1.37: a Job counts its active pods during a backoff too"
     ),
+    r"^\.Event/StatefulSet Warning DiffersFromKubernetes \S+: absent ≠ seen$": (
+        "pkg/controller/statefulset/stateful_set_control.go: Balsa warns of what MaxUnavailableStatefulSet changes"
+    ),
+    r'\[kube-scheduler .*"DisruptionTarget"\S*: owned ≠ absent$': "the manager of the next entry's condition",
     # A preemption that only one side makes still shows in the pod's deletionTimestamp.
     r"DisruptionTarget: .*'PreemptionByScheduler'.* ≠ absent$|^\.Event/Pod Normal Preempted \S+: seen ≠ absent$": (
         "pkg/scheduler/framework/preemption/executor.go: a victim that is terminating already is left alone"
@@ -23,6 +27,10 @@ BY_CHANCE: dict[str, str] = {
     r"\.annotations\b.*endpoints\.kubernetes\.io/last-change-trigger-time": (
         "the annotation is there only if the change had a later second than the one before"
     ),
+    r"^\.Endpoint.*\[kube-controller-manager .* /metadata/annotations(/\S+/last-change-trigger-time)?: ": (
+        "the manager of that annotation"
+    ),
+    r"^\.PersistentVolume/.* /status/lastPhaseTransitionTime: ": "it changes if a second has begun meanwhile",
     r': found no controllers for pod "\S+" ≠ found no controllers for pod "\S+"$': (
         "pkg/controller/disruption/disruption.go names the first such pod, in the random order of a lister"
     ),

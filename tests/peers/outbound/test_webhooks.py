@@ -58,12 +58,10 @@ def _create(side, webhook: str):
 def _outcome(answer) -> dict:
     body = answer.body
     if answer.status < 300:
-        for each in (body, *body.get("items", ())):
-            each["metadata"].pop("managedFields", None)
         return {"code": answer.status, "warnings": answer.warnings, "object": plain(body)}
     if stage := _STAGE.match(body["message"]):
         return {"code": answer.status, "message": stage[stage.lastindex]}
-    return {"code": answer.status, "warnings": answer.warnings, **plain(body), "metadata": None}
+    return {"code": answer.status, "warnings": answer.warnings, **plain(body)}
 
 
 def test_chains(sides, backend) -> None:
@@ -103,8 +101,6 @@ def test_admission_answers(sides, backend) -> None:
 
         name, sent, replies, backend.answer = Random(-seed).choice(names), [], [], answer
         outcome = _outcome(_create(side, name))
-        sent[0]["request"]["object"]["metadata"].pop("managedFields", None)
-        sent[0]["request"]["userInfo"].pop("extra", None)
         return f"{name} {_in_words(replies[0])}", outcome | {"review": plain(sent[0])}
 
     names = []
