@@ -17,7 +17,7 @@ from typing import Any, ClassVar
 
 from component_base.program.tasks import gather_all
 from component_base.program.timeouts import AdaptiveTimeout
-from control_plane.api import meta, skipped_time
+from control_plane.api import differences, meta, skipped_time
 from control_plane.api.errors import StatusError, is_conflict, is_not_found
 from control_plane.api.meta import Object
 from control_plane.client.errors import ConnectionFailed
@@ -48,6 +48,7 @@ _STARTUP_GRACE_FACTOR = 1.2
 ASKING_TIMEOUT_S, LONGEST_ASKING_S = 5.0, 30.0
 SILENT = ("NodeStatusUnknown", "Kubelet stopped posting node status.")
 NEVER_SPOKE = ("NodeStatusNeverUpdated", "Kubelet never posted node status.")
+_PODS_STAY_READY = "Kubernetes leaves the pods ready if their node was not ready before it fell silent"
 
 
 @dataclass(slots=True)
@@ -190,8 +191,8 @@ class NodeLifecycleController(Controller):
             node = await self._mark_status_unknown(node, now) or node
             self.zones.observe(node)
         ready = meta.condition(node, "Ready") or {}
-        # A node that is heard from again reports its pods' readiness itself.
-        if is_silent or ready.get("status") == "False":
+        # A node that is heard from reports its pods' readiness itself, even while it is not ready.
+        if is_silent:
             # Neither write waits for the other, since a webhook on the failed node may block one of them.
             await gather_all(self._sync_taints_and_labels(node, now), self._unready_pods(key, now))
         else:
@@ -279,6 +280,9 @@ class NodeLifecycleController(Controller):
             self.record(
                 node, NORMAL, "NodeNotReady", f"Node {meta.name_of(node)} status is now: NodeNotReady"
             )
+        was_not_ready = (meta.condition(node, "Ready") or {}).get("status") == "False"
+        if was_not_ready and any(map(pods.is_ready, self.pods.by_index(pods.BY_NODE, meta.name_of(node)))):
+            self.record(node, WARNING, differences.REASON, _PODS_STAY_READY)
         status: dict[str, Any] = {**(node.get("status") or {}), "conditions": conditions}
         return await self.client.update(NODES, {**node, "status": status}, "status")
 
@@ -317,7 +321,7 @@ class NodeLifecycleController(Controller):
         self.enqueue(node)
 
     async def _unready_pods(self, node: str, now: float) -> None:
-        """Mark the pods of a node that is not ready as not ready, so that they get no traffic."""
+        """Mark the pods of a silent node as not ready, so that they get no traffic."""
         ready = [pod for pod in self.pods.by_index(pods.BY_NODE, node) if pods.is_ready(pod)]
         await gather_all(*(self._mark_pod_not_ready(pod, now) for pod in ready))
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
-from control_plane.api import meta, selectors
+from control_plane.api import differences, feature_gates, meta, selectors
 from control_plane.api.errors import StatusError, is_already_exists
 from control_plane.api.meta import Object
 from control_plane.client.gvr import CONTROLLER_REVISIONS, PERSISTENT_VOLUME_CLAIMS, PODS, STATEFUL_SETS
@@ -29,6 +29,10 @@ WORDS = Words(
 )
 
 _BY_CLAIM_PREFIX = "claim prefix"
+_UPDATE_WOULD_WAIT = (
+    "Kubernetes does not update a healthy pod while another one is unavailable; "
+    "set spec.updateStrategy.rollingUpdate.maxUnavailable to say how many may be"
+)
 
 
 class StatefulSetController(Controller):
@@ -133,6 +137,8 @@ class StatefulSetController(Controller):
             _, error = await batch.slow_start(count, write)
             if error is not None:
                 raise error
+        if planned.exceeds_default_limit and feature_gates.is_at_least(37):
+            self.record(stateful_set, WARNING, differences.REASON, _UPDATE_WOULD_WAIT)
         for number, pod in planned.lack_claims:
             await self._ensure_claims(stateful_set, number)
             volumes = identity.volumes_with_claims(stateful_set, pod, number)

@@ -26,6 +26,7 @@ class Plan:
     create: list[tuple[int, bool]] = field(default_factory=list)  # the ordinal, and whether it is up to date
     delete: list[Object] = field(default_factory=list)
     lack_claims: list[tuple[int, Object]] = field(default_factory=list)  # ordinal, pod
+    exceeds_default_limit: bool = False  # It updates a healthy pod although another one is unavailable.
 
 
 def is_ordered(stateful_set: Object) -> bool:
@@ -148,7 +149,9 @@ def _update(
     if limit is None:
         for pod in open_to_update:
             if not is_of(pod, newest):
-                return Plan(delete=[] if meta.is_deleting(pod) else [pod])
+                all_healthy = all(_is_healthy(stateful_set, member, now) for member in members)
+                exceeds = not all_healthy and _is_healthy(stateful_set, pod, now)
+                return Plan(delete=[] if meta.is_deleting(pod) else [pod], exceeds_default_limit=exceeds)
             if not _is_healthy(stateful_set, pod, now):
                 break
         return Plan()

@@ -93,22 +93,25 @@ async def test_agents_get_half_a_grace_period_once_the_api_answers_again() -> No
 @pytest.mark.parametrize(
     ("ready", "refusal", "answer", "reasons"),
     [
-        ("False", "", 1, ["NodeNotReady"]),
-        ("False", "NotFound", 1, []),
-        ("False", "Conflict", 1, []),
-        ("False", "Forbidden", "Forbidden", []),
-        ("Unknown", "", 1, []),
+        ("Unknown", "", 1, ["NodeNotReady"]),
+        ("Unknown", "NotFound", 1, []),
+        ("Unknown", "Conflict", 1, []),
+        ("Unknown", "Forbidden", "Forbidden", []),
+        ("False", "", 1, ["DiffersFromKubernetes", "NodeNotReady"]),
     ],
 )
-async def test_pods_of_a_node_that_says_it_is_not_ready(
+async def test_pods_of_an_unready_node_stay_ready_until_it_falls_silent(
     ready: str, refusal: str, answer: object, reasons: list[str]
 ) -> None:
     async with Stepper(NodeLifecycleController) as loop:
         loop.add(NODES, node("n1", ready=ready))
         loop.add(PODS, pod("a", ready=True))
+        await step_at(loop, 0)
+        assert meta.condition_is_true(loop.one(PODS, "a"), "Ready")
         if refusal:
             loop.refuse("PATCH", "pods", refusal)
-        assert (await loop.step("n1"), loop.event_reasons) == (answer, ["RegisteredNode", *reasons])
+        assert await step_at(loop, 50) == answer
+        assert loop.event_reasons == reasons
         assert meta.condition_is_true(loop.one(PODS, "a"), "Ready") == (not reasons)
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import defaults, meta
+from control_plane.api import defaults, differences, meta
 from control_plane.api.meta import Object
 from control_plane.client.gvr import CONTROLLER_REVISIONS, PODS, STATEFUL_SETS
 from control_plane.client.gvr import PERSISTENT_VOLUME_CLAIMS as CLAIMS
@@ -211,3 +211,17 @@ async def test_a_pending_pod_is_scaled_away_though_its_lost_claim_cannot_be_crea
         loop.refuse("POST", "persistentvolumeclaims")
         await loop.step()
         assert "DELETE pods web-0" in loop.writes
+
+
+@pytest.mark.parametrize(("ready", "warns"), [("1", True), ("01", False), ("0", False)])
+async def test_a_parallel_update_warns_if_it_makes_a_second_pod_unavailable(ready: str, warns: bool) -> None:
+    async with Stepper(StatefulSetController) as loop:
+        strategy = {"type": "RollingUpdate"}
+        loop.add(STATEFUL_SETS, web(replicas=2, podManagementPolicy="Parallel", updateStrategy=strategy))
+        await loop.step()
+        for ordinal in ready:
+            loop.edit(PODS, f"web-{ordinal}", status=pod("web", ready=True)["status"])
+        loop.edit(STATEFUL_SETS, spec={"template": with_image("web:2")})
+        await loop.step()
+        assert "DELETE pods web-1" in loop.writes
+        assert (differences.REASON in loop.event_reasons) is warns
