@@ -8,13 +8,23 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from typing import Any
 
 from control_plane.api import feature_gates, meta
 from control_plane.api.meta import Object
+from control_plane.api.pod_templates import TEMPLATES
+from control_plane.api.schema_extensions import INT_OR_STRING
 
 REASON = "DiffersFromKubernetes"
 TOLERATE_UNREADY = "service.alpha.kubernetes.io/tolerate-unready-endpoints"
 _TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"
+_POD_RESOURCES = {name: (*path, "spec", "resources") for name, path in {"pods": (), **TEMPLATES}.items()}
+_IMMUTABLE_MAPS = {"configmaps": "binaryData", "secrets": "data"}
+_CONTAINER_LISTS = (
+    ("containerStatuses", "containers"),
+    ("initContainerStatuses", "initContainers"),
+    ("ephemeralContainerStatuses", "ephemeralContainers"),
+)
 _LOOPBACK = "Kubernetes refuses an endpoint in the loopback range (127.0.0.0/8, ::1/128)"
 
 
@@ -68,6 +78,95 @@ def in_body(kind: str, given: Object, is_create: bool) -> Iterator[str]:
         generation = meta.nested(given, "metadata", "annotations", _TEMPLATE_GENERATION)
         if generation is not None and not re.fullmatch("[+-]?[0-9]+", generation):
             yield f"Kubernetes refuses an annotation {_TEMPLATE_GENERATION} that is not a number"
+
+
+def in_main_body(group_resource: str, given: Object, is_create: bool) -> Iterator[str]:
+    """Check the dropped parts of a well-typed body that matter only if the request names no subresource."""
+    path = _POD_RESOURCES.get(group_resource)
+    if path and meta.nested(given, *path, "claims") == [] and feature_gates.is_at_least(34):
+        yield "Kubernetes refuses `claims: []` in the resources of a whole pod; leave the field out"
+    if not is_create and (given.get("metadata") or {}).get("deletionTimestamp") == "0001-01-01T00:00:00Z":
+        yield "Kubernetes refuses an update that adds a deletionTimestamp, even the zero time"
+
+
+def in_immutable(group_resource: str, given: Object, old: Object) -> Iterator[str]:
+    """Check an update of an immutable ConfigMap or Secret, before decoding drops its empty maps."""
+    key = _IMMUTABLE_MAPS.get(group_resource)
+    if key and given.get(key) == {} and not old.get(key):
+        yield f"Kubernetes refuses `{key}: {{}}` in an update of an immutable object; leave the field out"
+
+
+def in_type_keys(given: Object, decoded: Object) -> Iterator[str]:
+    """Check a JSON body for keys such as `Kind`. Go finds the type by the last key that matches in any case."""
+    spellings = {key.lower(): key for key in given}
+    for field in ("apiVersion", "kind"):
+        key = spellings.get(field.lower(), field)
+        if key != field and given[key] not in (None, "", decoded[field]):
+            yield f"Kubernetes reads the key {key} as {field}, and refuses its value"
+
+
+def in_pod_status(pod: Object, old: Object) -> Iterator[str]:
+    """Check that no container leaves the state `terminated` unless it may be restarted."""
+    old_status = old.get("status") or {}
+    for status_key, spec_key in _CONTAINER_LISTS:
+        for before in old_status.get(status_key) or ():
+            if (ended := (before.get("state") or {}).get("terminated")) is None:
+                continue
+            name = before.get("name", "")
+            is_revived = any(
+                after.get("name") == name and "terminated" not in (after.get("state") or {})
+                for after in meta.nested(pod, "status", status_key) or ()
+            )
+            if is_revived and not _may_restart(old["spec"], spec_key, name, ended.get("exitCode", 0)):
+                yield f"Kubernetes refuses a status in which the container {name} is no longer terminated"
+
+
+def _may_restart(spec: Object, spec_key: str, name: str, exit_code: int) -> bool:
+    if spec_key == "ephemeralContainers":
+        return False
+    if any(
+        rule.get("action") == "RestartAllContainers"
+        for container in (*(spec.get("initContainers") or ()), *spec["containers"])
+        for rule in container.get("restartPolicyRules") or ()
+    ):
+        return True
+    container = next((listed for listed in spec.get(spec_key) or () if listed["name"] == name), None)
+    if container is None:
+        return False
+    for rule in container.get("restartPolicyRules") or ():
+        codes = rule["exitCodes"]
+        if (exit_code in (codes.get("values") or ())) == (codes["operator"] == "In"):
+            return True
+    policy: str = container.get("restartPolicy") or spec.get("restartPolicy", "Always")
+    return policy == "Always" or (policy == "OnFailure" and exit_code != 0)
+
+
+def in_defaults(schema: Object) -> Iterator[str]:
+    """Check the defaults in a schema of a CustomResourceDefinition."""
+    if _fails_untyped_format(schema.get("default"), schema):
+        yield "Kubernetes refuses a default that is checked against a format inside allOf, anyOf or oneOf"
+    for child in (schema.get("items"), *(schema.get("properties") or {}).values()):
+        if isinstance(child, dict):
+            yield from in_defaults(child)
+
+
+def _fails_untyped_format(value: Any, schema: Object) -> bool:
+    """Tell whether a value must pass a format that has no type. In Kubernetes, only strings and lists do."""
+    if value is None or isinstance(value, str):
+        return False
+    if isinstance(value, list):
+        parts = [(item, schema.get("items") or {}) for item in value]
+    elif schema.get("format") and not schema.get("type") and not schema.get(INT_OR_STRING):
+        return True
+    else:
+        properties = (schema.get("properties") or {}) if isinstance(value, dict) else {}
+        parts = [(value.get(name), child) for name, child in properties.items()]
+    parts += [(value, branch) for branch in schema.get("allOf") or ()]
+    return any(_fails_untyped_format(*part) for part in parts) or any(
+        all(_fails_untyped_format(value, branch) for branch in schema[junctor])
+        for junctor in ("anyOf", "oneOf")
+        if schema.get(junctor)
+    )
 
 
 def in_deleted_definition(definition: Object) -> Iterator[str]:

@@ -319,6 +319,11 @@ def cidr(value: str) -> Problems:
     return []
 
 
+def is_cidr(value: str) -> bool:
+    """Tell whether any program would read a string as a CIDR range, even one with bits beyond its prefix."""
+    return _NO_CIDR not in cidr(value)
+
+
 def canonical_cidr(value: str) -> Problems:
     return cidr(value) or _check_canonical(value, str(ipaddress.ip_network(value)))
 

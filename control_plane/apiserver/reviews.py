@@ -129,6 +129,10 @@ async def token_review(ctx: Context) -> Response:
     token = spec.get("token", "")
     if not token:
         raise errors.bad_request("token is required for TokenReview in authentication")
+    if token.isspace():
+        ctx.warn(
+            "Kubernetes authenticates a token of blanks as system:anonymous if anonymous requests are allowed"
+        )
     audiences = tuple(spec.get("audiences") or ())
     # Fields that are not set here stay as they were sent.
     status: Object = {"user": {}} | (review.get("status") or {})

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any
 
-from control_plane.api import defaults, errors, meta, validation
+from control_plane.api import defaults, differences, errors, meta, validation
 from control_plane.api.errors import FieldError
 from control_plane.api.meta import Object
 from control_plane.api.registry import Resource
@@ -91,9 +91,15 @@ async def _checked(ctx: Context, validate: Callable[[], Sequence[FieldError]]) -
 
 
 def warnings(ctx: Context, obj: Object, old: Object | None = None) -> Sequence[str]:
-    if ctx.info.subresource == "status":  # no field that a status write can change has warnings
-        return for_read(ctx.stored_resource)
-    return validation.warnings(ctx.stored_resource, obj, old)
+    resource = ctx.stored_resource
+    if ctx.info.subresource == "status":
+        if resource.group_resource == "pods" and old is not None:
+            return list(differences.in_pod_status(obj, old))
+        return for_read(resource)
+    found = validation.warnings(resource, obj, old)
+    if resource.group_resource == "services":
+        return [*found, *ctx.core.services.warnings(obj, old)]
+    return found
 
 
 def check(ctx: Context, problems: Sequence[FieldError], name: str) -> None:

@@ -22,11 +22,11 @@ def create_rule(rule: Object) -> None:
 
 
 def update_rule(new: Object, old: Object) -> None:
-    """Keep a taint rule's `timeAdded`, but reset it when the effect changes: a toleration counts from when the
-    effect began.
+    """Reset a taint rule's `timeAdded` if the update omits it or changes the effect: a toleration counts from when
+    the effect began.
     """
     taint, before = new["spec"]["taint"], old["spec"]["taint"]
-    since = taint.get("timeAdded") or before["timeAdded"]
+    since = taint.get("timeAdded") or meta.now_rfc3339()
     if taint["effect"] != before["effect"] and since == before["timeAdded"]:
         since = meta.now_rfc3339()
     new["spec"]["taint"] = {**taint, "timeAdded": since}

@@ -32,7 +32,16 @@ def taints(listed: Sequence[Object]) -> Errors:
 def pod_ranges(ranges: Sequence[str]) -> Errors:
     for index, text in enumerate(ranges):
         yield from problems(f"spec.podCIDRs[{index}]", text, names.cidr(text))
-    if len(ranges) != len({":" in text for text in ranges}):
+    if len(ranges) < 2:
+        return
+    invalid = [index for index, text in enumerate(ranges) if not names.is_cidr(text)]
+    if invalid:
+        why = (
+            "invalid PodCIDRs. failed to check with dual stack with error:"
+            f"invalid CIDR[{invalid[0]}]: <nil> (invalid CIDR address: {ranges[invalid[0]]})"
+        )
+        yield errors.FieldError(errors.FieldErrorType.INTERNAL, "spec.podCIDRs", detail=why)
+    if invalid or len(ranges) != len({":" in text for text in ranges}):
         yield errors.invalid_value(
             "spec.podCIDRs", ranges, "may specify no more than one CIDR for each IP family"
         )

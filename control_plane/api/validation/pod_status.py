@@ -67,7 +67,15 @@ def _validate_addresses(key: str, path: str, status: Object, _: Object) -> Error
     addresses = [each.get("ip", "") for each in status[key]]
     for index, address in enumerate(addresses):
         yield from problems(f"{path}[{index}]", address, names.ip(address))
-    if len(addresses) != len({":" in each for each in addresses}):
+    if len(addresses) < 2:
+        return
+    invalid = [
+        f"invalid IP[{index}]: {text}" for index, text in enumerate(addresses) if not names.is_ip(text)
+    ]
+    if invalid:
+        why = f"failed to check for dual stack with error:{invalid[0]}"
+        yield errors.FieldError(errors.FieldErrorType.INTERNAL, path, detail=why)
+    if invalid or len(addresses) != len({":" in each for each in addresses}):
         yield errors.invalid_value(path, status[key], "may specify no more than one IP for each IP family")
 
 

@@ -125,7 +125,7 @@ def ephemeral_containers(new: Object, old: Object) -> Errors:
                 "spec.ephemeralContainers",
                 f"existing ephemeral containers {errors.quote(container.get('name', ''))} may not be removed\n",
             )
-        elif found != container:
+        elif empty_values.without_restored(found) != container:
             yield errors.forbidden_field(
                 "spec.ephemeralContainers",
                 f"existing ephemeral containers {errors.quote(container.get('name', ''))} may not be changed\n",

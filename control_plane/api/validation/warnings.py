@@ -276,8 +276,12 @@ def _capacity_warnings(obj: Object, _: Object | None) -> Iterator[str]:
 
 
 def _crd_warnings(obj: Object, old: Object | None) -> Iterator[str]:
-    for name in sorted(_unknown_formats(obj) - _unknown_formats(old or {})):
+    if not (unknown := _unknown_formats(obj)):
+        return
+    for name in sorted(unknown - _unknown_formats(old or {})):
         yield f"unrecognized format {errors.quote(name)}"
+    for version in obj["spec"]["versions"]:
+        yield from differences.in_defaults(_object_at_path(version, ("schema", "openAPIV3Schema")))
 
 
 def _unknown_formats(definition: Object) -> set[str]:

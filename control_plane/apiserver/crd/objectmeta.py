@@ -53,6 +53,18 @@ def _coerce_metadata(obj: Object, path: str, dropped: list[str]) -> None:
         dropped.append(f"{path}.{field}" if path else field)
 
 
+def unset_malformed_times(obj: Object) -> bool:
+    """Replace malformed times in an object's metadata with null, and tell whether there were any."""
+    given, has_changed = obj.get("metadata") or {}, False
+    for key in ("creationTimestamp", "deletionTimestamp"):
+        if isinstance(given.get(key), str):
+            try:
+                decode(_holder(), {"metadata": {key: given[key]}})
+            except DecodeError:
+                given[key], has_changed = None, True
+    return has_changed
+
+
 def embedded_in(value: Any, schema: Schema, path: str = "") -> Iterator[tuple[Object, str]]:
     """Yield each object inside `value` that its schema marks as `x-kubernetes-embedded-resource`, with its path."""
     if isinstance(value, list):
@@ -135,5 +147,6 @@ __all__ = [
     "embedded_in",
     "is_valid_metadata",
     "tolerated_errors",
+    "unset_malformed_times",
     "validate_embedded",
 ]

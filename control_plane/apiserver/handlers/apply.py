@@ -18,13 +18,13 @@ from control_plane.api.schema import Node
 from control_plane.api.strategy import strategy_for
 from control_plane.apiserver import conversion, patch_schema
 from control_plane.apiserver.core import Context
-from control_plane.apiserver.crd import numbers
+from control_plane.apiserver.crd import numbers, objectmeta
 from control_plane.apiserver.handlers import body, write
 from control_plane.apiserver.handlers.body import GVK
 from control_plane.apiserver.handlers.create import check_may_create, create_object
 from control_plane.apiserver.handlers.options import IGNORE, STRICT, WriteOptions
 from control_plane.apiserver.patch import apply as server_side
-from control_plane.apiserver.patch import strategic_errors
+from control_plane.apiserver.patch import strategic_errors, tolerated
 from control_plane.apiserver.patch.apply import declared
 from control_plane.apiserver.patch.apply.fields import NOTHING, Paths
 from control_plane.apiserver.patch.errors import MalformedPatch
@@ -38,6 +38,8 @@ async def applied(ctx: Context, patch_body: bytes, live: Object | None, options:
     """
     config, has_duplicates = _read(patch_body, ctx.resource.gvk)
     check_manager(options)
+    if tolerated.has_long_key(patch_body):
+        ctx.warn("Kubernetes refuses a server-side apply with a key of more than 1,022 characters")
     node = patch_schema.node_of(ctx.resource)
     _check_declared(ctx, config, node)
     if ctx.resource.custom:
@@ -99,6 +101,9 @@ def _check_declared(ctx: Context, config: Object, node: Node | None) -> None:
     try:
         _, problems = body.converted(ctx, copied_unchecked(config) if ctx.resource.custom else config, gvk)
     except DecodeError as error:
+        if ctx.resource.custom and objectmeta.unset_malformed_times(config):
+            _check_declared(ctx, config, node)
+            return
         raise _undecodable_error(ctx, config, node, error) from error
     unknown = [problem.removeprefix('unknown field "').removesuffix('"') for problem in problems]
     try:

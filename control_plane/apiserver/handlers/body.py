@@ -8,13 +8,16 @@ what is of the wrong type is always refused.
 
 from __future__ import annotations
 
+from typing import Any
+
 import orjson
 
 from control_plane.api import differences, empty_values, errors, nested_schemas
-from control_plane.api.body import BodyError, in_order
+from control_plane.api.body import BodyError, in_order, load_json
 from control_plane.api.decode import DecodeError, WrongType, decode, decode_error, json_type, strict_error
 from control_plane.api.meta import Object
-from control_plane.api.schema import definition, lookup
+from control_plane.api.schema import Node, definition, lookup
+from control_plane.api.schema_types import Type
 from control_plane.apiserver import codecs
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.crd import numbers
@@ -22,6 +25,7 @@ from control_plane.apiserver.handlers.options import IGNORE, STRICT
 from control_plane.apiserver.messages import MAX_BODY_SIZE_BYTES, BodyTooLarge
 
 SUMMARY_CHARS = 30
+_MISSPELLED_TYPE_KEYS = ('unknown field "apiversion"', 'unknown field "kind"')
 
 GVK = tuple[str, str, str]
 
@@ -65,12 +69,21 @@ def checked(
         obj, unknown = normalized(ctx, obj, gvk)
     except DecodeError as error:
         raise errors.bad_request(decode_error(gvk[1], gvk[2], str(error))) from error
+    if unknown and any(problem.lower() in _MISSPELLED_TYPE_KEYS for problem in unknown):
+        _warn_of_type_keys(ctx, body, obj)
     both = bool(problems and unknown) and body.lstrip()[:1] == b"{"
     problems = in_order(body, [*problems, *unknown]) if both else [*unknown, *problems]
     if problems and field_validation == STRICT:
         raise errors.bad_request(strict_error(gvk[1], gvk[2], problems))
     warn_of(ctx, problems, field_validation)
     return obj
+
+
+def _warn_of_type_keys(ctx: Context, body: bytes, decoded: Object) -> None:
+    is_json = codecs.BY_CONTENT_TYPE.get(ctx.request.content_type()) is codecs.DEFAULT
+    if body and is_json and not ctx.resource.custom:
+        for warning in differences.in_type_keys(load_json(body), decoded):
+            ctx.warn(warning)
 
 
 def normalized(ctx: Context, obj: Object, gvk: GVK) -> tuple[Object, list[str]]:
@@ -93,8 +106,13 @@ def normalized(ctx: Context, obj: Object, gvk: GVK) -> tuple[Object, list[str]]:
         empty_values.restore(gvk[2], obj, decoded.object)
         for warning in differences.in_body(gvk[2], obj, ctx.info.verb == "create"):
             ctx.warn(warning)
-        if ctx.info.verb != "create" and not ctx.info.subresource:
-            empty_values.restore_managed_fields(obj, decoded.object)
+        if not ctx.info.subresource:
+            for warning in differences.in_main_body(
+                ctx.resource.group_resource, obj, ctx.info.verb == "create"
+            ):
+                ctx.warn(warning)
+            if ctx.info.verb != "create":
+                empty_values.restore_managed_fields(obj, decoded.object)
         obj, unknown = decoded.object, decoded.unknown
     elif not isinstance(obj.get("metadata", {}), dict):
         raise DecodeError("json: cannot unmarshal into Go struct field .metadata of type v1.ObjectMeta")
@@ -105,13 +123,26 @@ def normalized(ctx: Context, obj: Object, gvk: GVK) -> tuple[Object, list[str]]:
 def converted(ctx: Context, obj: Object, gvk: GVK) -> tuple[Object, list[str]]:
     """Decode an object by its kind's schema, accepting 2.0 as an integer, and return it with its unknown fields.
 
-    This may change `obj`. Raises DecodeError.
+    A number that is too large for its 32-bit field wraps around. This may change `obj`. Raises DecodeError.
     """
     try:
         return normalized(ctx, obj, gvk)
     except WrongType:
         numbers.shorten(obj)
+        _wrap_integers(obj, lookup(*gvk))
         return normalized(ctx, obj, gvk)
+
+
+def _wrap_integers(value: Any, node: Node | None) -> None:
+    """Cut the values of 32-bit fields to that size, in place, as Go's conversion from int64 does."""
+    if node is None or not isinstance(value, dict | list):
+        return
+    for key, item in value.items() if isinstance(value, dict) else enumerate(value):
+        child = node.fields.get(str(key)) if node.type is Type.STRUCT else node.element
+        if type(item) is not int:
+            _wrap_integers(item, child)
+        elif child is not None and child.type is Type.INTEGER and child.bits == 32 and item in numbers.INT64:
+            value[key] = (item + 2**31) % 2**32 - 2**31
 
 
 def warn_of(ctx: Context, problems: list[str], field_validation: str) -> None:

@@ -23,14 +23,20 @@ class WriteOptions(msgspec.Struct, frozen=True):
     field_manager: str = ""
     field_validation: str = WARN
     force: bool = False
+    is_validation_given: bool = False
 
     def as_create_options(self) -> dict[str, Any]:
-        """Return the CreateOptions that webhooks and policies see."""
-        found: dict[str, Any] = {"kind": "CreateOptions", "apiVersion": f"{META_GROUP}/v1"}
+        return self.as_object("CreateOptions")
+
+    def as_object(self, kind: str) -> dict[str, Any]:
+        """Return the CreateOptions or UpdateOptions that webhooks and policies see."""
+        found: dict[str, Any] = {"kind": kind, "apiVersion": f"{META_GROUP}/v1"}
         if self.dry_run:
             found["dryRun"] = ["All"]
         if self.field_manager:
             found["fieldManager"] = self.field_manager
+        if self.is_validation_given:
+            found["fieldValidation"] = self.field_validation
         return found
 
 
@@ -86,14 +92,15 @@ def write_options(request: Request, kind: str) -> WriteOptions:
         *_dry_run_problems(request.query.get("dryRun", [])),
         *_manager_problems(request.first("fieldManager")),
     ]
-    validation = request.first("fieldValidation", WARN) or WARN
-    if validation not in (STRICT, WARN, IGNORE):
+    validation = request.first("fieldValidation")
+    if validation not in ("", STRICT, WARN, IGNORE):
         problems.append(errors.not_supported("fieldValidation", validation, sorted((IGNORE, STRICT, WARN))))
     _raise_if_invalid(kind, problems)
     return WriteOptions(
         dry_run="All" in request.query.get("dryRun", []),
         field_manager=request.first("fieldManager"),
-        field_validation=validation,
+        field_validation=validation or WARN,
+        is_validation_given=bool(validation),
         force=parse_flag(request.first("force", "false") or "true"),
     )
 

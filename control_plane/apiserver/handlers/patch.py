@@ -6,6 +6,8 @@ A patch names no resourceVersion as a rule, so a lost race is tried again on the
 
 from __future__ import annotations
 
+import re
+
 import orjson
 
 from control_plane.api import errors
@@ -61,6 +63,7 @@ async def patched(ctx: Context, patch_body: bytes, stored: Object, options: Writ
     if is_apply(ctx):
         result = await server_side.applied(ctx, patch_body, served, options)
         body.fill_kind(result, resource.gvk)
+        update.warn_if_immutable(ctx, result, served)
         result = body.checked(ctx, result, resource.gvk, IGNORE, [])
     else:
         content_type = ctx.request.content_type()
@@ -68,6 +71,7 @@ async def patched(ctx: Context, patch_body: bytes, stored: Object, options: Writ
         if not result.get("apiVersion") and content_type != STRATEGIC_MERGE_PATCH:
             ctx.warn("Kubernetes refuses a patch that removes apiVersion")
         _check_kind(result, resource.gvk)
+        update.warn_if_immutable(ctx, result, served)
         result = checked(ctx, result, resource.gvk, _untouched(ctx, result, served), patch_body, options)
     update.check_name(ctx, result)
     rules.default(resource, result, is_apply(ctx))
@@ -98,11 +102,29 @@ def checked(
     found.update(untouched)
     if isinstance(sent, dict) and not ctx.resource.custom:
         unknown = sorted(unknown)  # Kubernetes sorts the keys of what it merges.
+    elif len(unknown) > 1 and not ctx.resource.custom:
+        unknown = _in_json_patch_order(unknown, sent)
     problems = [*problems, *unknown]
     if problems and options.field_validation == STRICT:
         raise _invalid_patch_error(result, "strict decoding error: " + ", ".join(problems))
     body.warn_of(ctx, problems, options.field_validation)
     return found
+
+
+def _in_json_patch_order(unknown: list[str], operations: list[Object]) -> list[str]:
+    """Order unknown fields as Kubernetes does, which sorts the keys of each map on an operation's path."""
+    paths = (tuple(operation["path"].split("/")[1:]) for operation in operations)
+    entered = {path[:depth] for path in paths for depth in range(len(path))}
+
+    def position(problem: str) -> list[str]:
+        steps = tuple(re.findall(r'[^.\[\]"]+', problem.removeprefix("unknown field ")))
+        return [
+            step.zfill(9) if step.isdigit() else step
+            for depth, step in enumerate(steps)
+            if steps[:depth] in entered
+        ]
+
+    return sorted(unknown, key=position)
 
 
 def _check_kind(result: Object, gvk: body.GVK) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from control_plane.api import errors, field_order, nulls
+from control_plane.api import differences, errors, field_order, nulls
 from control_plane.api.copying import copied
 from control_plane.api.errors import FieldError, StatusError
 from control_plane.api.meta import Object
@@ -69,9 +69,19 @@ async def replace(
     new = write.to_storage_version(ctx, obj)
 
     async def change(current: Stored) -> write.Plan:
+        if "immutable" in current.object:
+            sent, _ = body.parse(ctx, await body.read_body(ctx), ctx.resource.gvk)
+            warn_if_immutable(ctx, sent, current.object)
         return await plan(ctx, copied(new), current, options, prepare)
 
     return await write.guaranteed_update(ctx, change, options.dry_run)
+
+
+def warn_if_immutable(ctx: Context, given: Object, old: Object) -> None:
+    """Warn of an empty map in the undecoded `given` that Kubernetes counts as a change of an immutable object."""
+    if old.get("immutable"):
+        for warning in differences.in_immutable(ctx.resource.group_resource, given, old):
+            ctx.warn(warning)
 
 
 async def plan(
@@ -84,12 +94,9 @@ async def plan(
     resource, old = ctx.resource, current.object
     nulls.fill(old)  # during an upgrade, a server of the earlier release may just have written it
     other_uid = _check_preconditions(ctx, new, current)
-    options_object: Object = {"kind": "UpdateOptions", "apiVersion": "meta.k8s.io/v1"}
-    if options.dry_run:
-        options_object["dryRun"] = ["All"]
-    if options.field_manager:
-        options_object["fieldManager"] = options.field_manager
-    request = write.admission_request(ctx, Operation.UPDATE, new, old, options.dry_run, options_object)
+    request = write.admission_request(
+        ctx, Operation.UPDATE, new, old, options.dry_run, options.as_object("UpdateOptions")
+    )
     lifecycle.carry_over(new, old)
     write.drop_repeated_owners(ctx, new)
     if prepare is not None:

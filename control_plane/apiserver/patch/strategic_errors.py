@@ -26,7 +26,7 @@ def reason(error: DecodeError) -> str:
     if kind is Type.STRING and found == "int64":
         return "cannot convert int64 to string"
     if kind is Type.INTEGER and found == "int64":
-        return str(error)  # the patch is too large, which Go does not check
+        return str(error)  # The number does not fit 64 bits.
     if kind is Type.INTEGER and found == "float64":
         return f"cannot convert float64 to {error.node.go_type()}"
     return f"unrecognized type: {error.node.go_type()}"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from typing import Any
 
@@ -9,6 +10,19 @@ import orjson
 
 from control_plane.apiserver.patch.dispatch import JSON_PATCH, STRATEGIC_MERGE_PATCH
 from control_plane.apiserver.patch.strategic import DELETE, DIRECTIVE, SET_ELEMENT_ORDER_PREFIX
+
+_MAX_KEY_CHARS = 1022  # YAML's limit of 1,024 includes the quotes.
+_LONG_KEY = re.compile(f'"[^"]{{{_MAX_KEY_CHARS + 1},}}+":')
+
+
+def has_long_key(body: bytes) -> bool:
+    """Tell whether an applied JSON body has a key that is too long for Kubernetes, which parses it as YAML."""
+    # Such a key covers a whole block, so the search is needed only if some block has no quote.
+    block = _MAX_KEY_CHARS // 2
+    for start in range(0, len(body) - block, block):
+        if body.find(b'"', start, start + block) < 0:
+            return body.lstrip()[:1] == b"{" and _LONG_KEY.search(body.decode(errors="replace")) is not None
+    return False
 
 
 def warnings(content_type: str, body: bytes, patch: Any) -> Iterator[str]:

@@ -9,7 +9,7 @@ says what is free; when it is behind, the transaction fails and the choice is ma
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from random import Random
 
@@ -82,6 +82,22 @@ class ServiceAllocator:
         families.complete(trial, old, [f"IPv{network.version}" for network in self.networks])
         if old is None:
             self._choose_addresses(trial, set())
+
+    def warnings(self, service: Object, old: Object | None) -> Iterator[str]:
+        """Warn of newly requested addresses and ports that Balsa allocates and Kubernetes does not."""
+        spec = service["spec"]
+        for text in cluster_ips(spec):
+            if text not in ("", HEADLESS) and not (old and text in cluster_ips(old["spec"])):
+                address = ipaddress.ip_address(text)
+                networks = [
+                    network for network in self._ranges(f"IPv{address.version}") if address in network
+                ]
+                if networks and all(address in _reserved_addresses(network) for network in networks):
+                    yield f"Kubernetes refuses the cluster IP {text}, the network or broadcast address of its range"
+        if spec.get("allocateLoadBalancerNodePorts") is False:
+            for port in _held_ports(service):
+                if port not in self.ports and port not in _held_ports(old or {}):
+                    yield f"Kubernetes refuses the node port {port}, which is outside the range {self.ports}"
 
     def held(self, service: Object) -> set[str]:
         """Return a service's addresses and node ports, by the names of their allocation records."""
@@ -281,6 +297,12 @@ def _release_operations(addresses: set[str], ports: set[int]) -> list[Operation]
 def _held_addresses(service: Object) -> list[str]:
     spec = service.get("spec") or {}
     return [] if is_external(spec) else [_canonical(ip) for ip in cluster_ips(spec) if ip and ip != HEADLESS]
+
+
+def _reserved_addresses(network: Network) -> list[ipaddress.IPv4Address | ipaddress.IPv6Address]:
+    if network.version == 6:
+        return [network.network_address]
+    return [network.network_address, network.broadcast_address]
 
 
 def _format_networks(networks: Sequence[Network]) -> str:

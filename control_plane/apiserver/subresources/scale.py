@@ -103,6 +103,10 @@ async def _apply_scale(ctx: Context, patch_body: bytes, options: WriteOptions) -
             scaling.SUBRESOURCE,
             reset=frozenset({("f:status",)}),
         )
+        if ctx.resource.custom and (
+            applied.get("spec") != live["spec"] or not live["metadata"]["managedFields"]
+        ):
+            ctx.warn("Kubernetes answers 500 to this apply of a custom object's Scale; use a merge patch")
         owners = applied["metadata"].get("managedFields") or []
         managed = scaling.carried_over(entries, owners, replicas, obj["apiVersion"])
         return await _plan_rescale(ctx, applied, current, options, managed)

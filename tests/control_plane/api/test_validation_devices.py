@@ -184,12 +184,13 @@ def test_a_taint_without_a_time_gets_the_time_of_the_write() -> None:
 @pytest.mark.parametrize(
     ("new", "bumped"),
     [
-        ({"effect": "NoExecute"}, False),
-        ({"effect": "NoExecute", "value": "other"}, False),
+        ({"effect": "NoExecute", "timeAdded": "2024-01-01T00:00:00Z"}, False),
+        ({"effect": "NoExecute"}, True),
+        ({"effect": "NoExecute", "value": "other", "timeAdded": "2024-01-01T00:00:00Z"}, False),
         ({"effect": "NoSchedule"}, True),
         ({"effect": "NoSchedule", "timeAdded": "2024-01-01T00:00:00Z"}, True),
     ],
-    ids=["the same", "another value", "another effect", "another effect, the time as it was read"],
+    ids=["the same", "no time", "another value", "another effect", "another effect, the time as it was read"],
 )
 def test_a_rule_counts_from_when_its_effect_came(new: Object, bumped: bool) -> None:
     resource, old = stored("devicetaintrules.resource.k8s.io", rule({"timeAdded": "2024-01-01T00:00:00Z"}))
@@ -198,7 +199,7 @@ def test_a_rule_counts_from_when_its_effect_came(new: Object, bumped: bool) -> N
     strategy_for(resource).prepare_for_update(after, old)
     since = after["spec"]["taint"]["timeAdded"]
     assert (since > "2024-01-01T00:00:00Z") == bumped
-    assert after["metadata"]["generation"] == (1 if new == {"effect": "NoExecute"} else 2)
+    assert after["metadata"]["generation"] == (2 if bumped or "value" in new else 1)
 
 
 def test_a_rule_gets_a_time_unless_it_has_one() -> None:

@@ -121,6 +121,16 @@ v1 ConfigMap:
   - '299 - "unknown field \"z\""'
 
 v1 Pod:
+- via: status
+  merge: {status: {podIP: '::1', podIPs: [{ip: '::1'}, {ip: x}]}}
+  answer:
+  - 'status.podIPs[1]: Invalid value: "x": …'
+  - 'status.podIPs: Internal error: failed to check for dual stack with error:invalid IP[1]: x'
+  - 'status.podIPs: Invalid value: …: may specify no more than one IP for each IP family'
+- via: ephemeralcontainers
+  first: {spec: {ephemeralContainers: [{name: e, image: i}]}}
+  merge: {spec: {ephemeralContainers: [{name: e, image: i, resources: {limits: {}}}]}}
+  answer: ['spec.ephemeralContainers[0].resources: Forbidden: …']
 - list: fieldSelector=spec.host=a
   answer: [accepted]
 - with: {metadata: {annotations: {kubernetes.io/config.mirror: a}}, spec: {serviceAccountName: a}}
@@ -546,6 +556,11 @@ v1 Namespace:
   answer: [accepted]
 
 v1 Node:
+- with: {spec: {podCIDR: 'fd00::/64', podCIDRs: ['fd00::/64', x]}}
+  answer:
+  - 'spec.podCIDRs[1]: Invalid value: "x": …'
+  - 'spec.podCIDRs: Internal error: invalid PodCIDRs. …invalid CIDR[1]: <nil> (invalid CIDR address: x)'
+  - 'spec.podCIDRs: Invalid value: …: may specify no more than one CIDR for each IP family'
 - with: {spec: {externalID: a}}
   merge: {metadata: {labels: {a: b}}}
   answer:
@@ -664,6 +679,12 @@ apps/v1 DaemonSet:
   - 'shows {"f:annotations": {}}'
 
 apps/v1 Deployment:
+- strategic: {spec: {replicas: 4294967298}}
+  look: spec.replicas
+  answer: [shows 2]
+- apply: {spec: {minReadySeconds: 4294967306}}
+  look: spec.minReadySeconds
+  answer: [shows 10]
 - with: {spec: {template: {spec: {topologySpreadConstraints: [{maxSkew: 1, topologyKey: a, whenUnsatisfiable: DoNotSchedule}]}}}}
   via: scale
   merge: {spec: {replicas: 7}}
@@ -1223,6 +1244,10 @@ authentication.k8s.io/v1 TokenReview:
   answer: ['shows {"audiences": ["a"], "error": "invalid bearer token", "user": {"username": "u"}}']
 
 Thing:
+- schema: {type: object}
+  apply: {metadata: {name: sample, deletionTimestamp: soon}}
+  look: metadata.deletionTimestamp
+  answer: [shows null]
 - schema: &lamp {type: object, properties: {bulb: {type: object, nullable: true, required: [watts], properties: {watts: {type: integer}}}, tags: {type: array, nullable: true, minItems: 1, x-kubernetes-list-type: set, items: {type: string}}, free: {type: object}}}
   first: {spec: {bulb: {watts: 3}, tags: [a]}}
   apply: {spec: {bulb: null, tags: null}}

@@ -5,12 +5,15 @@ import pytest
 from control_plane.api import differences
 from control_plane.apiserver import difference_events
 from tests.control_plane.apiserver import tolerated
+from tests.control_plane.apiserver.crd import samples
 from tests.control_plane.apiserver.local import Local
 from tests.waiting import until
 
 CORE = "/api/v1/namespaces/default"
 CLASSES = "/apis/storage.k8s.io/v1/storageclasses"
 MERGE = {"Content-Type": "application/merge-patch+json"}
+APPLY = {"Content-Type": "application/apply-patch+yaml"}
+DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 POD_SPEC = {"containers": [{"name": "c", "image": "i"}]}
 
 
@@ -77,6 +80,8 @@ def test_a_tolerated_patch_gets_a_warning(api, words):
             },
         ),
         ("loopback range", {"subsets": [{"addresses": [{"ip": "127.1.0.2", "targetRef": {"kind": "Pod"}}]}]}),
+        ("`binaryData: {}`", {"data": {}}),
+        ("outside the range", {"spec": {"ports": [{"port": 1, "nodePort": 30007}]}}),
         ("not a number", {"metadata": {"labels": {"a": "b"}}}),
     ],
 )
@@ -143,3 +148,113 @@ def test_an_update_with_another_uid_names_the_key(api):
         "StorageError: invalid object, Code: 4, Key: /registry/configmaps/default/m,"
         in answer.body["message"]
     )
+
+
+@pytest.mark.parametrize("was_immutable", [False, True])
+def test_replacing_a_secret_with_empty_data_warns_if_it_was_immutable(api, was_immutable):
+    secret = api.create(f"{CORE}/secrets", {"metadata": {"generateName": "s"}, "immutable": was_immutable})
+    answer = api.request(
+        "PUT", f"{CORE}/secrets/{secret['metadata']['name']}", secret | {"immutable": True, "data": {}}
+    )
+    assert ("immutable" in warning_of(answer)) == was_immutable
+
+
+@pytest.mark.parametrize(
+    ("keys", "warns"),
+    [({"Apiversion": "v9"}, True), ({"Apiversion": "v1"}, False), ({"Kind": "Pod", "kind": "Secret"}, False)],
+)
+def test_a_misspelled_type_key_warns_if_it_would_change_the_type(api, keys, warns):
+    answer = api.request("POST", f"{CORE}/secrets", {"metadata": {"generateName": "s"}, **keys})
+    assert ("reads the key" in warning_of(answer)) == warns
+
+
+@pytest.mark.parametrize(("length", "warns"), [(1022, False), (1023, True)])
+def test_applying_a_very_long_key_gets_a_warning(api, length, warns):
+    config = {
+        "apiVersion": "storage.k8s.io/v1",
+        "kind": "StorageClass",
+        "metadata": {"name": "long"},
+        "provisioner": "a.io/b",
+        "parameters": {"k" * length: "v" * 2000},
+    }
+    answer = api.request("PATCH", f"{CLASSES}/long?fieldManager=m&dryRun=All", config, APPLY)
+    assert ("a key of more than" in warning_of(answer)) == warns
+
+
+@pytest.mark.parametrize(("junctor", "warns"), [("allOf", True), ("anyOf", False)])
+def test_a_default_that_must_pass_an_untyped_format_gets_a_warning(api, junctor, warns):
+    count = {"type": "integer", "default": 1, junctor: [{"format": "int32"}, {"minimum": 0}]}
+    definition = samples.with_schema({"type": "object", "properties": {"count": count}})
+    assert ("a default" in warning_of(api.request("POST", f"{DEFINITIONS}?dryRun=All", definition))) == warns
+
+
+@pytest.mark.parametrize(
+    ("address", "warns"), [("10.7.0.0", True), ("10.7.0.255", True), ("10.7.0.9", False)]
+)
+def test_a_cluster_ip_at_an_end_of_its_range_gets_a_warning(api, address, warns):
+    added = {"metadata": {"generateName": "range"}, "spec": {"cidrs": ["10.7.0.0/24"]}}
+    api.create("/apis/networking.k8s.io/v1/servicecidrs", added)
+    api.wait(1)
+    service = {"metadata": {"generateName": "s"}, "spec": {"clusterIP": address, "ports": [{"port": 1}]}}
+    assert (address in warning_of(api.request("POST", f"{CORE}/services", service))) == warns
+
+
+def restart_rule(action):
+    rule = {"action": action, "exitCodes": {"operator": "In", "values": [7]}}
+    return {"restartPolicy": "Never", "restartPolicyRules": [rule]}
+
+
+@pytest.mark.parametrize(
+    ("policy", "container", "exit_code", "warns"),
+    [
+        ("Never", {}, 1, True),
+        ("OnFailure", {}, 0, True),
+        ("OnFailure", {}, 1, False),
+        ("Always", {}, 0, False),
+        ("Always", restart_rule("Restart"), 1, True),
+        ("Never", restart_rule("Restart"), 7, False),
+        ("Never", restart_rule("RestartAllContainers"), 1, False),
+    ],
+)
+def test_reviving_a_container_that_may_not_restart_gets_a_warning(api, policy, container, exit_code, warns):
+    api.request("POST", f"{CORE}/serviceaccounts", {"metadata": {"name": "default"}})
+    spec = {"restartPolicy": policy, "containers": [POD_SPEC["containers"][0] | container]}
+    pod = api.create(f"{CORE}/pods", {"metadata": {"generateName": "p"}, "spec": spec})
+
+    def report(state):
+        patch = {"status": {"containerStatuses": [{"name": "c", "state": state}]}}
+        return api.request("PATCH", f"{CORE}/pods/{pod['metadata']['name']}/status", patch, MERGE)
+
+    report({"terminated": {"exitCode": exit_code}})
+    assert ("no longer terminated" in warning_of(report({"running": {}}))) == warns
+
+
+def test_changing_a_custom_scale_by_an_apply_gets_a_warning(api):
+    definition = samples.with_schema(
+        {"type": "object", "x-kubernetes-preserve-unknown-fields": True}, scope="Cluster"
+    )
+    paths = {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
+    definition["spec"]["versions"][0]["subresources"] = {"scale": paths}
+    api.create(DEFINITIONS, definition)
+    collection = f"/apis/{definition['spec']['group']}/v1/crontabs"
+    api.until(lambda: api.request("GET", collection).status == 200)
+    api.create(collection, {"metadata": {"name": "a"}, "spec": {"replicas": 1}})
+    scale = {"apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": {"name": "a"}}
+    path = f"{collection}/a/scale?fieldManager=m&force=true"
+    assert not warning_of(api.request("PATCH", path, scale | {"spec": {"replicas": 1}}, APPLY))
+    assert "500" in warning_of(api.request("PATCH", path, scale | {"spec": {"replicas": 2}}, APPLY))
+
+
+def test_reviewing_a_token_of_blanks_gets_a_warning(api):
+    answer = api.request("POST", "/apis/authentication.k8s.io/v1/tokenreviews", {"spec": {"token": " "}})
+    assert "system:anonymous" in warning_of(answer)
+
+
+def test_the_unknown_fields_of_a_json_patch_are_sorted_except_inside_a_value(api):
+    api.create(f"{CORE}/limitranges", {"metadata": {"name": "l"}})
+    added = {"/z": 1, "/spec": {"y": 1, "x": 1}, "/b": 1}
+    patch = [{"op": "add", "path": path, "value": value} for path, value in added.items()]
+    answer = api.request(
+        "PATCH", f"{CORE}/limitranges/l", patch, {"Content-Type": "application/json-patch+json"}
+    )
+    assert [warning.split('\\"')[1] for warning in answer.warnings] == ["b", "spec.y", "spec.x", "z"]

@@ -59,6 +59,23 @@ CASES = {
     "parameters": Case(
         "/apis/storage.k8s.io/v1/storageclasses", {"provisioner": "a.io/b"}, "merge", {"parameters": {}}
     ),
+    "`binaryData: {}`": Case(f"{_CORE}/configmaps", {"immutable": True}, "merge", {"binaryData": {}}),
+    "`data: {}`": Case(f"{_CORE}/secrets", {"immutable": True}, "merge", {"data": {}}),
+    "zero time": Case(
+        f"{_CORE}/configmaps", {}, "merge", {"metadata": {"deletionTimestamp": "0001-01-01T00:00:00Z"}}
+    ),
+    "whole pod": Case(
+        f"{_CORE}/podtemplates",
+        {"template": _TEMPLATE},
+        "merge",
+        {"template": {"spec": {"resources": {"claims": []}}}},
+    ),
+    "outside the range": Case(
+        f"{_CORE}/services",
+        {"spec": {"type": "LoadBalancer", "allocateLoadBalancerNodePorts": False, "ports": [{"port": 1}]}},
+        "merge",
+        {"spec": {"ports": [{"port": 1, "nodePort": 80}]}},
+    ),
     "not a number": Case(
         f"{_APPS}/daemonsets",
         {"spec": {"selector": {"matchLabels": _LABELS}, "template": _TEMPLATE}},

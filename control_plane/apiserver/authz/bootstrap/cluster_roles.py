@@ -59,6 +59,7 @@ NODE_RULES: tuple[str, ...] = (
     f"{READ} create delete patch update | resource.k8s.io | resourceslices",
     f"{READ} | certificates.k8s.io | clustertrustbundles",
     f"create {READ} | certificates.k8s.io | podcertificaterequests",
+    "get | core | serviceaccounts",
 )
 
 CLUSTER_ROLES: dict[str, tuple[str, ...]] = {
@@ -198,6 +199,7 @@ CLUSTER_ROLES: dict[str, tuple[str, ...]] = {
         EVENTS,
         "create list watch | coordination.k8s.io | leases",
         "get update | coordination.k8s.io | leases | kube-scheduler",
+        f"{READ_WRITE} | coordination.k8s.io | leasecandidates",
         f"{READ} | core | nodes",
         f"delete {READ} | core | pods",
         "create | core | bindings pods/binding",
@@ -216,6 +218,7 @@ CLUSTER_ROLES: dict[str, tuple[str, ...]] = {
         f"{READ} | storage.k8s.io | volumeattachments",
         f"create delete {READ} patch update | resource.k8s.io | resourceclaims",
         "patch update | resource.k8s.io | resourceclaims/binding resourceclaims/driver resourceclaims/status",
+        f"{READ} | resource.k8s.io | resourceclaims/status",
         "update | core | pods/finalizers",
         f"{READ} | resource.k8s.io | deviceclasses devicetaintrules resourceslices",
         f"{READ} | scheduling.k8s.io | podgroups priorityclasses workloads",

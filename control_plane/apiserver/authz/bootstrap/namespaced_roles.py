@@ -54,7 +54,11 @@ BINDINGS: dict[str, dict[str, tuple[str, tuple[str, ...]]]] = {
         ),
         "system::leader-locking-kube-controller-manager": (
             "system::leader-locking-kube-controller-manager",
-            ("U system:kube-controller-manager", "S kube-system/kube-controller-manager"),
+            (
+                "U system:kube-controller-manager",
+                "S kube-system/kube-controller-manager",
+                "S kube-system/leader-election-controller",
+            ),
         ),
         "system::leader-locking-kube-scheduler": (
             "system::leader-locking-kube-scheduler",

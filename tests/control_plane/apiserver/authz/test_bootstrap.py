@@ -89,6 +89,11 @@ def controller(name: str) -> UserInfo:
         ),
         (Attributes(SCHEDULER, "update", "coordination.k8s.io", resource="leases", name="other"), False),
         (Attributes(SCHEDULER, "get", resource="secrets", namespace="ns"), False),
+        (Attributes(SCHEDULER, "patch", "coordination.k8s.io", resource="leasecandidates"), True),
+        (
+            Attributes(SCHEDULER, "get", "resource.k8s.io", resource="resourceclaims", subresource="status"),
+            True,
+        ),
         (Attributes(MANAGER, "watch", "any.example", resource="things"), True),
         (
             Attributes(MANAGER, "create", resource="serviceaccounts", subresource="token", namespace="ns"),

@@ -111,6 +111,16 @@ warned:
   - why: an annotation that the server overwrites is not read first
     line: '^DaemonSet \S+ (code (4\d\d|500) ≠ \d+:|cause patch) .*strconv\.ParseInt: parsing '
     last: true
+  - why: Go's YAML has no keys of more than 1024 characters
+    line: ' apply\S* code 400 ≠ \d+: error decoding YAML: .*did not find expected '','' or ''}'''
+  - why: Apiversion is an unknown field; Go reads it as apiVersion once, when it looks for the kind
+    line: '^\S+ \S+ code 400 ≠ 20\d: \S+ in version "unknown" cannot be handled '
+  - why: in a few fields, Go refuses an empty list or map in place of an unset one
+    line: '^\S+ \S+\+empty\S* .*(immutable when `immutable` is set|claims may not be set|updates to parameters are forbidden)'
+  - why: a deletionTimestamp of 0001-01-01T00:00:00Z is an unset one
+    line: '^\S+ \S+\+zero\S* (cause|code 422 ≠ 200:) metadata\.deletionTimestamp FieldValueInvalid field is immutable'
+  - why: Kubernetes refuses a numeric default where a junctor without a type has a format
+    line: '^CustomResourceDefinition \S+\+format code 422 ≠ 20\d: \S+\.default\b\S* \S+ .*(in body must be of type (float|double|int32|int64|): |must validate )'
 
 # Kubernetes itself gives either answer.
 by chance:
@@ -127,28 +137,18 @@ on purpose:
 gaps:
   - why: a wrong kind or version is explained without Go's schemes
     line: '(message:|text patch) .*(no kind .* is registered|unknown conversion|object provided is unrecognized|invalid object type).* ≠ .*(does not match the expected|Incorrect version)'
-  - why: an invalid range is reported once
-    line: '^Node \S+ cause spec\.podCIDRs (InternalError|FieldValueInvalid .*one CIDR for each).*: seen ≠ absent$'
-  - why: and so is an invalid address
-    line: '^Pod \S+ cause status\.(pod|host)IPs InternalError .*failed to check for dual stack.*: seen ≠ absent$'
   - why: a null in a set is no 500, since validation refuses it as an empty value
     line: ' apply\S*\+null\S* code 500 ≠ 422: failed to create typed patch object .*an element that''s an explicit null ≠'
   - why: kube-apiserver panics
     line: ' code 599 ≠ 4\d\d: '
   - why: Go tells an empty list or map from one that is unset, and counts that as a change; Balsa does not
-    line: '^\S+ \S+\+empty\S* (object\.(managedFields|metadata\.generation)|.*(immutable|claims may not be set|updates to parameters are forbidden))'
-  - why: in a request that both refuse for it, Balsa counts an ephemeral container's empty limits as a change too
-    line: '^Pod \w+/ephemeralcontainers\+empty\S* cause .*may not be changed: absent ≠ seen$'
+    line: '^\S+ \S+\+empty\S* object\.(managedFields|metadata\.generation)'
   - why: what a closed gate drops from a status keeps its earlier manager; in Kubernetes it loses it
     line: '^Pod \w+/status\S* object\.managedFields\[.*\] /status/extendedResourceClaimStatus/'
   - why: what these subresources drop gets no manager; in Kubernetes the writer owns it
     line: '^Pod \w+/(resize|ephemeralcontainers)\S* object\.managedFields'
-  - why: Kubernetes lets a number that is too large wrap around in these patches; Balsa refuses it
-    line: ' (strategic|apply)\S* .*(Invalid value: -2147483648: |cannot unmarshal number 2147483648 into)'
   - why: a configuration that cannot be decoded is refused before its conflicts are looked for
     line: ' apply\S* code 409 ≠ [45]00: .* ≠ .*(cannot be handled as a|failed to convert new object|failed to create typed patch object)'
-  - why: Go's YAML has no keys of more than 1024 characters
-    line: ' apply\S* code 400 ≠ \d+: error decoding YAML: .*did not find expected '','' or ''}'''
   - why: Kubernetes keeps no managed fields of an object that its converter of types cannot read
     line: '^(Thing \S+|\S+ \S+\+keys\S*) object\.managedFields: none at all ≠ some$'
   - why: an applied field that is pruned changes nothing; Kubernetes counts a generation before it prunes
@@ -160,24 +160,18 @@ gaps:
   - why: an atomic list keeps its owner while its JSON stays the same; Kubernetes compares Go's values, in which 1000m is not 1
     line: ' object\.managedFields\[[^]]*; same list\] '
   - why: the time 0001-01-01T00:00:00Z is an unset one; Go keeps a pointer to it, and writes null
-    line: '^\S+ \S+\+zero\S* (object\.\S+\.(lastPhaseTransitionTime|timeAdded): None ≠|object\.metadata\.generation: |(cause|code 422 ≠ 200:) metadata\.deletionTimestamp FieldValueInvalid field is immutable)'
+    line: '^\S+ \S+\+zero\S* (object\.\S+\.(lastPhaseTransitionTime|timeAdded): None ≠|object\.metadata\.generation: )'
   - why: a quantity has one spelling, so that equal ones compare equal; Go keeps a plus sign
     line: '(object\S+: \+1 ≠ 1$| text \S+ FieldValueInvalid: .*\+1\b.* ≠ [^+]*$)'
-  - why: a number that has wrapped around has other causes than one that is too large
-    line: ' strategic\S*\+large\S* cause .*: seen ≠ absent$'
   - why: a default is validated as a value is; Kubernetes refuses any number where a junctor without a type has a format
-    line: '^CustomResourceDefinition \S+\+format (cause|code 422 ≠ 20\d:|code 20\d ≠ 422:) \S+\.default\b\S* \S+ .*(in body must be of type (float|double|int32|int64|): |must validate (all the schemas|at least one schema|one and only one schema) )'
+    line: '^CustomResourceDefinition \S+\+format (cause|code 20\d ≠ 422:) \S+\.default\b\S* \S+ .*(in body must be of type (float|double|int32|int64|): |must validate (all the schemas|at least one schema|one and only one schema) )'
     last: true
   - why: the keys of managed fields are in the order of structured-merge-diff; in a custom object Kubernetes sorts them as texts
     line: '^Thing \S+ object\.managedFields\[[^]]*\] in order: '
-  - why: an applied time that is none is refused; Kubernetes reads it as unset in a custom object's metadata
-    line: '^Thing apply\S* code (200|422) ≠ 400: .* cannot be handled as a Thing: parsing time '
   - why: a dry run checks the range of a node port; in Kubernetes only the real request does
     line: '^Service \S+ code 20\d ≠ 422: spec\.(ports\[\d+\]\.nodePort|healthCheckNodePort) .*provided port is not in the valid range'
   - why: a token of blanks is invalid; Kubernetes takes it for none, and answers that the anonymous user is authenticated
-    line: '^TokenReview create\S* object\.status\.(authenticated: True ≠ absent|error: absent ≠ invalid bearer token)$'
-  - why: Apiversion is an unknown field; Go reads it as apiVersion once, when it looks for the kind
-    line: '^\S+ \S+ code 400 ≠ 20\d: \S+ in version "unknown" cannot be handled '
+    line: '^TokenReview create\S* (warning .*a token of blanks.*|object\.status\.(authenticated: True ≠ absent|error: absent ≠ invalid bearer token))$'
   - why: of several mistakes in an applied configuration, Balsa may name fewer, or name them in another order
     line: ' apply\S* message: failed to create typed patch object [^≠]*: errors:.* ≠ failed to '
 
@@ -187,7 +181,5 @@ open:
     line: '(message:|text patch|text \S+\.default\b\S*\.metadata) .*(cannot unmarshal|cannot restore|unrecognized type|cannot convert|parsing time).* ≠ .*(cannot unmarshal|parsing time)'
   - why: a missing request is printed as an empty string, not as null
     line: '^CertificateSigningRequest \S+ text spec\.request \S+: \w+ value: …'
-  - why: the unknown fields of a JSON patch are named in another order
-    line: ' json\S* text patch \S+ .*strict decoding error: unknown field \S+, unknown field .* ≠ .*strict decoding error: unknown field \S+, unknown'
   - why: other causes for a default that fails a junctor or a format
     line: '^CustomResourceDefinition \S+ (cause|text) \S+\.default\b\S* \S+ .*(must validate|must not validate|in body must be of type)'

@@ -594,3 +594,16 @@ def test_scaling_warns_if_only_the_labels_of_the_parent_exempt_it(api, namespace
 
     assert answer.status == 200
     assert any("a Scale has no labels" in warning for warning in answer.warnings)
+
+
+def test_a_policy_sees_the_field_validation_that_the_client_names(api, namespace, enforce):
+    path, config_map = f"/api/v1/namespaces/{namespace}/configmaps", {"metadata": {"name": "a"}}
+    validations = [{"expression": "has(request.options.fieldValidation)"}]
+    enforce(
+        "validating",
+        {"validations": validations, "matchConstraints": {"resourceRules": [rule("configmaps")]}},
+    )
+
+    assert api.request("POST", path, config_map).status == 422
+    assert api.request("POST", f"{path}?fieldValidation=Warn", config_map).status == 201
+    assert api.request("PUT", f"{path}/a?fieldValidation=Strict", config_map).status == 200
