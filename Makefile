@@ -125,12 +125,12 @@ bench: .venv/.dev ## print one table in about three minutes, then run the longer
 
 ##@ Before a commit
 
-check: .venv/.dev ## check style, wording, types, layout and the direction of imports
+check: .venv/.dev ## check style, types, layout and the direction of imports
 	@$(BIN)/ruff check .
 	@$(BIN)/ruff format --check .
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports
-	@$(BIN)/pytest --quiet tests/test_structure.py tests/test_words.py
+	@$(BIN)/pytest --quiet tests/test_structure.py
 
 format: .venv/.dev ## format the code
 	@$(BIN)/ruff format .

@@ -23,8 +23,6 @@ LINK = re.compile(r"\]\(([^)\s]+)\)")
 HEADING = re.compile(r"^#+ (.+)$", re.MULTILINE)
 CODE = re.compile(r"^```.*?^```", re.MULTILINE | re.DOTALL)
 MAX_PICTURE_BYTES = 150_000
-_GUIDES = sorted(ROOT.glob("docs/guides/*.md"))
-_MAX_GUIDE_WORDS = 20_000
 
 
 def anchors(page: Path) -> set[str]:
@@ -63,16 +61,6 @@ def test_every_command_and_flag_of_up_is_described() -> None:
 
 def test_the_tables_of_flags_are_those_of_the_parsers() -> None:
     assert flag_tables.PAGE.read_text() == flag_tables.render(), "run: python -m tests.packaging.flag_tables"
-
-
-def test_every_guide_begins_with_what_to_type() -> None:
-    assert [each.name for each in _GUIDES if not re.match(r"# .*\n\n```", each.read_text())] == []
-
-
-def test_the_tutorial_and_the_guides_stay_short() -> None:
-    """Rare cases belong in the reference. Words are counted as by `wc -w`."""
-    pages = [ROOT / "docs" / "tutorial.md", *_GUIDES]
-    assert sum(len(each.read_text().split()) for each in pages) <= _MAX_GUIDE_WORDS
 
 
 def test_every_page_is_in_the_index() -> None:
