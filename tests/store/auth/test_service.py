@@ -124,6 +124,8 @@ async def test_users_can_be_changed_under_the_corrupt_alarm_once_no_member_is_ol
     await service.as_member().propose(c.EnableConditions())
     await root.auth.add_user("eve", "", no_password=True)
     assert "eve" in service.machine.auth.user_names()
+    with pytest.raises(RequestError, match="corrupt"):
+        await root.lease_grant(1, 60)
 
 
 @pytest.mark.parametrize("no_password", [False, True])
@@ -163,3 +165,9 @@ async def test_other_calls_are_served_while_the_keys_of_all_leases_are_checked(r
     await asyncio.create_task(root.lease_grant(2, 60))
     assert not listing.done()
     assert (await listing).ids == [1]
+
+
+async def test_a_refused_change_of_a_password_does_not_show_whether_the_user_exists(service):
+    service.machine.auth = table()
+    with pytest.raises(e.UserEmpty):
+        await service.auth.change_password("stranger", "new")

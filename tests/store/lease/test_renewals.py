@@ -139,3 +139,9 @@ async def test_nothing_is_proposed_that_an_older_member_cannot_read():
     leader.engine.version = SESSIONS_VERSION
     assert await leader.renew(1) is None
     assert leader.engine.index == 0
+
+
+def test_there_is_no_grace_period_while_every_renewal_is_logged():
+    leader = Leader()
+    leader.now = TTL_S + 0.1
+    assert leader.keeper.due(leader.machine.leases) == [c.LeaseExpire(1, 0)]

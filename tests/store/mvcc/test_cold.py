@@ -13,7 +13,7 @@ import pytest
 from component_base.program import scratch
 from component_base.program.scratch import ScratchSpace
 from store.lease.table import LeaseTable
-from store.mvcc import cold, compression, repacking, snapshot
+from store.mvcc import cold, compression, repacking, slices, snapshot
 from store.mvcc.cold import ColdRecord
 from store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, Record
 from store.mvcc.snapshot import MvccView, finished, loading
@@ -214,3 +214,38 @@ def test_a_key_takes_less_than_250_bytes_of_memory(space: ScratchSpace, monkeypa
     finally:
         tracemalloc.stop()
     assert used_bytes / count < 250
+
+
+@pytest.fixture
+def read_sizes(monkeypatch) -> list[int]:
+    sizes, pread = [], os.pread
+    monkeypatch.setattr(os, "pread", lambda file, size, at: sizes.append(size) or pread(file, size, at))
+    return sizes
+
+
+def test_values_of_every_form_are_read_together(space: ScratchSpace, monkeypatch) -> None:
+    monkeypatch.setattr(scratch, "LARGE_STATE_BYTES", 0)
+    monkeypatch.setattr(compression, "SMALL_STORE_BYTES", 0)
+    store = MvccStore(LeaseTable(), space)
+    # The long values are compressed, the short ones stay in memory, and the last block is not written yet.
+    values = [bytes([number]) * size for number in range(30) for size in (1000, 100, 10)]
+    for number, content in enumerate(values):
+        store.put(PutRequest(b"k%02d" % number, content))
+    assert [record.value for record in store.range(RangeRequest(b"k", b"l")).kvs] == values
+
+
+def test_a_large_block_is_not_read_for_two_small_values(space: ScratchSpace, monkeypatch, read_sizes) -> None:
+    monkeypatch.setattr(scratch, "LARGE_STATE_BYTES", 0)
+    store = MvccStore(LeaseTable(), space)
+    for key, size in ((b"a", 100), (b"b", 100), (b"c", 50_000)):
+        store.put(PutRequest(key, key * size))
+    cold.read_together(store.index.all_current([b"a", b"b"]))
+    assert read_sizes == [100, 100]
+
+
+@pytest.mark.parametrize("is_lazy", [False, True])
+def test_only_a_lazy_answer_leaves_its_values_unread(space, monkeypatch, read_sizes, is_lazy: bool) -> None:
+    monkeypatch.setattr(slices, "SLICE_KEYS", 10)
+    fill(store := MvccStore(LeaseTable(), space), 40)
+    slices.finished(store.reading(RangeRequest(b"k", b"l"), is_lazy))
+    assert (read_sizes == []) is is_lazy
