@@ -38,7 +38,7 @@ def _unsupported_field_facts(world: World, resource: str, obj: Object) -> Iterat
     if world.knows("events"):
         yield from (event["message"] for event in world.events(obj, differences.REASON))
     if resource == "services":
-        yield from differences.in_service(obj)
+        yield from map(str, differences.in_service(obj))
     elif resource == "pods":
         yield from (each["message"] for each in world.events(obj, table.REASON))
     elif resource in _TEMPLATES:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, Self
 
 from control_plane.api import feature_gates, meta
 from control_plane.api.meta import Object
@@ -25,21 +25,38 @@ _CONTAINER_LISTS = (
     ("initContainerStatuses", "initContainers"),
     ("ephemeralContainerStatuses", "ephemeralContainers"),
 )
-_LOOPBACK = "Kubernetes refuses an endpoint in the loopback range (127.0.0.0/8, ::1/128)"
 
 
-def in_service(service: Object) -> Iterator[str]:
+class DifferenceWarning(str):
+    """A warning that Kubernetes would behave differently. The API server repeats only these as Events.
+
+    Those who read Events may not read the object, so a warning that quotes its data needs an `event_message`.
+    """
+
+    event_message: str
+
+    def __new__(cls, text: str, event_message: str = "") -> Self:
+        warning = super().__new__(cls, text)
+        warning.event_message = event_message or text
+        return warning
+
+
+def in_service(service: Object) -> Iterator[DifferenceWarning]:
     publishes = meta.nested(service, "spec", "publishNotReadyAddresses")
     if meta.annotations(service).get(TOLERATE_UNREADY) == "true" and not publishes:
-        yield f"Kubernetes ignores the annotation {TOLERATE_UNREADY}; set spec.publishNotReadyAddresses instead"
+        yield DifferenceWarning(
+            f"Kubernetes ignores the annotation {TOLERATE_UNREADY}; set spec.publishNotReadyAddresses instead"
+        )
     health_port = meta.nested(service, "spec", "healthCheckNodePort")
     if health_port and any(
         port.get("nodePort") == health_port for port in service["spec"].get("ports") or ()
     ):
-        yield "Kubernetes refuses a spec.healthCheckNodePort that is also the nodePort of a port"
+        yield DifferenceWarning(
+            "Kubernetes refuses a spec.healthCheckNodePort that is also the nodePort of a port"
+        )
 
 
-def in_endpoint(endpoint: Object) -> Iterator[str]:
+def in_endpoint(endpoint: Object) -> Iterator[DifferenceWarning]:
     """Check an address of an Endpoints object, or an endpoint of a slice.
 
     One that names its target passes, since pods have loopback addresses on a node without network namespaces.
@@ -47,22 +64,26 @@ def in_endpoint(endpoint: Object) -> Iterator[str]:
     if "targetRef" not in endpoint:
         addresses = endpoint.get("addresses") or [endpoint.get("ip", "")]
         if any(address.startswith("127.") or address == "::1" for address in addresses):
-            yield _LOOPBACK
+            yield DifferenceWarning(
+                "Kubernetes refuses an endpoint in the loopback range (127.0.0.0/8, ::1/128)"
+            )
 
 
-def in_node(node: Object) -> Iterator[str]:
+def in_node(node: Object) -> Iterator[DifferenceWarning]:
     capacity = meta.nested(node, "status", "nodeInfo", "swap", "capacity")
     if capacity is not None and capacity <= 0:
-        yield "Kubernetes refuses to update a node whose status.nodeInfo.swap.capacity is not positive"
+        yield DifferenceWarning(
+            "Kubernetes refuses to update a node whose status.nodeInfo.swap.capacity is not positive"
+        )
 
 
-def in_template(template: Object, old_template: Object) -> Iterator[str]:
+def in_template(template: Object, old_template: Object) -> Iterator[DifferenceWarning]:
     if (
         _lacks_image_reference(template)
         and not _lacks_image_reference(old_template)
         and feature_gates.is_at_least(37)
     ):
-        yield "Kubernetes refuses a pod template whose image volume has no reference"
+        yield DifferenceWarning("Kubernetes refuses a pod template whose image volume has no reference")
 
 
 def _lacks_image_reference(template: Object) -> bool:
@@ -70,42 +91,52 @@ def _lacks_image_reference(template: Object) -> bool:
     return any("image" in volume and not volume["image"].get("reference") for volume in volumes)
 
 
-def in_body(kind: str, given: Object, is_create: bool) -> Iterator[str]:
+def in_body(kind: str, given: Object, is_create: bool) -> Iterator[DifferenceWarning]:
     """Check the parts of a well-typed request body that are dropped or overwritten before validation."""
     if kind == "StorageClass" and not is_create and given.get("parameters") == {}:
-        yield "Kubernetes refuses `parameters: {}` in an update of a StorageClass; leave the field out"
+        yield DifferenceWarning(
+            "Kubernetes refuses `parameters: {}` in an update of a StorageClass; leave the field out"
+        )
     elif kind == "DaemonSet":
         generation = meta.nested(given, "metadata", "annotations", _TEMPLATE_GENERATION)
         if generation is not None and not re.fullmatch("[+-]?[0-9]+", generation):
-            yield f"Kubernetes refuses an annotation {_TEMPLATE_GENERATION} that is not a number"
+            yield DifferenceWarning(
+                f"Kubernetes refuses an annotation {_TEMPLATE_GENERATION} that is not a number"
+            )
 
 
-def in_main_body(group_resource: str, given: Object, is_create: bool) -> Iterator[str]:
+def in_main_body(group_resource: str, given: Object, is_create: bool) -> Iterator[DifferenceWarning]:
     """Check the dropped parts of a well-typed body that matter only if the request names no subresource."""
     path = _POD_RESOURCES.get(group_resource)
     if path and meta.nested(given, *path, "claims") == [] and feature_gates.is_at_least(34):
-        yield "Kubernetes refuses `claims: []` in the resources of a whole pod; leave the field out"
+        yield DifferenceWarning(
+            "Kubernetes refuses `claims: []` in the resources of a whole pod; leave the field out"
+        )
     if not is_create and (given.get("metadata") or {}).get("deletionTimestamp") == "0001-01-01T00:00:00Z":
-        yield "Kubernetes refuses an update that adds a deletionTimestamp, even the zero time"
+        yield DifferenceWarning(
+            "Kubernetes refuses an update that adds a deletionTimestamp, even the zero time"
+        )
 
 
-def in_immutable(group_resource: str, given: Object, old: Object) -> Iterator[str]:
+def in_immutable(group_resource: str, given: Object, old: Object) -> Iterator[DifferenceWarning]:
     """Check an update of an immutable ConfigMap or Secret, before decoding drops its empty maps."""
     key = _IMMUTABLE_MAPS.get(group_resource)
     if key and given.get(key) == {} and not old.get(key):
-        yield f"Kubernetes refuses `{key}: {{}}` in an update of an immutable object; leave the field out"
+        yield DifferenceWarning(
+            f"Kubernetes refuses `{key}: {{}}` in an update of an immutable object; leave the field out"
+        )
 
 
-def in_type_keys(given: Object, decoded: Object) -> Iterator[str]:
+def in_type_keys(given: Object, decoded: Object) -> Iterator[DifferenceWarning]:
     """Check a JSON body for keys such as `Kind`. Go finds the type by the last key that matches in any case."""
     spellings = {key.lower(): key for key in given}
     for field in ("apiVersion", "kind"):
         key = spellings.get(field.lower(), field)
         if key != field and given[key] not in (None, "", decoded[field]):
-            yield f"Kubernetes reads the key {key} as {field}, and refuses its value"
+            yield DifferenceWarning(f"Kubernetes reads the key {key} as {field}, and refuses its value")
 
 
-def in_pod_status(pod: Object, old: Object) -> Iterator[str]:
+def in_pod_status(pod: Object, old: Object) -> Iterator[DifferenceWarning]:
     """Check that no container leaves the state `terminated` unless it may be restarted."""
     old_status = old.get("status") or {}
     for status_key, spec_key in _CONTAINER_LISTS:
@@ -118,7 +149,9 @@ def in_pod_status(pod: Object, old: Object) -> Iterator[str]:
                 for after in meta.nested(pod, "status", status_key) or ()
             )
             if is_revived and not _may_restart(old["spec"], spec_key, name, ended.get("exitCode", 0)):
-                yield f"Kubernetes refuses a status in which the container {name} is no longer terminated"
+                yield DifferenceWarning(
+                    f"Kubernetes refuses a status in which the container {name} is no longer terminated"
+                )
 
 
 def _may_restart(spec: Object, spec_key: str, name: str, exit_code: int) -> bool:
@@ -141,10 +174,12 @@ def _may_restart(spec: Object, spec_key: str, name: str, exit_code: int) -> bool
     return policy == "Always" or (policy == "OnFailure" and exit_code != 0)
 
 
-def in_defaults(schema: Object) -> Iterator[str]:
+def in_defaults(schema: Object) -> Iterator[DifferenceWarning]:
     """Check the defaults in a schema of a CustomResourceDefinition."""
     if _fails_untyped_format(schema.get("default"), schema):
-        yield "Kubernetes refuses a default that is checked against a format inside allOf, anyOf or oneOf"
+        yield DifferenceWarning(
+            "Kubernetes refuses a default that is checked against a format inside allOf, anyOf or oneOf"
+        )
     for child in (schema.get("items"), *(schema.get("properties") or {}).values()):
         if isinstance(child, dict):
             yield from in_defaults(child)
@@ -169,7 +204,9 @@ def _fails_untyped_format(value: Any, schema: Object) -> bool:
     )
 
 
-def in_deleted_definition(definition: Object) -> Iterator[str]:
+def in_deleted_definition(definition: Object) -> Iterator[DifferenceWarning]:
     has_webhook = meta.nested(definition, "spec", "conversion", "strategy") == "Webhook"
     if has_webhook and len(meta.nested(definition, "status", "storedVersions") or ()) > 1:
-        yield "Kubernetes needs the conversion webhook to delete objects that are stored in an earlier version"
+        yield DifferenceWarning(
+            "Kubernetes needs the conversion webhook to delete objects that are stored in an earlier version"
+        )

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import hashlib
-import re
 from collections.abc import Iterable
 
 from component_base.program import logs
@@ -18,16 +17,11 @@ from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
 from control_plane.api.registry import Resource
 from control_plane.apiserver.core import Core
-from control_plane.apiserver.crd import tolerated
 from control_plane.apiserver.system_storage import MANAGER, SystemStorage
 from store.client.errors import StoreError
 
 _MAX_WRITES = 64
 _MAX_MESSAGE_CHARS = 1024
-# This wording tells a difference from the warnings that Kubernetes sends too.
-_DIFFERENCE = re.compile(
-    r"^in Kubernetes |Kubernetes (refuses|answers|reads|ignores|fails|needs|reports|stores|does not|would not) "
-)
 
 _log = logs.get("apiserver")
 
@@ -39,10 +33,12 @@ class DifferenceEvents:
 
     def record(self, resource: Resource, obj: Object, warnings: Iterable[str]) -> None:
         """Record the differences among the warnings in the background, or drop them if too many writes wait."""
-        for warning in filter(_DIFFERENCE.search, warnings):
+        for warning in warnings:
+            if not isinstance(warning, differences.DifferenceWarning):
+                continue
             if len(self._writes) >= _MAX_WRITES:
                 return
-            event = _event(resource, obj, _without_values(warning), self._core.clock())
+            event = _event(resource, obj, warning.event_message, self._core.clock())
             # The write must not inherit the request's author or fencing token.
             task = asyncio.create_task(self._write(event), context=contextvars.Context())
             self._writes.add(task)
@@ -56,12 +52,6 @@ class DifferenceEvents:
                 await storage.ensure(event)
         except (StatusError, StoreError) as error:
             _log.info("event not written", reason=differences.REASON, error=error)
-
-
-def _without_values(warning: str) -> str:
-    """Leave out what a warning quotes from a custom object, since those who read Events may not read the object."""
-    error, verdict, reason = warning.rpartition(tolerated.WARNING)
-    return f"{error.partition(': ')[0]}: {verdict}{reason}" if error else warning
 
 
 def _event(resource: Resource, obj: Object, message: str, now_s: float) -> Object:

@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import Any
 
 from control_plane.api import errors, feature_gates, field_order, meta
+from control_plane.api.differences import DifferenceWarning
 from control_plane.api.meta import Object
 from control_plane.api.registry import Resource
 from control_plane.api.validation import reviews
@@ -131,7 +132,9 @@ async def token_review(ctx: Context) -> Response:
         raise errors.bad_request("token is required for TokenReview in authentication")
     if token.isspace():
         ctx.warn(
-            "Kubernetes authenticates a token of blanks as system:anonymous if anonymous requests are allowed"
+            DifferenceWarning(
+                "Kubernetes authenticates a token of blanks as system:anonymous if anonymous requests are allowed"
+            )
         )
     audiences = tuple(spec.get("audiences") or ())
     # Fields that are not set here stay as they were sent.

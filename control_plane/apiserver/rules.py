@@ -107,9 +107,15 @@ def check(ctx: Context, problems: Sequence[FieldError], name: str) -> None:
     Those that ratcheting tolerates become warnings instead."""
     for each in problems:
         if each.may_stay:
-            ctx.warn(str(each))
+            ctx.warn(_as_warning(each))
     if wrong := [each for each in problems if not each.may_stay]:
         raise errors.invalid(ctx.resource.group, ctx.resource.kind, name, wrong)
+
+
+def _as_warning(error: FieldError) -> str:
+    if isinstance(error.detail, differences.DifferenceWarning):
+        return differences.DifferenceWarning(str(error), f"{error.field}: {error.detail.event_message}")
+    return str(error)
 
 
 def _user_object(user: UserInfo) -> Mapping[str, Any]:

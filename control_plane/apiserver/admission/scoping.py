@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from control_plane.api import errors, meta
+from control_plane.api.differences import DifferenceWarning
 from control_plane.api.meta import Object
 from control_plane.api.selectors import LabelSelector
 from control_plane.apiserver.admission.interface import AdmissionRequest, Operation, Reader
 
-_SCALE_HAS_NO_LABELS = (
+_SCALE_HAS_NO_LABELS = DifferenceWarning(
     "in Kubernetes a Scale has no labels, so the objectSelector of a webhook or policy gives another result"
 )
 

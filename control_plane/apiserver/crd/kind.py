@@ -12,6 +12,7 @@ from typing import Any
 from control_plane.api import errors, native
 from control_plane.api.custom import CustomKind
 from control_plane.api.decode import Decoded
+from control_plane.api.differences import DifferenceWarning
 from control_plane.api.errors import FieldError, FieldErrorType
 from control_plane.api.meta import Object
 from control_plane.api.schema import Node
@@ -109,7 +110,8 @@ class CustomVersion:
         if not (schema := self._parsed.with_tolerated):
             return []
         return [
-            f"{error}; {tolerated.WARNING}" for error in islice(tolerated.find(obj, schema), _MAX_WARNINGS)
+            DifferenceWarning(f"{error}; {tolerated.WARNING}", f"{error.field}: {tolerated.WARNING}")
+            for error in islice(tolerated.find(obj, schema), _MAX_WARNINGS)
         ]
 
     def decode(self, obj: Object) -> Decoded:

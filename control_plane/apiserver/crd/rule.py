@@ -10,6 +10,7 @@ from typing import Any
 
 from control_plane import cel
 from control_plane.api import errors
+from control_plane.api.differences import DifferenceWarning
 from control_plane.api.errors import FieldError
 from control_plane.apiserver.crd import field_paths, tolerated
 from control_plane.apiserver.crd.correlation import NEW
@@ -157,10 +158,11 @@ class Rule:
             if finding is None or finding.stops:
                 return None
         why = (
-            f"failed rule: {self._message_or_text()}; {tolerated.WARNING}, since its rules count null fields, "
+            f"{tolerated.WARNING}, since its rules count null fields, "
             "tell an undeclared 1.0 from 1, and cannot read base64 with + or /"
         )
-        return replace(case.invalid(" ".join(why.split())), may_stay=True)
+        detail = " ".join(f"failed rule: {self._message_or_text()}; {why}".split())
+        return replace(case.invalid(DifferenceWarning(detail, event_message=why)), may_stay=True)
 
     def _evaluate(self, program: cel.Program, case: Case, budget: cel.Budget) -> Any:
         limit = min(cel.PER_CALL_LIMIT, budget.left)

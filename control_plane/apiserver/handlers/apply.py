@@ -12,6 +12,7 @@ from control_plane.api import empty_values, errors, meta
 from control_plane.api.body import BodyError, parse_json, parse_yaml
 from control_plane.api.copying import copied_unchecked
 from control_plane.api.decode import DecodeError, decode_error
+from control_plane.api.differences import DifferenceWarning
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
 from control_plane.api.schema import Node
@@ -39,7 +40,11 @@ async def applied(ctx: Context, patch_body: bytes, live: Object | None, options:
     config, has_duplicates = _read(patch_body, ctx.resource.gvk)
     check_manager(options)
     if tolerated.has_long_key(patch_body):
-        ctx.warn("Kubernetes refuses a server-side apply with a key of more than 1,022 characters")
+        ctx.warn(
+            DifferenceWarning(
+                "Kubernetes refuses a server-side apply with a key of more than 1,022 characters"
+            )
+        )
     node = patch_schema.node_of(ctx.resource)
     _check_declared(ctx, config, node)
     if ctx.resource.custom:

@@ -14,6 +14,7 @@ from dataclasses import replace
 from component_base.program.tasks import gather_all
 from control_plane.api import differences, errors, meta, namespace_precondition
 from control_plane.api.copying import copied
+from control_plane.api.differences import DifferenceWarning
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
 from control_plane.apiserver import hooks, rules
@@ -75,7 +76,11 @@ async def delete(ctx: Context) -> Response:
         ctx.warnings.extend(differences.in_deleted_definition(outcome.object))
         plural, _, group = ctx.info.name.partition(".")
         if ctx.core.feed.cache(group, plural).unreadable:
-            ctx.warn("some stored objects cannot be read, so Kubernetes would not finish this deletion")
+            ctx.warn(
+                DifferenceWarning(
+                    "some stored objects cannot be read, so Kubernetes would not finish this deletion"
+                )
+            )
     if not outcome.removed:
         return respond.stored_object(ctx, outcome.object, 202 if options.explicitly_cascading else 200)
     if ctx.resource.group_resource in _RETURNED:
@@ -91,7 +96,11 @@ async def read_options(ctx: Context) -> DeleteOptions:
     fields = body.parse_delete_options(ctx, raw)
     for name, value in (fields.get("preconditions") or {}).items():
         if value == "":
-            ctx.warn(f"preconditions.{name} is empty: Balsa ignores it, but Kubernetes refuses the deletion")
+            ctx.warn(
+                DifferenceWarning(
+                    f"preconditions.{name} is empty: Balsa ignores it, but Kubernetes refuses the deletion"
+                )
+            )
     return delete_options(ctx.request, fields)
 
 

@@ -8,6 +8,7 @@ from typing import Any
 
 import orjson
 
+from control_plane.api.differences import DifferenceWarning
 from control_plane.apiserver.patch.dispatch import JSON_PATCH, STRATEGIC_MERGE_PATCH
 from control_plane.apiserver.patch.strategic import DELETE, DIRECTIVE, SET_ELEMENT_ORDER_PREFIX
 
@@ -32,7 +33,9 @@ def warnings(content_type: str, body: bytes, patch: Any) -> Iterator[str]:
     elif content_type == JSON_PATCH and (unescaped := [char for char in b"<>&" if char in body]):
         tested = orjson.dumps([operation.get("value") for operation in patch if operation["op"] == "test"])
         if any(char in tested for char in unescaped):
-            yield "Kubernetes fails a test in a JSON patch unless <, > and & are written as Unicode escapes"
+            yield DifferenceWarning(
+                "Kubernetes fails a test in a JSON patch unless <, > and & are written as Unicode escapes"
+            )
 
 
 def _order_warnings(patch: dict[str, Any]) -> Iterator[str]:
@@ -41,9 +44,13 @@ def _order_warnings(patch: dict[str, Any]) -> Iterator[str]:
             continue
         if (order := patch.get(f"{SET_ELEMENT_ORDER_PREFIX}/{key}")) is not None:
             if value is None:
-                yield f"Kubernetes refuses a patch that both deletes and orders the list {key}"
+                yield DifferenceWarning(
+                    f"Kubernetes refuses a patch that both deletes and orders the list {key}"
+                )
             elif _has_directive_after(order, value):
-                yield f"Kubernetes refuses a $patch directive after the last ordered item of the list {key}"
+                yield DifferenceWarning(
+                    f"Kubernetes refuses a $patch directive after the last ordered item of the list {key}"
+                )
         for item in value if isinstance(value, list) else [value]:
             if isinstance(item, dict):
                 yield from _order_warnings(item)

@@ -9,6 +9,7 @@ from dataclasses import replace
 import orjson
 
 from control_plane.api import errors, meta
+from control_plane.api.differences import DifferenceWarning
 from control_plane.api.meta import Object
 from control_plane.apiserver import kubelet, websocket
 from control_plane.apiserver.core import Context
@@ -30,7 +31,9 @@ async def get(ctx: Context) -> Response:
     container = chosen_container(pod, ctx.request.first("container"), ctx.warn)
     if "stream" in query:
         ctx.warn(
-            "Kubernetes refuses the option `stream`, unless the alpha gate PodLogsQuerySplitStreams is on"
+            DifferenceWarning(
+                "Kubernetes refuses the option `stream`, unless the alpha gate PodLogsQuerySplitStreams is on"
+            )
         )
     node_name = (pod.get("spec") or {}).get("nodeName")
     if not node_name:
@@ -121,7 +124,7 @@ def chosen_container(pod: Object, name: str, warn: Callable[[str], None] = lambd
     annotations = pod["metadata"].get("annotations") or {}
     default = annotations.get("kubectl.kubernetes.io/default-container")
     if default in known["containers"]:
-        warn("Kubernetes refuses a request that names no container if the pod has several")
+        warn(DifferenceWarning("Kubernetes refuses a request that names no container if the pod has several"))
         return str(default)
     choices = " ".join(each for names in known.values() for each in names)
     raise errors.bad_request(

@@ -17,6 +17,7 @@ from dataclasses import replace
 from urllib.parse import quote, unquote, urlsplit
 
 from control_plane.api import errors
+from control_plane.api.differences import DifferenceWarning
 from control_plane.api.meta import Object
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.egress import preferred_endpoints
@@ -54,7 +55,9 @@ async def connect(ctx: Context) -> Response:
     where = _of_pod(found, scheme, port) if resource == "pods" else _of_service(ctx, found, scheme, port)
     response = await _pass(ctx, Target(where, (path or "/") + query, prefix))
     if "%2f" in path.lower():
-        response.warnings.append("Kubernetes decodes %2F to a slash in a path that it proxies")
+        response.warnings.append(
+            DifferenceWarning("Kubernetes decodes %2F to a slash in a path that it proxies")
+        )
     return response
 
 

@@ -3,7 +3,6 @@
 import pytest
 
 from control_plane.api import differences
-from control_plane.apiserver import difference_events
 from tests.control_plane.apiserver import tolerated
 from tests.control_plane.apiserver.crd import samples
 from tests.control_plane.apiserver.local import Local
@@ -57,10 +56,46 @@ def test_repeats_dry_runs_and_refusals_add_no_event(api):
     assert messages_about(api, created) == expected
 
 
-def test_an_event_quotes_no_value_of_a_custom_object():
-    verdict = "Balsa accepts this, but Kubernetes refuses it"
-    warning = f'spec.key: Invalid value: "c2Vj+mV0": failed rule: size(self) > 0; {verdict}'
-    assert difference_events._without_values(warning) == f"spec.key: {verdict}"
+def test_a_warning_that_only_sounds_like_a_difference_adds_no_event(api):
+    sent = {"metadata": {"generateName": "quoted-"}, "Kubernetes refuses this key": 1}
+    answer = api.request("POST", f"{CORE}/secrets", sent)
+    assert warning_of(answer)
+    endpoints = {"metadata": {"generateName": "local-"}, "subsets": [{"addresses": [{"ip": "127.0.0.1"}]}]}
+    later = api.create(f"{CORE}/endpoints", endpoints)
+    until(lambda: messages_about(api, later))
+    assert messages_about(api, answer.body) == []
+
+
+@pytest.mark.parametrize(
+    ("kind", "field", "value"),
+    [
+        (
+            "Ruled",
+            {"type": "string", "format": "byte", "x-kubernetes-validations": [{"rule": "size(self) > 0"}]},
+            "c2Vj+mV0",
+        ),
+        ("Closed", {"type": "object", "additionalProperties": False}, {"c2Vj+mV0": 1}),
+    ],
+)
+def test_an_event_quotes_no_value_of_a_custom_object(api, kind, field, value):
+    plural = f"{kind.lower()}s"
+    schema = {"openAPIV3Schema": {"type": "object", "properties": {"key": field}}}
+    spec = {
+        "group": "example.com",
+        "scope": "Namespaced",
+        "names": {"kind": kind, "plural": plural},
+        "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
+    }
+    definition = {"metadata": {"name": f"{plural}.example.com"}, "spec": spec}
+    api.create(DEFINITIONS, definition)
+    path = f"/apis/example.com/v1/namespaces/default/{plural}"
+    until(lambda: api.request("GET", path).status == 200)
+    sent = {"apiVersion": "example.com/v1", "kind": kind, "metadata": {"name": "one"}, "key": value}
+    answer = api.request("POST", path, sent)
+    assert "Invalid value" in warning_of(answer)
+    (message,) = until(lambda: messages_about(api, answer.body))
+    assert message.startswith("key: Balsa accepts this, but Kubernetes refuses it")
+    assert "c2Vj+mV0" not in message
 
 
 @pytest.mark.parametrize("words", tolerated.CASES)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from control_plane.api import meta, pod_resources
+from control_plane.api.differences import DifferenceWarning
 from control_plane.api.meta import Object
 from control_plane.api.pod_resources import Resources
 from control_plane.api.quantity import Quantity
@@ -41,7 +42,7 @@ class LimitRanger(Plugin):
         # Release 0.6.0 counted the overhead, so a pod that meets all bounds with it is still accepted.
         if _first_refusal(request.resource, obj, limit_ranges):
             raise forbidden(request, violation)
-        warning = f"Kubernetes does not count overhead, and refuses this pod: {violation}"
+        warning = DifferenceWarning(f"Kubernetes does not count overhead, and refuses this pod: {violation}")
         if warning not in request.warnings:  # A resize is admitted again after a conflict.
             request.warnings.append(warning)
 

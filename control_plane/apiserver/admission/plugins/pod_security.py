@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from control_plane.api import errors, feature_gates, meta, profiles, releases
+from control_plane.api.differences import DifferenceWarning
 from control_plane.api.meta import Object
 from control_plane.apiserver.admission.interface import AdmissionRequest, Operation
 from control_plane.apiserver.admission.plugin import PODS, Dependencies, Plugin, forbidden
@@ -173,7 +174,9 @@ def _seccomp_annotation_warnings(policy: Policy, metadata: Object, spec: Object)
     keys = [profiles.SECCOMP_PREFIX + container.get("name", "") for container in wording.containers(spec)]
     for key in (profiles.SECCOMP_POD, *keys):
         if annotations.get(key) == "unconfined":
-            yield f'Kubernetes refuses the annotation {key}=unconfined under PodSecurity "{policy}"'
+            yield DifferenceWarning(
+                f'Kubernetes refuses the annotation {key}=unconfined under PodSecurity "{policy}"'
+            )
 
 
 def _is_stricter(new: Policy, old: Policy) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from control_plane.api import quantity
+from control_plane.api.differences import DifferenceWarning
 from control_plane.api.meta import Object
 from control_plane.apiserver.admission.interface import AdmissionRequest, Operation
 from control_plane.apiserver.admission.plugin import PODS, Dependencies, Plugin, forbidden, is_resource
@@ -39,7 +40,9 @@ class RuntimeClass(Plugin):
         defined = ((found or {}).get("overhead") or {}).get("podFixed")
         if defined and not _same_quantities(spec.get("overhead") or {}, defined):
             request.warnings.append(
-                "Kubernetes refuses a pod whose overhead differs from that of its RuntimeClass"
+                DifferenceWarning(
+                    "Kubernetes refuses a pod whose overhead differs from that of its RuntimeClass"
+                )
             )
         if spec.get("overhead") is not None and not defined:
             raise forbidden(

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from control_plane.api.differences import DifferenceWarning
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
 from control_plane.apiserver.admission import resource_rules, scoping
@@ -70,7 +71,9 @@ class Matcher:
     def _warn_of_unknown_kind(self, policy: Policy[Any], request: AdmissionRequest) -> None:
         kind, registry = policy.param_kind, self._versions.registry
         if kind and registry.by_api_version(kind.get("apiVersion", ""), kind.get("kind", "")) is None:
-            warning = f"Kubernetes refuses this request: the paramKind of policy '{policy.name}' is unknown"
+            warning = DifferenceWarning(
+                f"Kubernetes refuses this request: the paramKind of policy '{policy.name}' is unknown"
+            )
             if warning not in request.warnings:
                 request.warnings.append(warning)
 

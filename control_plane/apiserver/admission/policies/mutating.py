@@ -12,6 +12,7 @@ from typing import Any
 from control_plane import cel
 from control_plane.api import errors
 from control_plane.api.decode import DecodeError, decode
+from control_plane.api.differences import DifferenceWarning
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
 from control_plane.api.schema import lookup
@@ -181,7 +182,7 @@ def _restore_type(changed: Object, original: Object, request: AdmissionRequest) 
     for key in ("apiVersion", "kind"):
         if changed.get(key) and key in original and changed[key] != original[key]:
             changed[key] = original[key]
-            warning = f"Kubernetes does not let a policy change the {key} of an object"
+            warning = DifferenceWarning(f"Kubernetes does not let a policy change the {key} of an object")
             if warning not in request.warnings:
                 request.warnings.append(warning)
 

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 from control_plane.api import errors, meta, nulls
 from control_plane.api.copying import copied_unchecked
+from control_plane.api.differences import DifferenceWarning
 from control_plane.api.meta import Object
 from control_plane.api.schema import Node
 from control_plane.apiserver.patch.apply import fields, last_applied
@@ -89,7 +90,11 @@ async def apply(
             # A free-form map of a custom object is owned itself, so that replacing it by a value is a conflict.
             wanted |= _paths_outside(unowned, fields.undeclared_maps(config, node))
             if any(path[-1].startswith(("v:{", "v:[")) for path in wanted):
-                warn("Kubernetes refuses a server-side apply of a set whose items are maps or lists")
+                warn(
+                    DifferenceWarning(
+                        "Kubernetes refuses a server-side apply of a set whose items are maps or lists"
+                    )
+                )
         return await _apply_and_prune(
             live or {}, config, wanted, node, manager, force, now, managers, versions, schema_changes, warn
         )
@@ -129,13 +134,18 @@ async def _apply_and_prune(
                 if any(paths & real.get(other, NOTHING) for other, paths in refused.items()):
                     raise _conflict_error(refused)
                 warn(
-                    "an empty list has another field manager: Balsa shares it, "
-                    "but Kubernetes stores it as null and reports a conflict"
+                    DifferenceWarning(
+                        "an empty list has another field manager: Balsa shares it, "
+                        "but Kubernetes stores it as null and reports a conflict"
+                    )
                 )
                 conflicts = {other: paths & allowed for other, paths in conflicts.items()}
             elif last_applied.is_of_other_version(present):
                 warn(
-                    "Kubernetes reports a conflict, since it ignores a last-applied annotation of another version"
+                    DifferenceWarning(
+                        "Kubernetes reports a conflict, "
+                        "since it ignores a last-applied annotation of another version"
+                    )
                 )
         for other, paths in conflicts.items():
             managers.give_up(other, paths)
