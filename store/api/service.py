@@ -469,10 +469,11 @@ class StoreService:
 
     async def release(self) -> None:
         """Free the memory of compacted history in steps, letting other tasks run in between."""
-        more = True
+        more, first_revision = True, self.machine.store.revision
         while more:
             more = self.machine.store.release_some(RELEASE_STEP)
-            await asyncio.sleep(_RELEASE_PAUSE_S if more else 0)
+            has_writers = self.counters.proposals_pending or self.machine.store.revision > first_revision
+            await asyncio.sleep(_RELEASE_PAUSE_S if more and has_writers else 0)
 
     # -- proposing and reading --
 
