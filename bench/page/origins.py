@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from bench.page import markers
 
-HEADER = ("sections", "commit", "machine", "Balsa runs on", "Kubernetes", "its etcd")
+HEADER = ("Sections", "Commit", "Machine", "Python", "Kubernetes", "Kubernetes' etcd")
 _SAME = "the same"
 
 

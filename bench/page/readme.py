@@ -12,17 +12,23 @@ from bench.page import markers, origins, tables
 from bench.page.tables import Cells
 
 _PAGE = "docs/performance.md"
-_SPEED = "× as fast"
+_SPEED = "Speed-up"
 _MAX_NAMED_LOSSES = 3  # for each peer
 # what is measured, its blocks, and the peer
 _COMPARISONS = (
-    ("the store", ("store", "store-loads"), "three members of etcd 3.7"),
+    ("Store reads, writes, watches and leases", ("store", "store-loads"), "three members of etcd 3.7"),
     ("API writes", ("durability",), "Kubernetes on three members of etcd"),
-    ("API and controllers", ("pods", "others", "requests"), "Kubernetes on one etcd"),
+    (
+        "API requests, scheduling and controllers",
+        ("pods", "others", "requests"),
+        "Kubernetes on one member of etcd",
+    ),
 )
 # The titles of loads, as parts of a sentence. Any other title is quoted.
 _IN_WORDS = {
     r"renewals of a lease.*": "renewing leases",
+    r"renewals .* one at a time.*": "renewing many leases one at a time",
+    r".* keys without their values.*": "listing keys without their values",
     r"turns at one lock.*": "a contended lock",
     r"create .*, 1 client": "creating objects from one client",
     r"create (\w+), (\d+ clients)": r"creating \1s from \2",
@@ -39,12 +45,16 @@ class _Speed(NamedTuple):
 
 def figures(page: str) -> str:
     cores = " or ".join(sorted({each.machine.split()[0] for each in origins.read(page).values()}, key=int))
-    rows = [*_comparisons(page), *_failover(page), *_idle(page)]
-    return (
-        f"Ratios are medians of [many loads]({_PAGE}), with their range. Many cores\n"
-        f"[should shrink the lead]({_PAGE}#more-cores).\n\n"
-        f"{tables.table((f'on {cores} cores', 'peer', 'Balsa, with three members'), rows)}\n\n{_losses(page)}"
+    header = ("Workloads", "Compared with", "Median speed-up", "Lowest to highest")
+    paragraphs = (
+        f"These figures are from a machine with {cores} cores. Balsa's store has three members in each comparison. "
+        "A speed-up of\n2 × means that Balsa does the same work in half the time.",
+        tables.table(header, _comparisons(page)),
+        "\n".join(f"- {fact}" for fact in (*_failover(page), *_idle(page), *_losses(page))),
+        "Each Balsa process uses one core, so expect a smaller advantage on a machine with many cores.\n"
+        f"[Performance]({_PAGE}) has every workload and the method.",
     )
+    return "\n\n".join(filter(None, paragraphs))
 
 
 def _comparisons(page: str) -> Iterator[Cells]:
@@ -54,29 +64,30 @@ def _comparisons(page: str) -> Iterator[Cells]:
             yield (
                 subject,
                 _with_versions(peer, page, blocks[0]),
-                f"{median_low(speeds):.1f} × as fast ({speeds[0]:.2f} to {speeds[-1]:.1f}){busy}",
+                f"{median_low(speeds):.1f} ×{busy}",
+                f"{speeds[0]:.2f} to {speeds[-1]:.1f} ×",
             )
 
 
-def _failover(page: str) -> Iterator[Cells]:
+def _failover(page: str) -> Iterator[str]:
     if row := markers.rows(page, "faults").get("kill the store's leader"):
-        ours, theirs = (row[each].partition(",")[0] for each in ("pause, s", "its pause, s"))
+        ours, theirs = (
+            row[each].partition(",")[0] for each in ("Write pause (s)", "Kubernetes: write pause (s)")
+        )
         yield (
-            "store leader killed",
-            _with_versions("Kubernetes on three members of etcd", page, "faults"),
-            f"writes pause for {ours} s; the peer's for {theirs} s",
+            f"When the store's leader is killed, API writes pause for {ours} s. "
+            f"In Kubernetes with etcd, they pause for {theirs} s."
         )
 
 
-def _idle(page: str) -> Iterator[Cells]:
+def _idle(page: str) -> Iterator[str]:
     rows = markers.rows(page, "cluster")
     if tables.START_ROW in rows:
-        start, memory = (rows[each]["figure"] for each in (tables.START_ROW, tables.MEMORY_ROW))
-        yield "three nodes", "none", f"start in {start}, and idle in {memory}"
+        start, memory = (rows[each]["Result"] for each in (tables.START_ROW, tables.MEMORY_ROW))
+        yield f"A three-node cluster starts in {start}, and uses {memory} of memory when it is idle."
 
 
-def _losses(page: str) -> str:
-    clauses = []
+def _losses(page: str) -> Iterator[str]:
     store, *api = (blocks for _, blocks, _ in _COMPARISONS)
     for peer, comparisons in (("etcd", [store]), ("Kubernetes", api)):
         loads = sorted((speed, title) for each in comparisons for title, speed in _speeds(page, each).items())
@@ -84,9 +95,7 @@ def _losses(page: str) -> str:
         if len(lost) > _MAX_NAMED_LOSSES:
             lost[_MAX_NAMED_LOSSES:] = [f"{len(lost) - _MAX_NAMED_LOSSES} more"]
         if lost:
-            clauses.append(f"than {peer} at {' and '.join(filter(None, (', '.join(lost[:-1]), lost[-1])))}")
-    where = ", and ".join(clauses) or "in none of these loads"
-    return f"Balsa is [slower]({_PAGE}#where-balsa-loses) {where}."
+            yield f"Balsa is slower than {peer} at {' and '.join(filter(None, (', '.join(lost[:-1]), lost[-1])))}."
 
 
 def _in_words(title: str) -> str:

@@ -35,7 +35,8 @@ SECTIONS = {  # of the page, by their first block
     "network": "Network",
 }
 _UNMEASURED = "an unmeasured number of times"
-_DELETES_NAMESPACES = re.compile(r"delete .*namespace")  # Kubernetes waits 5 s before it empties one
+# Kubernetes waits 5 s before it empties a namespace, and etcd throttles a watch that catches up.
+_PEER_WAITS = re.compile(r"delete .*namespace|watches that catch up")
 _SIDES = (OURS, "kubernetes")
 _GROUPS = ("pods", "others", "requests")
 # The parts that fill each block, unless it is one of the loads.
@@ -63,7 +64,6 @@ def blocks(saved: Saved) -> dict[str, str]:
         "summary": _summary(loads),
         "pods": _phases(pods),
         "pods-detail": _detail(pods),
-        "pods-processes": _processes(pods),
         "cores": _cores(drivers.get("cores", {})),
         "others": _phases(others),
         "requests": _requests(requests),
@@ -93,8 +93,8 @@ def blocks_of(parts: Collection[str], saved: Saved, page: str = "") -> dict[str,
 
 
 def counts_in_headline(title: str) -> bool:
-    """Tell whether a row is a load in which Kubernetes has no fixed wait."""
-    return title != medians.START_TITLE and not _DELETES_NAMESPACES.match(title)
+    """Tell whether a row is a load in which the peer has no fixed wait."""
+    return title != medians.START_TITLE and not _PEER_WAITS.match(title)
 
 
 def _median(rows: Sequence[Row]) -> str:
@@ -109,33 +109,25 @@ def _range(rows: Sequence[Row]) -> str:
 def _summary(rows: Sequence[Row]) -> str:
     if not rows:
         return MISSING
-    ordered = sorted(rows, key=lambda each: each["speed"])
-    lowest, highest = ordered[0], ordered[-1]
     lost = sum(each["speed"] < 1 for each in rows)
     return (
-        f"By the median of {len(rows)} loads below, Balsa is **{_median(rows)}** as fast as Kubernetes "
-        f"on one etcd. They range from {_range(rows)}, and it is slower in {lost or 'none'} of them.\n"
-        f'The lowest ratio is that of "{lowest["title"]}", and the highest that of "{highest["title"]}".\n'
-        "Loads that delete namespaces do not count, since Kubernetes waits 5 s before it begins.\n"
-        f"{_steal(rows)}"
+        f"Over {len(rows)} API and controller workloads, the median speed-up "
+        "over Kubernetes with one etcd member is\n"
+        f"**{_median(rows)}**. The speed-ups range from {_range(rows)}, and Balsa is slower in {lost or 'none'} "
+        "of the workloads."
     )
-
-
-def _steal(rows: Sequence[Row]) -> str:
-    stolen = max(side["figures"]["stolen_share"] for each in rows for side in each["sides"].values())
-    return f"CPU steal was at most {stolen * 100:.0f} %, by the median of the rounds."
 
 
 # ---- loads
 
 
 def _phases(rows: Sequence[Row]) -> str:
-    header = ("load", "until quiet, s", "× as fast", "by round", "CPU time, s", "worst small write, ms")
+    header = ("Workload", "Time (s)", "Speed-up", "CPU time (s)", "Slowest small write (ms)")
     cells = (
         (
             row["title"],
             _pair(row, "seconds"),
-            *_speeds(row),
+            _gain(row["speed"]),
             _pair(row, "cpu_s"),
             _pair(row, "write_worst_ms"),
         )
@@ -145,12 +137,12 @@ def _phases(rows: Sequence[Row]) -> str:
 
 
 def _requests(rows: Sequence[Row]) -> str:
-    header = ("load", "per s", "× as fast", "by round", "p99, ms")
+    header = ("Workload", "Per second", "Speed-up", "p99 (ms)")
     cells = (
         (
             row["title"],
             _pair(row, "per_s") or f"{_pair(row, 'seconds')} s",
-            *_speeds(row),
+            _gain(row["speed"]),
             _pair(row, "p99_ms"),
         )
         for row in rows
@@ -162,81 +154,23 @@ def _durability(figures: Figures, cores: int) -> str:
     if not figures:
         return MISSING
     rows = list(medians.of(figures["rounds"]).values())
-    busy = f"{BUSY}\n" if figures["load averages"][0] > _BUSY_LOAD * cores else ""
-    before, *after = (f"{each:.1f}" for each in figures["load averages"])
-    return (
-        f"{_requests(rows)}\n\n{busy}The machine's load average was {before} before the first round, and "
-        f"{', '.join(after)} after the rounds, which add to it.\n{_steal(rows)}"
-    )
+    was_busy = figures["load averages"][0] > _BUSY_LOAD * cores
+    return f"{_requests(rows)}\n\n{BUSY}" if was_busy else _requests(rows)
 
 
 def _detail(rows: Sequence[Row]) -> str:
-    def events(row: Row) -> str:
-        return " / ".join(f"{sum(row['sides'][side]['events'].values()):,.0f}" for side in _SIDES)
-
     measures = {
-        "until ready, s": "ready_s",
-        "memory when quiet, MiB": "memory_mib",
-        "p99 of the small write, ms": "write_p99_ms",
-        "delay of a `Scheduled` Event: p50, ms": "scheduled_p50_ms",
-        "the same: worst, ms": "scheduled_worst_ms",
-        "CPU time of the load driver, s": "driver_cpu_s",
+        "Memory afterwards (MiB)": "memory_mib",
+        "p99 of the small write (ms)": "write_p99_ms",
+        "Worst delay of a `Scheduled` Event (ms)": "scheduled_worst_ms",
     }
     cells = [(name, *(_pair(row, key) for row in rows)) for name, key in measures.items()]
-    cells.insert(
-        2,
-        ("Balsa's memory, as a share of Kubernetes'", *(_cost(row["ratios"]["memory_mib"]) for row in rows)),
-    )
-    cells.append(("Events created", *map(events, rows)))
-    return table(("measure", *(row["title"] for row in rows)), cells) if rows else MISSING
-
-
-def _processes(rows: Sequence[Row]) -> str:
-    """Add up the processes of each component, such as `store-1` to `store-3`."""
-
-    def total(row: Row, side: str, measure: str, component: str) -> str:
-        figures = row["sides"][side][measure]
-        return _number(
-            sum(value for name, value in figures.items() if name.rstrip("-0123456789") == component)
-        )
-
-    cells = (
-        (
-            f"{side.capitalize()}: {component}",
-            *(total(row, side, "cpu_s", component) for row in rows),
-            total(rows[0], side, "memory_mib", component),
-        )
-        for side in (_SIDES if rows else ())
-        for component in dict.fromkeys(name.rstrip("-0123456789") for name in rows[0]["sides"][side]["cpu_s"])
-    )
-    return table(("processes", *(f"CPU s: {row['title']}" for row in rows), "MiB with the pods"), cells)
+    return table(("Measurement", *(row["title"] for row in rows)), cells) if rows else MISSING
 
 
 def _cores(figures: Figures) -> str:
-    """Show the busiest processes of each round, and the projection for more cores."""
-
-    def share(cpu_s: Figures, prefix: str) -> str:
-        busiest = max(value for name, value in cpu_s.items() if name.startswith(prefix))
-        return f"{100 * busiest / sum(cpu_s.values()):.1f}"
-
     if not figures:
         return MISSING
-    prefixes = {
-        "API server": "apiserver",
-        "controller manager": "controller-manager",
-        "store member": "store",
-    }
-    measured = (
-        (
-            servers,
-            ", ".join(_number(sum(each.values())) for each in figures["cpu_s"][servers]),
-            *(
-                ", ".join(share(each, prefix) for each in figures["cpu_s"][servers])
-                for prefix in prefixes.values()
-            ),
-        )
-        for servers in ("2", "4")
-    )
     projected = (
         (
             cores,
@@ -246,28 +180,12 @@ def _cores(figures: Figures) -> str:
         )
         for cores, each in figures["projected"].items()
     )
-    return "\n\n".join(
-        (
-            table(
-                ("API servers", "CPU time by round, s", *(f"busiest {each}, %" for each in prefixes)),
-                measured,
-            ),
-            table(("cores", "API servers", "projected time, s", "× as fast, projected"), projected),
-        )
-    )
+    return table(("Cores", "API servers", "Projected time (s)", "Projected speed-up"), projected)
 
 
 def _pair(row: Row, figure: str) -> str:
     values = [row["sides"][side]["figures"].get(figure) for side in _SIDES]
     return " / ".join("none" if each is None else _number(each) for each in values) if any(values) else ""
-
-
-def _speeds(row: Row) -> tuple[str, str]:
-    return _gain(row["speed"]), _by_round(row["speed by round"])
-
-
-def _by_round(ratios: Iterable[float]) -> str:
-    return ", ".join(f"{each:.2f}" for each in ratios)
 
 
 def _remarks(rows: Sequence[Row]) -> str:
@@ -290,11 +208,10 @@ def _store(figures: Figures) -> str:
             _number(row["balsa"]),
             _number(row["etcd"]),
             _gain(median(row["by round"])),
-            _by_round(row["by round"]),
         )
         for name, row in figures.items()
     )
-    return table(("measure", "Balsa", "etcd", "× as fast", "by round"), cells)
+    return table(("Measurement", "Balsa", "etcd", "Speed-up"), cells)
 
 
 def _faults(figures: Figures) -> str:
@@ -316,7 +233,17 @@ def _faults(figures: Figures) -> str:
         for name, row in figures.get("Balsa", {}).items()
         if not name.startswith("kill the leading ")  # these clients need none of them; see `_handover`
     )
-    return table(("fault", "requests", "failed", "pause, s", "Kubernetes: failed", "its pause, s"), cells)
+    return table(
+        (
+            "Fault",
+            "Requests",
+            "Failed requests",
+            "Write pause (s)",
+            "Kubernetes: failed requests",
+            "Kubernetes: write pause (s)",
+        ),
+        cells,
+    )
 
 
 def _handover(runs: Sequence[Figures]) -> str:
@@ -328,10 +255,9 @@ def _handover(runs: Sequence[Figures]) -> str:
             str(ours["n"]),
             *(f"{_number(ours[each])} / {_number(theirs[each])}" for each in ("p50", "max")),
             _gain(theirs["p50"] / ours["p50"]),
-            " / ".join(f"{each['load average']['p50']:.1f}" for each in sides),
         )
 
-    header = ("killed leader", "kills", "median, s", "worst, s", "× as fast", "load average")
+    header = ("Killed leader", "Kills", "Median (s)", "Worst (s)", "Speed-up")
     return table(header, (row(run, each) for run in runs for each in ("scheduler", "controller-manager")))
 
 
@@ -348,7 +274,8 @@ def _growth(figures: Figures) -> str:
         for phase in ("create", "delete")
     )
     return table(
-        ("CPU time for a pod, ms", *(f"among {each['create']['pods']:,}" for each in sizes), "ratio"), cells
+        ("CPU time per pod (ms)", *(f"With {each['create']['pods']:,} pods" for each in sizes), "Ratio"),
+        cells,
     )
 
 
@@ -356,7 +283,7 @@ def _listed(drivers: Figures, parts: Mapping[str, Callable[[Figures], Iterator[C
     cells = (row for part, rows_of in parts.items() if part in drivers for row in rows_of(drivers[part]))
     missing = ", ".join(f"`{part}`" for part in parts if part not in drivers)
     remark = f"\n\nThese parts have not been measured at this commit: {missing}." if missing else ""
-    return table(("measure", "figure"), cells) + remark if parts.keys() & drivers.keys() else MISSING
+    return table(("Measurement", "Result"), cells) + remark if parts.keys() & drivers.keys() else MISSING
 
 
 def _start(figures: Figures) -> Iterator[Cells]:
@@ -389,20 +316,23 @@ def _envtest(figures: Figures) -> Iterator[Cells]:
 
 def _dns(figures: Figures) -> Iterator[Cells]:
     yield "Answers of one node's DNS with 32 clients", f"{figures['answers per s, 32 clients']:,.0f} per s"
-    yield "Their p99 at 10,000 per s", f"{figures['10,000 questions per s (ms)']['p99']:.1f} ms"
+    yield (
+        "p99 of DNS answers at 10,000 queries per second",
+        f"{figures['10,000 questions per s (ms)']['p99']:.1f} ms",
+    )
 
 
 def _services(figures: Figures) -> Iterator[Cells]:
     for mode in ("nftables", "userspace"):
         yield (
-            f"Through a service with the {mode} proxy, beside the pod's own address",
+            f"Through a service with the {mode} proxy, compared with the pod's own address",
             _traffic(figures[mode]),
         )
 
 
 def _egress(figures: Figures) -> Iterator[Cells]:
     yield (
-        "From a pod to a server on your machine's `127.0.0.1`, beside a direct connection",
+        "From a pod to a server on your machine's `127.0.0.1`, compared with a direct connection",
         _traffic(figures),
     )
 
@@ -423,7 +353,7 @@ def _traffic(figures: Figures) -> str:
 def _ingress(figures: Figures) -> Iterator[Cells]:
     for prefix, title in (
         ("", "Identical requests through the ingress controller"),
-        ("varied_", "The same, where each request and each response differs"),
+        ("varied_", "Varying requests and responses through the ingress controller"),
     ):
         rate, ratio = figures[f"{prefix}balsa_requests_per_cpu_s"], figures[f"{prefix}ratio"]
         yield title, f"{rate:,} per CPU second, {_gain(ratio)} × nginx"

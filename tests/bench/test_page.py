@@ -76,13 +76,12 @@ def test_a_lost_row_and_failed_requests_are_shown_and_the_range_has_all_loads() 
         requests=rounds("get", "per_s", (4000, 1000)) + rounds(medians.START_TITLE, "seconds", (1, 9)),
     )
     assert found["others"].splitlines()[2:] == [
-        "| secrets | 20.0 / 10.0 | **0.50** | 0.50, 0.50 | 8.0 / 8.0 | 20.0 / 20.0 |",
+        "| secrets | 20.0 / 10.0 | **0.50** | 8.0 / 8.0 | 20.0 / 20.0 |",
         "",
         'Requests failed, in all rounds together: 4 on Balsa in "secrets".',
     ]
     assert found["range"] == "0.50 to 4.0 times"
-    assert "it is slower in 1 of them" in found["summary"]
-    assert "| Balsa: store | 8.0 | 8.0 |" in found["pods-processes"]
+    assert "Balsa is slower in 1 of the workloads" in found["summary"]
 
 
 def test_a_fixed_wait_of_kubernetes_counts_in_no_headline() -> None:
@@ -90,6 +89,10 @@ def test_a_fixed_wait_of_kubernetes_counts_in_no_headline() -> None:
     found = blocks(others=[each for name, s in loads.items() for each in rounds(name, "seconds", (1, s))])
     assert (found["median"], found["range"]) == ("3.0 times", "2.00 to 9.0 times")
     assert "| delete an empty namespace | 1.0 / 50.0 |" in found["others"]
+
+
+def test_a_load_that_etcd_throttles_counts_in_no_headline() -> None:
+    assert not tables.counts_in_headline("watches that catch up on 20,000 events, 4 clients, per s")
 
 
 def test_no_figure_of_an_earlier_run_stays_on_the_page() -> None:
@@ -118,8 +121,7 @@ DURABILITY = {"rounds": rounds("create", "per_s", (30, 10)), "load averages": [0
 
 def test_a_run_of_some_parts_leaves_the_other_tables_with_their_commit() -> None:
     page = measured(measured(EMPTY, "old", store=STORE), "new", durability=DURABILITY)
-    assert "| puts, per s | 101 | 100 | **0.86** | 1.08, 0.80, 0.86 |" in page
-    assert "load average was 0.2 before the first round, and 3.0 after" in page
+    assert "| puts, per s | 101 | 100 | **0.86** |" in page
     assert page.count("Some CPU") == page.count("Python 3.11.2 (the package of Some Linux)") == 1
     assert origins.read(page) == {
         "Store": origins.of(STAMP | {"commit": "old"}),
@@ -130,22 +132,22 @@ def test_a_run_of_some_parts_leaves_the_other_tables_with_their_commit() -> None
 
 def test_the_readme_names_each_peer_and_the_losses() -> None:
     text = readme.figures(measured(EMPTY, "new", store=STORE, durability=DURABILITY))
-    assert "| Kubernetes 1.34.3 on three members of etcd 3.4.23 | 3.0 × as fast" in text
-    assert text.endswith(' than etcd at "puts".')
+    assert "| Kubernetes 1.34.3 on three members of etcd 3.4.23 | 3.0 × |" in text
+    assert ' than etcd at "puts".' in text
 
 
 def test_the_readme_names_losses_of_one_kind_once_and_in_words() -> None:
     titles = ("create pod, 1 client", "create ConfigMap, 1 client")
     lost = [each for title in titles for each in rounds(title, "per_s", (9, 10))]
     text = readme.figures(measured(EMPTY, "new", durability=DURABILITY | {"rounds": lost}))
-    assert text.endswith(" than Kubernetes at creating objects from one client.")
+    assert " than Kubernetes at creating objects from one client." in text
 
 
 def test_the_readme_names_a_loss_that_rounds_to_one() -> None:
     lost = rounds("create pod, 1 client", "per_s", (999, 1000))
     page = measured(EMPTY, "new", durability=DURABILITY | {"rounds": lost})
     assert "| **1.00** |" in page
-    assert readme.figures(page).endswith(" than Kubernetes at creating objects from one client.")
+    assert " than Kubernetes at creating objects from one client." in readme.figures(page)
 
 
 @pytest.mark.parametrize(("load_average", "is_busy"), [(0.2, False), (14, True)])
@@ -167,7 +169,7 @@ def test_a_handover_is_shown_beside_that_of_kubernetes() -> None:
 
     drivers = {"handover-large": {"pods": 6000, "Balsa": side(2), "Kubernetes": side(16)}}
     found = tables.blocks({"stamp": STAMP, "rounds": {}, "drivers": drivers})["handover"]
-    assert "| scheduler, among 6,000 pods | 3 | 2.0 / 16.0 | 3.0 / 17.0 | 8.00 | 1.0 / 1.0 |" in found
+    assert "| scheduler, among 6,000 pods | 3 | 2.0 / 16.0 | 3.0 / 17.0 | 8.00 |" in found
 
 
 def test_each_load_is_alone_on_a_new_cluster(monkeypatch) -> None:
@@ -222,5 +224,4 @@ def test_the_projection_ends_at_the_busiest_process() -> None:
     taken = {"2": ours, "4": ours, "kubernetes": [{"kube-apiserver": 64}]}
     figures = {"cpu_s": taken, "projected": {str(each): cores.projected(taken, each) for each in (4, 16)}}
     shown = tables.blocks({"stamp": STAMP, "rounds": {}, "drivers": {"cores": figures}})["cores"]
-    assert "| 4 | 32.0 | 12.5 | 15.6 | 9.4 |" in shown
     assert "| 4 | 2 | 8.0 / 16.0 | 2.00 |\n| 16 | 4 | 5.0 / 4.0 | **0.80** |" in shown
