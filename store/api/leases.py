@@ -36,8 +36,9 @@ log = logs.get("lease")
 
 
 class LeaseKeeper:
-    def __init__(self, now: Callable[[], float]) -> None:
-        self._now = now
+    def __init__(self, now: Callable[[], float], wall_clock: Callable[[], float] = lambda: 0.0) -> None:
+        """`now` is a monotonic clock. `wall_clock` also runs while the machine is suspended."""
+        self._now, self._wall_clock = now, wall_clock
         self._clock = LeaseClock()
         self._leading = False
         self._terms_led = 0
@@ -46,7 +47,7 @@ class LeaseKeeper:
         # This is the time without a leader before `_led_at` that the deadlines do not include yet.
         self._outages_s = 0.0
         self._covered: set[int] = set()
-        self._covered_until = -math.inf
+        self._covered_until = self._covered_until_wall = -math.inf
 
     # -- LeaseObserver --
 
@@ -70,8 +71,10 @@ class LeaseKeeper:
         Get the set before proposing a renewal, and add the ID once that has succeeded. A new set begins every
         `_COVERED_S`, so a slow renewal is added to a set that is no longer in use.
         """
-        if (now := self._now()) >= self._covered_until:
-            self._covered, self._covered_until = set(), now + _COVERED_S
+        now, wall = self._now(), self._wall_clock()
+        if now >= self._covered_until or wall >= self._covered_until_wall:
+            self._covered = set()
+            self._covered_until, self._covered_until_wall = now + _COVERED_S, wall + _COVERED_S
         return self._covered
 
     # -- on the leader --

@@ -15,6 +15,7 @@ import os
 import signal
 import socket
 import ssl
+import time
 from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
 from typing import Any
@@ -141,7 +142,7 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     """Run the member until it is stopped. Raises StorageError, OSError, FatalError."""
     client_tls, reloaders = _contexts(args)
     loop = asyncio.get_running_loop()
-    leases = LeaseKeeper(loop.time)
+    leases = LeaseKeeper(loop.time, time.time)
     tokens = TokenKeeper(loop.time, args.auth_token_ttl)
     scratch = ScratchSpace(flags.data_dir(args), housekeeping.exit_on_damage)
     machine = StoreMachine(leases, tokens, scratch)

@@ -23,8 +23,8 @@ ENABLE_AUTH = (
 
 class Leader:
     def __init__(self):
-        self.now = 0.0
-        self.keeper = LeaseKeeper(lambda: self.now)
+        self.now = self.wall = 0.0
+        self.keeper = LeaseKeeper(lambda: self.now, lambda: self.wall)
         self.machine = StoreMachine(self.keeper)
         self.engine = InstantEngine(self.machine)
         self.service = StoreService(self.engine, self.machine, self.keeper)
@@ -84,6 +84,13 @@ async def test_a_lease_has_its_full_time_after_every_renewal(leader, later_s, ha
     assert leader.keeper.due(leader.machine.leases) == []
     leader.now += 0.26
     assert {command.id for command in leader.keeper.due(leader.machine.leases)} == {1}
+
+
+async def test_a_renewal_from_before_a_suspension_of_the_machine_covers_no_other(leader):
+    await leader.renew(1)
+    leader.wall = 0.2
+    await leader.renew(1)
+    assert leader.engine.index == 2
 
 
 async def test_a_slow_renewal_covers_no_other(leader):
