@@ -1,31 +1,18 @@
 # `make help` lists the targets. Everything is installed into .venv, and nothing outside this directory.
 
-# The newest Python on the PATH. One that was built without optimisation, as pyenv builds them, is a fifth slower: the
-# distribution's takes its place if that has all that an installation needs.
-SUPPORTED := import sys; (3, 11) <= sys.version_info < (3, 16) or sys.exit(1)
-SLOW := import sys, sysconfig; sys.exit(sys.base_prefix == "/usr" or "-optimizations" in sysconfig.get_config_var("CONFIG_ARGS"))
-COMPLETE := import ensurepip, sysconfig; open(sysconfig.get_path("include") + "/Python.h")
-SYSTEM_PYTHON := /usr/bin/python3
-# The locked orjson's wheel for 3.15 needs glibc 2.39. Without a wheel pip needs Rust, so such a Python comes last.
-WHEELS := import platform, sys; name, version = platform.libc_ver(); \
-	sys.exit(sys.version_info >= (3, 15) and name == "glibc" and int(version.split(".")[1]) < 39)
-PYTHON ?= $(shell exec 2>/dev/null; for wish in '$(WHEELS)' pass; do \
-	for each in python3.15 python3.14 python3.13 python3.12 python3.11 python3; do \
-	"$$each" -c '$(SUPPORTED); '"$$wish" || continue; \
-	"$$each" -c '$(SLOW)' && $(SYSTEM_PYTHON) -c '$(SUPPORTED); $(COMPLETE)' && each=$(SYSTEM_PYTHON); echo "$$each"; exit; done; done)
-BIN := .venv/bin
-WORKERS ?= $(shell cores=$$(nproc 2>/dev/null || echo 1); [ $$cores -lt 4 ] && echo $$cores || echo 4)
+# You can set these variables on the command line. VERSIONS is `locked`, or for a new .venv `lowest` or `newest`.
 ARGS ?=
-# The versions of the dependencies: those of the lock file, or for a new .venv `lowest` or `newest`.
+PYTHON ?= $(shell sh scripts/find-python.sh $(SYSTEM_PYTHON))
 VERSIONS ?= locked
-LOCK := requirements.lock
-PINS = $(if $(filter newest,$(VERSIONS)),/dev/null,$(if $(filter lowest,$(VERSIONS)),.venv/lowest.lock,$(LOCK)))
-RESOLVE = $(BIN)/python -m pip install --quiet --disable-pip-version-check uv && \
-	$(BIN)/uv pip compile --quiet --no-annotate --custom-compile-command 'make lock' pyproject.toml
-# The tests' aetcd takes no older grpcio.
-PIN_LOWEST = echo 'grpcio>=1.66.2' | { $(RESOLVE) - --resolution lowest-direct --no-deps --output-file $(PINS); }
+WORKERS ?= $(shell cores=$$(nproc 2>/dev/null || echo 1); echo $$((cores < 4 ? cores : 4)))
 
-# Where this is set, as in many containers, each command would compile a thousand files again.
+BIN := .venv/bin
+INSTALL = exec env VERSIONS='$(VERSIONS)' GOALS='$(MAKECMDGOALS)' sh scripts/install.sh
+# Each worker takes whole files, so that the fixtures of a file are set up once.
+PARALLEL = -n $(WORKERS) --dist loadfile --no-loadscope-reorder -p no:benchmark
+CHOSEN = $(filter -k% -m% tests%,$(ARGS))
+
+# Many containers set this variable. Each command would then compile a thousand files again.
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help up down status check test coverage guards test-integration test-e2e test-changed test-upgrade test-all test-peers test-machines
@@ -34,74 +21,6 @@ unexport PYTHONDONTWRITEBYTECODE
 help:
 	@awk -F ':.*## ' '/^##@ / {print gap substr($$0, 5); gap = "\n"} \
 		/^[a-z0-9-]+:.*## / {printf "  make %-17s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
-
-# One line that changes says that pip goes on; all of its words come only when it fails. The status is the last line.
-SHOW := awk -v moves="$$(test -t 2 && echo 1)" ' \
-	/^exit [0-9]+$$/ { status = $$2; next } \
-	{ said[NR] = $$0 } \
-	moves && /^ *(Collecting|Downloading|Building|Installing|Preparing)/ { printf "\r\033[K  %.70s", $$0; fflush() } \
-	END { if (moves) printf "\r\033[K"; if (status) for (i = NR - 20; i < NR; i++) print said[i]; exit status }'
-INSTALL = { PIP_CONSTRAINT=$(PINS) PIP_BUILD_CONSTRAINT=$(PINS) \
-	$(BIN)/python -m pip install --disable-pip-version-check --progress-bar off $(1) 2>&1; \
-	echo "exit $$?"; } | $(SHOW)
-
-# Debian and Ubuntu have ensurepip and the headers in packages of their own, one for each version of Python.
-VERSIONED = $$($(PYTHON) -c 'import sys; print("python%d.%d" % sys.version_info[:2])')
-WITHOUT_VENV = { $(PYTHON) -c 'import ensurepip, venv' 2>/dev/null || printf '%s\n' \
-	"$(PYTHON) cannot make a virtual environment. On Debian and Ubuntu, type:" \
-	"  sudo apt-get install -y $(VERSIONED)-venv && make $(MAKECMDGOALS)" >&2; exit 1; }
-WITHOUT_EXTENSION = set -- control_plane/api/native/*.so; test -e "$$1" || \
-	echo "note: Balsa runs without its optional C extension; $(BIN)/balsa doctor says what to type for it"
-
-# An installation is a transaction. One runs at a time, .venv/.before has hard links to what worked, and that comes back
-# after a failure, or with the next installation after a kill.
-PARTS := bin lib pyvenv.cfg
-ROLL_BACK = for each in $(PARTS); do test ! -e .venv/.before/$$each || { rm -rf .venv/.scrap; \
-	mv .venv/$$each .venv/.scrap 2>/dev/null; mv .venv/.before/$$each .venv/; }; done; rm -rf .venv/.before .venv/.scrap
-BEGIN = exec 9<.; if command -v flock >/dev/null && ! flock -n 9; then echo "waiting for another make"; flock 9; fi; \
-	$(ROLL_BACK); if $(IS_HERE) && test -e $@ && test -z "$$(find $(filter-out again,$^) -newer $@)"; then exit; fi; \
-	trap 'trap "" HUP INT TERM; $(ROLL_BACK)' EXIT; trap 'exit 130' HUP INT TERM; mkdir -p .venv/.scrap; \
-	for each in $(PARTS); do test ! -e .venv/$$each || cp -al .venv/$$each .venv/.scrap/ 2>/dev/null \
-		|| cp -a .venv/$$each .venv/.scrap/ || exit; done; mv .venv/.scrap .venv/.before
-COMMIT = mv .venv/.before .venv/.scrap && touch $@
-# A virtual environment cannot be moved or copied. Releases up to 0.5 left .unfinished in one that was interrupted.
-IS_HERE = grep -qsF "$$(pwd -P)/.venv/" .venv/bin/balsa && test ! -e .venv/.unfinished
-EXTRA = import sys, tomllib; listed = tomllib.load(sys.stdin.buffer)["project"]["optional-dependencies"][sys.argv[1]]; \
-	print(*(each for each in listed if not each.startswith(tuple(sys.argv[2:]))), sep="\n")
-# Plain `make test` does not wait for these.
-LINTERS := mypy ruff types-
-
-.PHONY: again
-.venv/.run: pyproject.toml $(wildcard $(LOCK) control_plane/api/native/*.[ch]) $(shell $(IS_HERE) || echo again)
-	@test -n "$(PYTHON)" || { printf '%s\n' "Balsa needs Python 3.11 to 3.15, and none is on the PATH. uv fetches one; type:" \
-		$(if $(shell command -v uv),,'  curl -LsSf https://astral.sh/uv/install.sh | sh && export PATH="$$HOME/.local/bin:$$PATH"') \
-		'  uv python install 3.13 && make $(MAKECMDGOALS) PYTHON="$$(uv python find 3.13)"' >&2; exit 1; }
-	@$(BEGIN); echo "installing into .venv: this takes about a minute"; \
-	$(IS_HERE) && $(BIN)/python -m pip --version >/dev/null 2>&1 || \
-		{ rm -rf $(addprefix .venv/,$(PARTS)) && $(PYTHON) -m venv .venv >/dev/null; } || $(WITHOUT_VENV); \
-	$(BIN)/python -m pip uninstall --yes balsa >/dev/null 2>&1; rm -rf balsa.egg-info; \
-	if $(if $(filter lowest,$(VERSIONS)),$(PIN_LOWEST) &&) $(call INSTALL,--editable .); then \
-		$(WITHOUT_EXTENSION); rm -f .venv/.unfinished; $(COMMIT); \
-	else $(ROLL_BACK); test -e $@ && $(IS_HERE) && $(BIN)/balsa --version >/dev/null 2>&1 && \
-		echo "warning: .venv could not be updated; going on with what was installed before" >&2; fi
-
-# Only the tools are installed, so Balsa goes on working meanwhile. Few of their files are imported, and compiling all of
-# them takes longer than the rest.
-.venv/.dev .venv/.test .venv/.docs: .venv/.%: .venv/.run
-	@$(BEGIN); echo "installing the $(if $(filter docs,$*),manual's,test) tools into .venv"; \
-	$(BIN)/python -c '$(EXTRA)' $(if $(filter test,$*),dev $(LINTERS),$*) <pyproject.toml >$@.txt && \
-	$(call INSTALL,--no-compile --requirement $@.txt) && $(COMMIT) $(if $(filter dev,$*),.venv/.test)
-
-.PHONY: on-linux
-on-linux:
-	@test "$$(uname -s)" = Linux || { printf '%s\n' "A cluster needs Linux. Run Balsa in a container: see docs/guides/container.md" \
-		"Only balsa envtest runs on this system; for that, type: pipx install ." >&2; exit 1; }
-
-# File by file, so that the fixtures of a file are set up once. Only bench/ has a use for the plugin.
-PARALLEL = -n $(WORKERS) --dist loadfile --no-loadscope-reorder -p no:benchmark
-# One more worker than cores fills the time in which tests wait.
-SHARDS = --shards -n $(if $(filter file,$(origin WORKERS)),$$(($(WORKERS) + 1)),$(WORKERS)) -p no:benchmark -p no:hypothesispytest
-CHOSEN = $(filter -k% -m% tests%,$(ARGS))
 
 ##@ First steps
 
@@ -118,7 +37,7 @@ down: ## stop the cluster and keep its data
 	else $(PYTHON) -m cluster.stop $(ARGS); fi
 
 test: .venv/.$(if $(CHOSEN),dev,test) ## run the quick tests, which need only Python (chosen ones of any tier: ARGS="-k name")
-	@$(BIN)/pytest $(if $(CHOSEN),$(PARALLEL),--tier=quick --costly=without $(SHARDS)) $(ARGS)
+	@$(BIN)/pytest $(PARALLEL) $(if $(CHOSEN),,--tier=quick --costly=without -p no:hypothesispytest) $(ARGS)
 
 bench: .venv/.dev ## print one table in about three minutes, then run the longer benchmarks (only the table: ARGS=quick)
 	@$(BIN)/python -m bench $(ARGS)
@@ -150,13 +69,8 @@ test-e2e: .venv/.dev ## run the end-to-end and conformance tests, on one cluster
 test-upgrade: .venv/.dev ## open what earlier releases have stored; needs the git history
 	@$(BIN)/pytest --tier=upgrade $(ARGS)
 
-# Status 5 is that ARGS chose no test of that tier.
 test-all: .venv/.dev ## run all four tiers, one after the other
-	@export BALSA_TEST_EVERY_KUBECTL=1; failed=; for tier in quick integration e2e upgrade; do \
-		case $$tier in quick|integration) workers="$(PARALLEL)" ;; *) workers= ;; esac; \
-		case $$tier in e2e) program="python -m tests.rootless_first" ;; *) program="pytest --tier=$$tier" ;; esac; \
-		$(BIN)/$$program --all-tiers $$workers $(ARGS) || [ $$? = 5 ] || failed="$$failed $$tier"; \
-	done; [ -z "$$failed" ] || { echo "tiers that failed:$$failed" >&2; exit 1; }
+	@PARALLEL='$(PARALLEL)' sh scripts/test-all.sh $(ARGS)
 
 test-peers: .venv/.dev ## compare Balsa with the real programs, such as kube-apiserver and containerd
 	@$(BIN)/pytest --tier=peers $(ARGS)
@@ -233,10 +147,25 @@ pictures: .venv/.dev ## take the pictures of the docs again; needs Chromium and 
 kubernetes-api: .venv/.dev ## derive the protobuf table with Go, or list what a later Kubernetes adds (ARGS=1.38.0)
 	@$(BIN)/python -m tests.kubernetes_api $(ARGS)
 
-# It needs no installation, which an outdated lock file would prevent. The build of a checkout needs `editables`.
+# It needs no installation, which an outdated lock file would prevent.
 lock: ## write requirements.lock for every supported Python (with newer versions: ARGS=--upgrade)
 	@test -e $(BIN)/python || $(PYTHON) -m venv .venv
-	@echo editables | { $(RESOLVE) - --all-extras --universal --python-version 3.11 --output-file $(LOCK) $(ARGS); }
+	@$(INSTALL) lock $(ARGS)
 
 clean: down ## delete everything that was installed and built
 	rm -rf .venv build *.egg-info control_plane/api/_build control_plane/api/native/*.so
+
+# The prerequisites of the targets above.
+
+.PHONY: again on-linux
+
+.venv/.run: pyproject.toml $(wildcard requirements.lock control_plane/api/native/*.[ch])
+.venv/.run: $(shell sh scripts/install.sh is-intact || echo again)
+	@$(INSTALL) run $(PYTHON)
+
+.venv/.dev .venv/.test .venv/.docs: .venv/.%: .venv/.run
+	@$(INSTALL) $*
+
+on-linux:
+	@test "$$(uname -s)" = Linux || { printf '%s\n' "A cluster needs Linux. Run Balsa in a container: see docs/guides/container.md" \
+		"Only balsa envtest runs on this system; for that, run: pipx install ." >&2; exit 1; }

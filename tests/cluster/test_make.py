@@ -46,6 +46,7 @@ class Checkout:
         self.directory = directory / "a checkout"
         self.directory.mkdir()
         shutil.copy(ROOT / "Makefile", self.directory)
+        shutil.copytree(ROOT / "scripts", self.directory / "scripts")
         (self.directory / "pyproject.toml").touch()
         self.log = directory / "log"
         self.broken = directory / "broken"
@@ -158,7 +159,7 @@ def test_what_to_type_without_venv_or_python(checkout: Checkout) -> None:
 @pytest.mark.slow
 def test_down_without_an_installation_ends_what_runs(tmp_path: Path) -> None:
     """With nothing but a Python: -S takes its packages away."""
-    for folder in ("balsa_compat", "certs", "cluster", "component_base"):
+    for folder in ("balsa_compat", "certs", "cluster", "component_base", "scripts"):
         shutil.copytree(ROOT / folder, tmp_path / folder, ignore=shutil.ignore_patterns("__pycache__"))
     shutil.copy(ROOT / "Makefile", tmp_path)
     home = Home(tmp_path / ".balsa")
@@ -233,13 +234,7 @@ def test_a_slow_python_gives_way_to_a_complete_one_of_the_system(tmp_path, is_sl
     ):
         (tmp_path / name).write_text(f'#!/bin/sh\ncase "$*" in *{question}*) exit {int(not is_so)}; esac\n')
         (tmp_path / name).chmod(0o755)
-    command = [
-        "make",
-        f"--file={ROOT}/Makefile",
-        "--eval=say:; @echo $(PYTHON)",
-        "say",
-        "SYSTEM_PYTHON=system",
-    ]
+    command = ["make", "-sC", ROOT, "--eval=say:; @echo $(PYTHON)", "say", "SYSTEM_PYTHON=system"]
     chosen = subprocess.check_output(command, cwd=tmp_path, env={"PATH": f"{tmp_path}:{os.environ['PATH']}"})
     assert chosen == (b"system\n" if is_slow and is_complete else b"python3.15\n")
 
@@ -254,8 +249,9 @@ def test_a_python_without_wheels_comes_last(tmp_path, glibc, others, expected):
             f'#!/bin/sh\nexec "{sys.executable}" -S -c "import platform, sys; {pretence}; $2"\n'
         )
         python.chmod(0o755)
-    words = [f"--file={ROOT}/Makefile", "--eval=say:; $(info $(PYTHON))", "-s", "say", "SYSTEM_PYTHON=false"]
-    chosen = subprocess.check_output([shutil.which("make"), *words], cwd=tmp_path, env={"PATH": tmp_path})
+    chosen = subprocess.check_output(
+        ["/bin/sh", ROOT / "scripts/find-python.sh", "false"], env={"PATH": tmp_path}
+    )
     assert chosen.decode() == f"python3.{expected}\n"
 
 
@@ -266,3 +262,23 @@ def test_without_linux_nothing_is_installed(checkout, tmp_path, monkeypatch):
     done = checkout.make("up")
     assert (done.returncode, checkout.asked()) == (2, [])
     assert "docs/guides/container.md" in done.stderr
+
+
+def test_the_installer_runs_without_make(checkout):
+    def install(*words):
+        return subprocess.run(
+            ["sh", "scripts/install.sh", *words], cwd=checkout.directory, check=False
+        ).returncode
+
+    assert install("unknown") == 2
+    assert install("is-intact") != 0
+    assert install("run", checkout.python) == 0
+    assert install("is-intact") == 0
+
+
+def test_all_tiers_run_and_the_failed_ones_are_named(checkout):
+    checkout.make(".venv/.dev")
+    runner = checkout.directory / ".venv/bin/pytest"
+    runner.write_text('#!/bin/sh\ncase "$1" in --tier=integration) exit 5 ;; *) exit 1 ;; esac\n')
+    runner.chmod(0o755)
+    assert "tiers that failed: quick upgrade\n" in checkout.make("test-all").stderr

@@ -1,0 +1,196 @@
+#!/bin/sh
+# Installs Balsa and its tools into .venv. Run it from the root of the checkout.
+#
+#   scripts/install.sh run PYTHON       install Balsa itself
+#   scripts/install.sh test|dev|docs    add the tools for `make test`, for all development, or for the manual
+#   scripts/install.sh is-intact        succeed if .venv was installed completely, and in this directory
+#   scripts/install.sh lock [FLAG...]   write requirements.lock; the flags go to `uv pip compile`
+#
+# VERSIONS chooses the dependencies' versions: locked (the default), lowest or newest.
+# GOALS names the make targets that a hint tells the user to run again.
+#
+# An installation is a transaction, and only one runs at a time. .venv/.before holds hard links to the previous
+# installation, which is restored after a failure. After `kill -9`, the next installation restores it.
+# A stamp, such as .venv/.run, records a success.
+
+PARTS="bin lib pyvenv.cfg"
+VENV_PYTHON=.venv/bin/python
+
+main() {
+  action=$1
+  stamp=.venv/.$action
+  [ $# = 0 ] || shift
+  case $VERSIONS in
+    newest) pins=/dev/null ;;
+    lowest) pins=.venv/lowest.lock ;;
+    *) pins=requirements.lock ;;
+  esac
+  case $action in
+    run) install_balsa "$@" ;;
+    test) install_tools "test" dev mypy ruff types- ;;
+    dev) install_tools "test" dev && touch .venv/.test ;;
+    docs) install_tools "manual's" docs ;;
+    is-intact) is_intact ;;
+    lock) write_lock "$@" ;;
+    *)
+      echo "usage: $0 run PYTHON | test | dev | docs | is-intact | lock" >&2
+      exit 2
+      ;;
+  esac
+}
+
+# The arguments are the command that starts Python.
+install_balsa() {
+  [ $# -gt 0 ] || explain_missing_python
+  begin pyproject.toml requirements.lock control_plane/api/native/*.[ch]
+  echo "installing into .venv: this takes about a minute"
+  if ! is_intact || ! quietly $VENV_PYTHON -m pip --version; then
+    for part in $PARTS; do rm -rf ".venv/$part"; done
+    "$@" -m venv .venv >/dev/null || explain_missing_venv "$@"
+  fi
+  quietly $VENV_PYTHON -m pip uninstall --yes balsa
+  rm -rf balsa.egg-info
+  if pin_lowest_if_wanted && pip_install --editable .; then
+    note_missing_extension
+    rm -f .venv/.unfinished
+    commit
+  else
+    roll_back
+    [ -e "$stamp" ] && is_intact && quietly .venv/bin/balsa --version &&
+      echo "warning: .venv could not be updated; continuing with what was installed before" >&2
+  fi
+}
+
+# install_tools DESCRIPTION EXTRA [PREFIX...] installs an extra of pyproject.toml, without the packages that have
+# one of the prefixes. Balsa itself is not touched, so it keeps working meanwhile.
+install_tools() {
+  begin .venv/.run
+  echo "installing the $1 tools into .venv"
+  shift
+  $VENV_PYTHON -c 'import sys, tomllib
+extra, *left_out = sys.argv[1:]
+for requirement in tomllib.load(sys.stdin.buffer)["project"]["optional-dependencies"][extra]:
+    if not requirement.startswith(tuple(left_out)):
+        print(requirement)' "$@" <pyproject.toml >"$stamp.txt" || return
+  # Few of the tools' files are ever imported, and compiling all of them takes longer than installing them.
+  pip_install --no-compile --requirement "$stamp.txt" && commit
+}
+
+# A virtual environment cannot be moved or copied. Releases up to 0.5 left .unfinished in an interrupted one.
+is_intact() {
+  grep -qsF "$(pwd -P)/.venv/" .venv/bin/balsa && [ ! -e .venv/.unfinished ]
+}
+
+# ---- The transaction
+
+# Takes the lock, and saves the current installation. Exits instead if the stamp is newer than all given files,
+# which happens when another make has just done the work.
+begin() {
+  exec 9<.
+  if quietly command -v flock && ! flock -n 9; then
+    echo "waiting for another make"
+    flock 9
+  fi
+  roll_back
+  if is_intact && [ -e "$stamp" ] && [ -z "$(find "$@" -newer "$stamp" 2>/dev/null)" ]; then
+    exit 0
+  fi
+  trap 'trap "" HUP INT TERM; roll_back' EXIT
+  trap 'exit 130' HUP INT TERM
+  mkdir -p .venv/.scrap
+  for part in $PARTS; do
+    if [ -e ".venv/$part" ]; then
+      quietly cp -al ".venv/$part" .venv/.scrap/ || cp -a ".venv/$part" .venv/.scrap/ || exit
+    fi
+  done
+  mv .venv/.scrap .venv/.before
+}
+
+commit() {
+  mv .venv/.before .venv/.scrap && touch "$stamp"
+}
+
+roll_back() {
+  for part in $PARTS; do
+    if [ -e ".venv/.before/$part" ]; then
+      rm -rf .venv/.scrap
+      quietly mv ".venv/$part" .venv/.scrap
+      mv ".venv/.before/$part" .venv/
+    fi
+  done
+  rm -rf .venv/.before .venv/.scrap
+}
+
+# ---- pip and uv
+
+# Shows one line of progress on a terminal. The end of pip's output is printed only if pip fails.
+pip_install() {
+  {
+    PIP_CONSTRAINT=$pins PIP_BUILD_CONSTRAINT=$pins \
+      $VENV_PYTHON -m pip install --disable-pip-version-check --progress-bar off "$@" 2>&1
+    echo "exit $?"
+  } | awk -v is_terminal="$([ -t 2 ] && echo 1)" '
+    /^exit [0-9]+$/ { status = $2; next }
+    { lines[NR] = $0 }
+    is_terminal && /^ *(Collecting|Downloading|Building|Installing|Preparing)/ {
+      printf "\r\033[K  %.70s", $0
+      fflush()
+    }
+    END {
+      if (is_terminal) printf "\r\033[K"
+      if (status) for (i = NR - 20; i < NR; i++) print lines[i]
+      exit status
+    }'
+}
+
+# resolve REQUIREMENT FLAG... pins the dependencies of pyproject.toml, and one more requirement.
+resolve() {
+  requirement=$1
+  shift
+  $VENV_PYTHON -m pip install --quiet --disable-pip-version-check uv || return
+  echo "$requirement" |
+    .venv/bin/uv pip compile --quiet --no-annotate --custom-compile-command 'make lock' pyproject.toml - "$@"
+}
+
+# The tests use aetcd, which accepts no older grpcio.
+pin_lowest_if_wanted() {
+  [ "$VERSIONS" != lowest ] || resolve 'grpcio>=1.66.2' --resolution lowest-direct --no-deps --output-file "$pins"
+}
+
+# Building a checkout needs `editables`.
+write_lock() {
+  resolve editables --all-extras --universal --python-version 3.11 --output-file requirements.lock "$@"
+}
+
+# ---- Messages
+
+explain_missing_python() {
+  echo "Balsa needs Python 3.11 to 3.15, and none is on the PATH. To get one with uv, run:"
+  if ! quietly command -v uv; then
+    echo "  curl -LsSf https://astral.sh/uv/install.sh | sh && export PATH=\"\$HOME/.local/bin:\$PATH\""
+  fi
+  echo "  uv python install 3.13 && make $GOALS PYTHON=\"\$(uv python find 3.13)\""
+  exit 1
+} >&2
+
+# Debian and Ubuntu have ensurepip in a package of its own for each version of Python.
+explain_missing_venv() {
+  if ! quietly "$@" -c 'import ensurepip, venv'; then
+    package=$("$@" -c 'import sys; print("python%d.%d" % sys.version_info[:2])')-venv
+    echo "$* cannot make a virtual environment. On Debian and Ubuntu, run:"
+    echo "  sudo apt-get install -y $package && make $GOALS"
+  fi
+  exit 1
+} >&2
+
+note_missing_extension() {
+  if ! quietly ls control_plane/api/native/*.so; then
+    echo "note: Balsa runs without its optional C extension; .venv/bin/balsa doctor says how to build it"
+  fi
+}
+
+quietly() {
+  "$@" >/dev/null 2>&1
+}
+
+main "$@"
