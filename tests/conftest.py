@@ -40,12 +40,9 @@ pytest_plugins = [
     f"tests.{each}"
     for each in [
         "tiers",
-        "costly",
         "skips",
-        "overhead",
         "tls_shutdown",
         "secret_files",
-        "workers",
         "isolation",
         "leaks",
         "timeouts",

@@ -13,6 +13,7 @@ import pytest
 
 HEADING = "what failed, and how to repeat it"
 REPEAT_WITH = "BALSA_TEST_REPEAT_WITH"  # the command that started pytest, if that is another one
+TEMPORARY_DIRECTORY = pytest.StashKey[Path]()  # This is set once a test has asked for a temporary path.
 _SECTION = "the servers' last log lines"
 _MOST_FAILURES, _MOST_ERROR_LINES, _MOST_LOGS, _LINES_OF_A_LOG, _LONGEST_LINE = 5, 12, 6, 4, 240
 _DEEPEST_LOG = 5  # folders below pytest's temporary directory
@@ -28,10 +29,18 @@ def pytest_runtest_setup() -> None:
 
 
 @pytest.hookimpl(wrapper=True)
+def pytest_fixture_setup(request: pytest.FixtureRequest) -> Iterator[None]:
+    value = yield
+    if isinstance(value, pytest.TempPathFactory):
+        request.config.stash[TEMPORARY_DIRECTORY] = value.getbasetemp()
+    return value
+
+
+@pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Iterator[None]:
     """Read the logs at once: the fixtures' end may delete them."""
     report = yield
-    if report.failed and (base := item.config._tmp_path_factory._basetemp):
+    if report.failed and (base := item.config.stash.get(TEMPORARY_DIRECTORY, None)):
         report.sections.append((_SECTION, "\n".join(_last_lines(base, _began_s))))
     return report
 

@@ -10,13 +10,13 @@ import gc
 import logging
 import os
 import signal
+import sys
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from _pytest.unraisableexception import collect_unraisable
 
 from component_base.program import logs
 from tests import audit, isolation
@@ -76,7 +76,7 @@ def pytest_fixture_setup(fixturedef: pytest.FixtureDef) -> Iterator[None]:
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> Iterator[None]:
     global _has_forked
-    holders = [each[-1] for each in item._fixtureinfo.name2fixturedefs.values() if _held.get(each[-1])]
+    holders = [fixture for fixture, pids in _held.items() if pids and fixture.argname in item.fixturenames]
     result = yield
     if _has_forked:
         _has_forked = False
@@ -98,12 +98,19 @@ def _drop_log_handlers() -> None:
 def _collect_garbage(item: pytest.Item, is_last_of_its_file: bool) -> None:
     """Collect only the young generations, unless objects of this test have grown old meanwhile."""
     global _collections
-    getattr(item, "funcargs", {}).clear()
-    gc.collect(2 if is_last_of_its_file or gc.get_count()[2] != _collections else 1)
+    # pytest has already looked for unraisable exceptions, so it would blame these on the next test.
+    leaks: list[str] = []
+    usual_hook, sys.unraisablehook = sys.unraisablehook, lambda leak: leaks.append(repr(leak.exc_value))
+    try:
+        getattr(item, "funcargs", {}).clear()
+        gc.collect(2 if is_last_of_its_file or gc.get_count()[2] != _collections else 1)
+    finally:
+        sys.unraisablehook = usual_hook
     if is_last_of_its_file:
         gc.freeze()
     _collections = gc.get_count()[2]
-    collect_unraisable(item.config)
+    if leaks:
+        pytest.fail(f"this test has leaked: {', '.join(leaks)}", pytrace=False)
 
 
 def _await_end(find: Callable[[], set[int]], owner: str) -> None:

@@ -79,7 +79,8 @@ def not_run(tier: str | None, reasons: Counter[str], lacks_costly: bool) -> str:
             f"{reasons.total()} skipped ({'; '.join([*named, '…'] if len(reasons) > MOST_REASONS else named)})"
         )
     if tier == tiers.QUICK:
-        parts += ["those of tests/costly.txt"] * lacks_costly
+        if lacks_costly:
+            parts.append("the costly tests")
         parts.append(f"the tiers {', '.join(tiers.TIERS[1:])}: `make test-all` runs them")
     return f"Not run: {' and '.join(parts)}" if parts else ""
 

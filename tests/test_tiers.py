@@ -9,8 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from tests import costly
-
 HERE = Path(__file__).parent
 SUITE = {
     "conftest.py": 'pytest_plugins = ["tests.tiers", "tests.skips"]',
@@ -36,7 +34,7 @@ def run(tmp_path):
         for name, text in (SUITE | (more or {})).items():
             (tmp_path / "tests" / name).parent.mkdir(parents=True, exist_ok=True)
             (tmp_path / "tests" / name).write_text(text)
-        for name in ("tiers.py", "skips.py", "privileges.py", "audit.py", "workers.py", "costly.py"):
+        for name in ("tiers.py", "skips.py", "privileges.py", "audit.py"):
             shutil.copy(HERE / name, tmp_path / "tests")
         command = [sys.executable, "-m", "pytest", "-v", "--disable-plugin-autoload", "tests", *words]
         return subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
@@ -71,8 +69,7 @@ def test_a_brief_run_leaves_the_long_tests_out_and_the_gate_keeps_only_the_core(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("sharing", ["--dist=loadfile", "--shards"])
-def test_workers_report_every_outcome(run, sharing):
+def test_workers_report_every_outcome(run):
     steps = (
         "import pytest\n@pytest.fixture\ndef before(): raise KeyError\n"
         "@pytest.fixture\ndef after():\n    yield\n    raise KeyError\n"
@@ -83,7 +80,7 @@ def test_workers_report_every_outcome(run, sharing):
         "test_steps.py": steps,
         **{f"{'node/' * (each % 2)}test_{each}.py": "def test_it(): ..." for each in range(9)},
     }
-    with_workers = ("-pxdist.plugin", "-ptests.workers", "-n2", sharing)
+    with_workers = ("-pxdist.plugin", "-n2", "--dist=loadfile")
     done = run("-q", "--tier=quick", "-Wignore", *with_workers, more=more)
     assert "1 failed, 13 passed, 1 skipped, 2 errors" in done.stdout
 
@@ -116,18 +113,13 @@ def test_a_skip_is_told_in_the_last_line_and_fails_the_gate(run):
 
 
 @pytest.mark.slow
-def test_a_shard_that_crashes_fails_the_run(run):
+def test_a_worker_that_crashes_fails_the_run(run):
     more = {"test_it.py": "import os\ndef test_it(): os._exit(0)\ndef test_later(): ..."}
-    assert run("-pxdist.plugin", "-ptests.workers", "-n2", "--shards", "-Wignore", more=more).returncode == 1
+    assert run("-pxdist.plugin", "-n2", "--dist=loadfile", "-Wignore", more=more).returncode == 1
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("choice", "count"), [("with", 3), ("without", 1), ("only", 2)])
+@pytest.mark.parametrize(("choice", "count"), [("with", 4), ("without", 3), ("only", 1)])
 def test_a_quick_test_is_either_costly_or_not(run, choice, count):
-    more = {"costly.txt": "# why\ntest_importing.py\ntest_mixed.py\n  test_seed\n"}
-    assert f" {count} passed" in run("--tier=quick", "-ptests.costly", f"--costly={choice}", more=more).stdout
-
-
-def test_the_costly_tests_exist():
-    texts = {file: file.read_text() for file in costly.listed()}
-    assert [it for file, names in costly.listed().items() for it in names if it not in texts[file]] == []
+    more = {"test_it.py": "import pytest\n@pytest.mark.costly\ndef test_it(): ..."}
+    assert f" {count} passed" in run("--tier=quick", f"--costly={choice}", more=more).stdout

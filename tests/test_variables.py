@@ -8,6 +8,8 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+import pytest
+
 from cluster.machines import autostart
 
 ROOT = Path(__file__).parents[1]
@@ -80,6 +82,7 @@ def _reads() -> tuple[set[str], set[str]]:
     return names, computed
 
 
+@pytest.mark.costly
 def test_every_variable_is_classed() -> None:
     names, computed = _reads()
     assert names - {*MAY_HOLD_SECRETS, *NAME_FILES_WITH_SECRETS} - set(HARMLESS.split()) == set()

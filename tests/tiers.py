@@ -7,6 +7,7 @@
     upgrade      earlier releases write, and today's code reads
     peers        the same cases on Balsa and on the real programs; run by neither CI nor `make test-all`
 
+A few quick tests take most of their tier's time. They have `mark.costly`, and plain `make test` leaves them out.
 The gate, `--gate`, has the quick tier, the integration tier but for `mark.long`, and `mark.core` of the others.
 A quick test that starts a server or a foreign program all the same fails.
 """
@@ -61,6 +62,9 @@ def later_cases_slow(cases: Iterable[object], quick: int) -> list[object]:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--tier", choices=(*TIERS, PEERS), help="run only this tier (see tests/tiers.py)")
+    parser.addoption(
+        "--costly", choices=("with", "without", "only"), default="with", help="the tests marked as costly"
+    )
     parser.addoption("--brief", action="store_true", help="leave out the tests that are marked as long")
     parser.addoption("--gate", action="store_true", help="as --brief, and of whole clusters only the core")
 
@@ -99,9 +103,9 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 def pytest_collection_finish(session: pytest.Session) -> None:
     """Run one cluster at a time: first those of single tests and files, then those of a folder, and last the test
     kit's, which lasts until the session ends."""
-    lasting = ("balsa_cluster.pytest_plugin", "tests.e2e.conftest")
+    lasting = ({"balsa_cluster", "balsa_store_cluster"}, {"cluster"})
     if any(each.get_closest_marker("cluster") for each in session.items):
-        session.items.sort(key=lambda item: [each in fixture_modules(item) for each in lasting])
+        session.items.sort(key=lambda item: [not names.isdisjoint(item.fixturenames) for names in lasting])
 
 
 @pytest.hookimpl(wrapper=True)
@@ -137,12 +141,10 @@ def tiers_in(path: Path) -> frozenset[str]:
     return marked if _MARK_OF_THE_FILE.search(text) else marked | {QUICK}
 
 
-def fixture_modules(item: pytest.Item) -> set[str]:
-    return {definitions[-1].func.__module__ for definitions in item._fixtureinfo.name2fixturedefs.values()}
-
-
 def _is_left_out(item: pytest.Item, tier: str) -> bool:
     option = item.config.option
+    if option.costly == ("without" if item.get_closest_marker("costly") else "only"):
+        return True
     if option.gate and tier not in (QUICK, INTEGRATION):
         return not item.get_closest_marker("core")
     return (option.gate or option.brief) and item.get_closest_marker("long") is not None

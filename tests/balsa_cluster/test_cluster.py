@@ -76,6 +76,7 @@ def test_it_lives_as_long_as_its_block(machine):
     assert names_in(machine.directory) == ["clusters", "user"]
 
 
+@pytest.mark.costly
 def test_a_start_that_fails_leaves_nothing(machine):
     machine.processes.crashing["store"] = "no disk"
     with (
@@ -198,6 +199,7 @@ def inner(machine, monkeypatch, capsys):
     sys.modules.pop("test_inner", None)
 
 
+@pytest.mark.costly
 def test_each_test_finds_the_cluster_as_it_was(machine, inner):
     failures = inner("--balsa-artifacts=failed")
     assert machine.asked == [
@@ -252,6 +254,7 @@ def test_without():
 """
 
 
+@pytest.mark.costly
 def test_the_store_is_whole_and_empty_after_each_test(machine, inner, monkeypatch):
     def delete(key, prefix):
         machine.asked.append((key, prefix, states(machine)))
@@ -268,6 +271,7 @@ def test_the_store_is_whole_and_empty_after_each_test(machine, inner, monkeypatc
     assert not machine.home.is_running()
 
 
+@pytest.mark.costly
 def test_workers_share_the_cluster_that_the_first_one_starts(machine):
     options = {"--balsa-shared": True, "--balsa-small": True, "--balsa-artifacts": "failed"}
     worker = SimpleNamespace(
@@ -307,6 +311,7 @@ def test_states_are_asked_of_one_command_that_stays(tmp_path):
     kept.close()
 
 
+@pytest.mark.costly
 def test_a_marked_test_is_handed_to_a_sweep(machine, inner, monkeypatch):
     def run(words, env, **_):
         commands.append((words[3:], "PYTEST_XDIST_WORKER" in env))

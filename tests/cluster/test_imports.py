@@ -35,6 +35,7 @@ WITHOUT_REQUESTS = {*NEVER, "ssl", "hashlib", "socket", "cluster.components"}
 BY_ARGPARSE = {"dataclasses"} if sys.version_info >= (3, 14) else set()  # for its colours
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("words", "needed", "unwanted"),
     [

@@ -38,7 +38,10 @@ esac
 """
 INSTALLED = ["venv .venv", "pip uninstall", "pip install", ".venv/bin/balsa up"]
 
-pytestmark = pytest.mark.skipif(shutil.which("make") is None, reason="make is not installed")
+pytestmark = [
+    pytest.mark.skipif(shutil.which("make") is None, reason="make is not installed"),
+    pytest.mark.costly,
+]
 
 
 class Checkout:

@@ -180,6 +180,7 @@ def test_pod_ranges_run_out() -> None:
         pod_cidr(spec_file.ClusterSpec(), 256)
 
 
+@pytest.mark.costly
 def test_certificates_are_made_once(home: Home) -> None:
     spec = spec_file.create(stores=1, nodes=1)
     pki.ensure(home, spec)
@@ -191,6 +192,7 @@ def test_certificates_are_made_once(home: Home) -> None:
     assert [path.name for path in home.pki.glob("*.key") if path.stat().st_mode & 0o077] == []
 
 
+@pytest.mark.costly
 def test_a_node_of_an_older_cluster_is_given_its_address(home: Home) -> None:
     """Its certificate named none, so that metrics-server refused it."""
     spec = spec_file.create(stores=1, nodes=2)
@@ -205,6 +207,7 @@ def test_a_node_of_an_older_cluster_is_given_its_address(home: Home) -> None:
     assert [str(each.value) for each in names.value] == ["node-2", "172.30.0.12", "127.0.0.1", "localhost"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("lost", ["ca", "store-ca"])
 def test_a_lost_authority_takes_its_certificates_along(home: Home, lost: str) -> None:
     """They would be refused by all that trust the new one."""
@@ -220,6 +223,7 @@ def test_a_lost_authority_takes_its_certificates_along(home: Home, lost: str) ->
     assert KubeConfig.load(home.kubeconfig).ca_data == (home.pki / "ca.crt").read_bytes()
 
 
+@pytest.mark.costly
 def test_what_can_be_made_again_is_no_damage(home: Home) -> None:
     spec = spec_file.create(stores=1, nodes=1)
     pki.ensure(home, spec)

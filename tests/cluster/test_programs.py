@@ -47,6 +47,7 @@ async def status_at(url):
         return answer.status
 
 
+@pytest.mark.costly
 def test_hollow_nodes_have_the_shape_that_the_flags_give_them(api):
     with running(api, hollow, "--count=2 --name-prefix=h- --cpus=3 --memory=1Gi --max-pods=7"):
         nodes = api.until(lambda: api.get("/api/v1/nodes")["items"][1:])
@@ -54,6 +55,7 @@ def test_hollow_nodes_have_the_shape_that_the_flags_give_them(api):
     assert (nodes[0]["metadata"]["name"], capacity["cpu"], capacity["pods"]) == ("h-0002", "3", "7")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("controllers", "is_served"), [("*", True), ("*,-service-lb-controller", False)])
 def test_the_cloud_gives_a_load_balancer_an_address_unless_that_is_switched_off(api, controllers, is_served):
     service = {"metadata": {"generateName": "lb-"}, "spec": {"type": "LoadBalancer", "ports": [{"port": 80}]}}
@@ -66,6 +68,7 @@ def test_the_cloud_gives_a_load_balancer_an_address_unless_that_is_switched_off(
     assert [each["ip"].startswith("127.9.0.") for each in addresses] == ([True] if is_served else [])
 
 
+@pytest.mark.costly
 def test_the_ingress_controller_takes_the_lease_for_writing_statuses(api):
     with running(
         api, ingress, f"--http-port={free_port()} --https-port={free_port()} --leader-elect-identity=m1"

@@ -5,10 +5,13 @@ import os
 import re
 from unittest import mock
 
+import pytest
+
 from cluster import health
 from cluster.commands import env
 
 
+@pytest.mark.costly
 def test_the_corrupt_alarm_is_the_clusters_problem(sim, monkeypatch):
     sim.balsa("up --store-only")
     errors = ["memberID:2 alarm:CORRUPT "]
@@ -17,6 +20,7 @@ def test_the_corrupt_alarm_is_the_clusters_problem(sim, monkeypatch):
     assert sim.balsa("status").count("the keys of store-2 differ from the majority's") == 1
 
 
+@pytest.mark.costly
 def test_a_replaced_member_is_named_while_its_old_files_are_kept(sim):
     sim.balsa("up --store-only")
     (kept := sim.home.stores / "store-3" / "damaged-20260101T000000Z").mkdir(parents=True)
@@ -35,6 +39,7 @@ def test_a_repaired_member_is_named_too_but_no_directory_that_was_moved_aside(si
 STOPS = '2026-01-01T00:00:00.000Z ERROR store cannot go on reason="the log is missing. Put it back"'
 
 
+@pytest.mark.costly
 def test_a_member_that_has_stopped_is_shown_with_its_file_and_remedy(sim):
     sim.processes.crashing["store-2"] = STOPS
     line = "store-2 does not start: the log is missing. Put it back"
@@ -46,6 +51,7 @@ def test_a_member_that_has_stopped_is_shown_with_its_file_and_remedy(sim):
     assert "does not start" not in sim.balsa("status")
 
 
+@pytest.mark.costly
 def test_a_member_that_waits_in_a_repair_says_for_whom(sim):
     sim.processes.never_ready.add("store-2")
     sim.balsa("up --store-only")

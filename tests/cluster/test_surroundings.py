@@ -36,6 +36,7 @@ def test_it_and_its_interpreters_work_in_utf_8(locale: dict[str, str]) -> None:
     assert shown.split() == ["✓", "5", "utf-8"]
 
 
+@pytest.mark.costly
 def test_it_can_wait_for_children_and_keeps_what_nohup_and_a_supervisor_mean() -> None:
     before = (
         "for each in (signal.SIGCHLD, signal.SIGHUP): signal.signal(each, signal.SIG_IGN)\n"
@@ -47,6 +48,7 @@ def test_it_can_wait_for_children_and_keeps_what_nohup_and_a_supervisor_mean() -
     assert run(shown, before).split() == ["256", "SIG_IGN", "['SIGTERM']"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("mode", "expected"), [(0o500, "once"), (0o400, "None")])
 def test_it_goes_through_the_users_launcher_once(tmp_path, mode: int, expected: str) -> None:
     (launcher := tmp_path / str(os.geteuid())).write_text('#!/bin/sh\nPASSED=${PASSED}once exec "$@"\n')
@@ -56,6 +58,7 @@ def test_it_goes_through_the_users_launcher_once(tmp_path, mode: int, expected: 
     assert shown.split() == [expected, "['größe']", "set()"]
 
 
+@pytest.mark.costly
 def test_up_names_what_reaches_pods_all_the_same(sim, monkeypatch) -> None:
     monkeypatch.setattr(inherited, "lasting", lambda: ["pods get this command's nice value"])
     assert "nice value" in sim.balsa(f"up {SMALL}")

@@ -24,6 +24,8 @@ from tests.control_plane.controllers.running import World
 from tests.control_plane.scheduler.build import HOST, node
 from tests.growth import assert_no_growth, counted_lines
 
+pytestmark = pytest.mark.costly
+
 FEW, NODES = 4, 3
 NO_AGENT_RENEWS = "node-lifecycle"  # it would find the nodes lost
 

@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.costly
+
 _SCRIPT = Path(__file__).parents[2] / ".ci/run"
 _RECENT = {
     "buildah": "buildah version 1.33.0 (image-spec 1.1.0, runtime-spec 1.1.0)",

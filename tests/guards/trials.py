@@ -17,7 +17,6 @@ import shutil
 import signal
 import subprocess
 import sys
-import tempfile
 import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -27,6 +26,7 @@ from pathlib import Path
 import pytest
 
 from component_base.program import overload
+from tests.failures import TEMPORARY_DIRECTORY
 from tests.guards.clauses import BYTES_EACH, DIFFERED, ON, Mutant
 from tests.mutation import confinement
 
@@ -155,11 +155,11 @@ class Trials:
 
     def _first_failure(self, tests: Sequence[pytest.Item]) -> pytest.Item | None:
         reader, writer = os.pipe()
-        base, before = Path(tempfile.mkdtemp(prefix="m")), _pids()  # a short name, for the paths of sockets
+        folders, before = _temporary_folders(tests[0].config), _pids()
         if not (pid := os.fork()):
             try:
                 self._running = writer
-                self._run(tests, base)
+                self._run(tests)
             finally:
                 os._exit(_FAILED)
         os.close(writer)
@@ -171,7 +171,8 @@ class Trials:
                 with suppress(ProcessLookupError):
                     os.kill(each, signal.SIGKILL)
             os.waitpid(pid, 0)
-            shutil.rmtree(base, ignore_errors=True)
+            for folder in _temporary_folders(tests[0].config) - folders:
+                shutil.rmtree(folder, ignore_errors=True)
 
     def _follow(self, tests: Sequence[pytest.Item], pid: int, reader: int) -> pytest.Item | None:
         """Return the test during which the fork ends or hangs. It writes a byte after each test that passed."""
@@ -188,16 +189,20 @@ class Trials:
         finally:
             os.close(ended)
 
-    def _run(self, tests: Sequence[pytest.Item], base: Path) -> None:
+    def _run(self, tests: Sequence[pytest.Item]) -> None:
         os.setsid()
         faulthandler.disable()  # a mutant may crash the interpreter
         tests[0].config.pluginmanager.unregister(name="terminalreporter")
-        tests[0].config._tmp_path_factory._basetemp = base
         _forget_cached_results({each.file for each in self._mutants})
         for test, following in zip(tests, [*tests[1:], None], strict=False):
             signal.setitimer(signal.ITIMER_PROF, _MORE_CPU_S + _SLOWER * self._cost_s(test))
             test.ihook.pytest_runtest_protocol(item=test, nextitem=following)
             os.write(self._running, b".")
+
+
+def _temporary_folders(config: pytest.Config) -> set[Path]:
+    base = config.stash.get(TEMPORARY_DIRECTORY, None)
+    return set(base.iterdir()) if base else set()
 
 
 def _forget_cached_results(files: set[str]) -> None:

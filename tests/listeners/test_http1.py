@@ -12,6 +12,8 @@ import pytest
 
 from tests.listeners.conftest import Listeners, exchange
 
+pytestmark = pytest.mark.costly
+
 AIOHTTP = ("health", "kubelet", "registry", "dashboard")
 START = b"GET PATH HTTP/1.1\r\n"
 HOST = b"Host: localhost\r\n"

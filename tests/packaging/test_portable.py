@@ -58,6 +58,7 @@ def test_a_newer_name_is_found_however_it_is_imported(source: str, found: list[s
     assert newer_names(source) == found
 
 
+@pytest.mark.costly
 def test_newer_system_calls_and_constants_come_from_our_own_modules() -> None:
     files = [file for each in PACKAGES for file in (ROOT / each).rglob("*.py")]
     assert {file: found for file in files if (found := newer_names(file.read_text()))} == {}

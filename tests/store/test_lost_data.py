@@ -18,7 +18,7 @@ from tests.store.members import Cluster, Member, ready, running_cluster
 from tests.store.tls_files import TlsFiles
 from tests.waiting import eventually
 
-pytestmark = pytest.mark.usefixtures("in_process")
+pytestmark = [pytest.mark.usefixtures("in_process"), pytest.mark.costly]
 
 
 UNDECIDED_S = 3.0

@@ -69,6 +69,7 @@ async def test_a_member_joins_by_the_peers_of_the_initial_cluster_alone(
             assert (await through.range(b"k/before")).kvs[0].value == b"v"
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("whom", ["the leader", "a follower", "one that is away"])
 async def test_a_removed_member_ends_and_its_clients_go_elsewhere(
     tmp_path: Path, tls: TlsFiles, whom: str
@@ -119,6 +120,7 @@ async def _watch(client: StoreClient, seen: list[bytes]) -> None:
         seen.extend(event.kv.key for event in response.events)
 
 
+@pytest.mark.costly
 async def test_a_change_of_members_is_not_refused_for_one_that_has_ended(
     tmp_path: Path, tls: TlsFiles
 ) -> None:

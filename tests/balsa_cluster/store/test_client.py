@@ -18,7 +18,7 @@ from balsa_cluster.store import (
 )
 from tests.store.members import running_cluster
 
-pytestmark = pytest.mark.usefixtures("in_process")
+pytestmark = [pytest.mark.usefixtures("in_process"), pytest.mark.costly]
 
 
 def files_of(tls):

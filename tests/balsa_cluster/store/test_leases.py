@@ -11,7 +11,7 @@ from tests.balsa_cluster.store.test_client import files_of
 from tests.store.members import running_cluster
 from tests.virtual_time import block
 
-pytestmark = pytest.mark.usefixtures("in_process")
+pytestmark = [pytest.mark.usefixtures("in_process"), pytest.mark.costly]
 
 
 @pytest.fixture

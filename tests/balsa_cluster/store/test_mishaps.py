@@ -13,7 +13,7 @@ from tests.balsa_cluster.store import test_leases
 from tests.balsa_cluster.store.test_client import files_of
 from tests.virtual_time import block
 
-pytestmark = pytest.mark.usefixtures("in_process")
+pytestmark = [pytest.mark.usefixtures("in_process"), pytest.mark.costly]
 cluster, store = test_leases.cluster, test_leases.store
 
 

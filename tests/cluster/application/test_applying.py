@@ -27,6 +27,7 @@ def once(project, method: str, action) -> None:
     project.intercept = intercept
 
 
+@pytest.mark.costly
 def test_an_object_whose_creation_had_to_be_repeated_is_ours(project, monkeypatch):
     monkeypatch.setattr(objects, "POLL_S", 0)
     once(project, "PATCH", lambda: (503, b"{}"))
@@ -40,6 +41,7 @@ def test_an_object_that_somebody_makes_a_moment_earlier_is_not(project):
     assert project.up() == [f"! configmap/a {OTHERS}"]
 
 
+@pytest.mark.costly
 def test_the_successor_of_an_object_that_was_being_deleted_is_ours_even_after_a_kill(project):
     def release():
         path = f"/api/v1/namespaces/{project.namespace}/configmaps/a"
@@ -64,6 +66,7 @@ def test_only_a_refused_change_is_a_reason_to_replace(project, exists, answer):
         project.up(settings(project))
 
 
+@pytest.mark.costly
 def test_claims_are_asked_about_only_if_some_would_go_and_go_with_a_yes(project):
     project.by_hand(claim(project, "data-db-1"))
     for replicas in (1, 2):
@@ -75,6 +78,7 @@ def test_claims_are_asked_about_only_if_some_would_go_and_go_with_a_yes(project)
     assert project.objects.find(moved)["spec"]["ordinals"] == {"start": 2}
 
 
+@pytest.mark.costly
 def test_the_command_that_gives_an_object_up_names_its_namespace_if_it_has_one(project):
     project.by_hand(job(project, "one"))
     with pytest.raises(ClusterError, match=f"kubectl delete job/migrate -n {project.namespace}$"):
@@ -86,6 +90,7 @@ def test_the_command_that_gives_an_object_up_names_its_namespace_if_it_has_one(p
         project.up(made | {"provisioner": "b"})
 
 
+@pytest.mark.costly
 def test_what_only_the_manifest_had_is_replaced_without_a_word(project):
     without_claims = stateful_set(project, "whenScaled", volumeClaimTemplates=[])
     project.up(settings(project, immutable=True), without_claims)
@@ -94,12 +99,14 @@ def test_what_only_the_manifest_had_is_replaced_without_a_word(project):
     assert lines == ["configmap/a replaced", "statefulset/db replaced"]
 
 
+@pytest.mark.costly
 def test_the_user_is_told_that_a_replaced_stateful_set_keeps_its_claims(project):
     project.up(stateful_set(project, "whenScaled"))
     _, warning = project.up(stateful_set(project, "whenScaled", serviceName="other"))
     assert warning == "! claims that statefulset/db still has keep their size and class"
 
 
+@pytest.mark.costly
 def test_nothing_is_promised_about_the_claims_of_a_replaced_custom_resource(project):
     crd, project.agrees = project.by_hand(definition(project)), True
     project.api.wait(1)

@@ -14,6 +14,8 @@ from cluster.lifecycle import objects, tools
 from control_plane.api import coredns
 from tests.cluster.application.conftest import Killed
 
+pytestmark = pytest.mark.costly
+
 CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
 OTHERS = "is no longer in the manifests, but stays: somebody else has made it"
 

@@ -10,6 +10,8 @@ from tests.cluster.application.test_converge import CLAIM, claim, settings
 from tests.cluster.application.test_serving import relabelled, serve, service
 from tests.cluster.application.test_waiting import fail, workload
 
+pytestmark = pytest.mark.costly
+
 REPLACED = ["chart db replaced by manifests", "configmap/b deleted"]
 
 

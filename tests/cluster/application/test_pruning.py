@@ -16,6 +16,8 @@ from tests.cluster.application.test_converge import OTHERS, claim, settings
 from tests.cluster.application.test_releases import noted
 from tests.cluster.application.test_waiting import fail, service, workload
 
+pytestmark = pytest.mark.costly
+
 
 def forgotten(project) -> bool:
     return not list(converge.deletions(project.home, project.directory / "balsa.yaml", {}, []))

@@ -16,6 +16,8 @@ from node.images.reference import normalise
 from tests.cluster.application.conftest import Killed
 from tests.cluster.application.test_converge import claim, definition, job, settings, stateful_set
 
+pytestmark = pytest.mark.costly
+
 UPGRADED, UNCHANGED, UNINSTALLED = ["chart db"], ["chart db unchanged"], ["chart db uninstalled"]
 
 

@@ -19,6 +19,8 @@ from node.images.reference import normalise
 from tests.cluster.application.test_converge import CLAIM, claim, stateful_set
 from tests.cluster.application.test_waiting import fail, workload
 
+pytestmark = pytest.mark.costly
+
 
 def service(project, name="web", app="a"):
     return project.make("Service", name, spec={"selector": {"app": app}, "ports": [{"port": 80}]})

@@ -18,6 +18,8 @@ from cluster.lifecycle.progress import Progress
 from tests.cluster.application.conftest import Killed
 from tests.cluster.application.test_converge import claim, owned_by, settings
 
+pytestmark = pytest.mark.costly
+
 LEFT = "! left for a `balsa up` that finds all workloads ready: "
 STAYS = "is no longer in the manifests, but stays: "
 LOST = "(no file has its values) would be lost"

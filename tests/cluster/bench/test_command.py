@@ -15,6 +15,7 @@ from tests.tables import text
 ETCD, SHORT = "--endpoints 127.0.0.1:1", "--clients 2 --seconds 1"
 
 
+@pytest.mark.costly
 def test_the_workloads_of_a_store(sim, servers):
     workloads = "store-put store-range store-txn store-lease store-watch"
     assert sim.balsa(f"bench {workloads} {ETCD} {SHORT} --objects 250 --watchers 3") == text(f"""
@@ -89,6 +90,7 @@ def test_the_keys_of_a_run(sim, servers):
     assert sorted(servers.keys) == [b"/balsa-bench/0", b"/balsa-bench/mine/a"]
 
 
+@pytest.mark.costly
 def test_the_workloads_of_the_api(sim, own):
     workloads = "api-create api-get api-list api-patch api-apply api-watch"
     assert sim.balsa(f"bench {workloads} {SHORT} --objects 3 --watchers 2 --encoding json") == (
@@ -155,6 +157,7 @@ def test_pods_are_waited_for(sim, own):
     """)
 
 
+@pytest.mark.costly
 def test_a_fault(sim, own, monkeypatch):
     monkeypatch.setattr(sys, "argv", ["balsa", "bench", "--user", "a:secret", "--user=b:secret", "c:d"])
     flags = (
@@ -319,6 +322,7 @@ def test_results_are_saved_and_compared(sim, servers):
     ]
 
 
+@pytest.mark.costly
 def test_pods_are_confined_where_pod_security_asks_for_it(sim, own, monkeypatch):
     def admitting(method, path, headers, body):
         if method == "POST" and path.endswith("/pods"):

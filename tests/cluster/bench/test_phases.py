@@ -104,6 +104,7 @@ def test_the_four_phases(sim, controllers):
     )
 
 
+@pytest.mark.costly
 def test_a_phase_that_stands_still_fails(sim, controllers, monkeypatch):
     monkeypatch.setattr(phases, "STALL_S", 2.0)
     controllers.step_s = 2.5
@@ -152,6 +153,7 @@ def refuse_watches_of_events(monkeypatch, refusals):
     monkeypatch.setattr(api_stream, "opened", refusing)
 
 
+@pytest.mark.costly
 def test_time_without_a_watch_is_not_taken_for_quiet(sim, controllers, monkeypatch):
     write_events(sim, monkeypatch, [8.42])
     refuse_watches_of_events(monkeypatch, itertools.repeat(Failed("timeout"), 8))
@@ -169,6 +171,7 @@ def test_without_the_right_to_watch_events_it_says_what_was_counted(sim, control
     assert "exit" not in output
 
 
+@pytest.mark.costly
 def test_events_that_never_end_fail_the_phase(sim, controllers, monkeypatch):
     monkeypatch.setattr(phases, "_MAX_LATE_S", 5.0)
     write_events(sim, monkeypatch, range(3, 9))

@@ -63,6 +63,7 @@ def test_a_base_has_a_layout_while_it_has_its_name_and_the_daemon_ends(kit, monk
     assert [each.name for each in kit.scratch.with_name("bases").iterdir()] == [kit.store.find(BASE).id[7:]]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("field", "text"), [("error", REFUSED), ("greeting", "buildkitd: not permitted")])
 def test_buildah_takes_over_where_buildkit_cannot_run_unless_that_was_chosen(
     kit, monkeypatch, capsys, field, text
@@ -74,11 +75,13 @@ def test_buildah_takes_over_where_buildkit_cannot_run_unless_that_was_chosen(
     assert build() == 1
 
 
+@pytest.mark.costly
 def test_offline_the_image_of_buildah_is_enough(kit):
     kit.store.forget(own.images()[0])
     assert (build(), kit.verbs[-1]) == (0, "push")
 
 
+@pytest.mark.costly
 def test_a_failure_shows_only_its_own_step_and_its_line(kit, tmp_path, capsys):
     (tmp_path / "Dockerfile").write_text("FROM base\n\nRUN \\\n  make\n")
     kit.error = (

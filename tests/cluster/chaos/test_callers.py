@@ -16,6 +16,8 @@ from cluster.chaos.catalog import links
 from tests.cluster.chaos.test_run import cluster, run  # noqa: F401
 from tests.cluster.simulated.servers import gvr
 
+pytestmark = pytest.mark.costly
+
 # ruff: noqa: F811 - the fixture is imported
 WEB, DB = "10.1.0.1", "10.96.0.9"
 RESTART = "deploy/web --rounds 1 --fault 'pod-restart service/db'"

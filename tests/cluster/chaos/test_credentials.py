@@ -92,6 +92,7 @@ def site(cluster, monkeypatch):
     return Site(cluster, monkeypatch)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("client", "line"),
     [
@@ -112,12 +113,14 @@ def test_the_verdict_on_a_token(site, client, line):
     assert line in site.verdict("token-renew app=web grace=3s for=1s")
 
 
+@pytest.mark.costly
 def test_a_pod_that_was_never_seen_with_an_old_token_is_tried_again(site):
     site.put(spec_with(TOKEN))
     site.client = lambda *_: "new" if len(set(site.renewals)) == 1 else "old"
     assert "✗ token renewed  a still presents" in site.verdict("token-renew app=web grace=1s for=1s")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("grace", "line"),
     [("0s", "✗ token renewed  a kept the old token, and exited"), ("1m", "? token renewed  a exited before")],
@@ -133,12 +136,14 @@ def test_a_restart_is_no_way_to_read_a_token(site, grace, line):
     assert line in site.verdict(f"token-renew app=web grace={grace}")
 
 
+@pytest.mark.costly
 def test_a_legacy_token_is_not_renewed(site):
     site.sim.put("secrets", "legacy", type=served.LEGACY_TOKEN)
     site.put(spec_with(of_secret("legacy")))
     assert "the token in the Secret legacy never expires" in site.verdict("token-renew app=web")
 
 
+@pytest.mark.costly
 def test_both_faults_can_be_injected_by_hand(site):
     site.put(spec_with(TOKEN))
     assert "pod/a: in 60 s, the old tokens are refused for 5 s" in site.sim.balsa(
@@ -172,6 +177,7 @@ def test_what_the_presented_tokens_say(notes, now_s, state):
     assert presented.state(now_s) == state
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("name", "reads", "line"),
     [
@@ -193,6 +199,7 @@ def test_the_verdict_on_a_secret(site, name, reads, line):
     ] == []
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("mount", "annotations", "fields", "line"),
     [
@@ -219,6 +226,7 @@ def test_what_gets_no_update_is_said_without_a_fault(site, mount, annotations, f
     assert not (site.sim.home.faults / "node-1.notes").exists()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("name", "sign"), [("ca", "~"), ("issued", "✗")])
 def test_checks_may_fail_only_while_a_self_signed_certificate_is_renewed(site, name, sign):
     def fail_for_a_while():
@@ -232,6 +240,7 @@ def test_checks_may_fail_only_while_a_self_signed_certificate_is_renewed(site, n
     assert f"{sign} secret renewed" in run(site.sim, f"--rounds 1 --fault 'secret-renew app=web' {AVAILABLE}")
 
 
+@pytest.mark.costly
 def test_a_pod_that_exits_at_a_renewal_gets_a_warning(site):
     site.put(spec_with(of_secret("db")))
     site.sim.clock.after(3, lambda: site.put(spec_with(of_secret("db")), restarts=1))

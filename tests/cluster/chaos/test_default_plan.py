@@ -71,6 +71,7 @@ def test_which_services_a_text_names(texts, names):
     assert [each["metadata"]["name"] for each in found] == names
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("container", "pod", "is_cut"),
     [
@@ -93,6 +94,7 @@ def test_the_link_to_a_dependency_is_cut(shop, container, pod, is_cut):
     assert ("link-cut deployment/web to service/db for 14.0 s" in run(shop, "--dry-run deploy/web")) == is_cut
 
 
+@pytest.mark.costly
 def test_the_node_that_is_lost_has_no_dependency_if_there_is_such_a_node(shop):
     line = f"--rounds 1 --fault 'node-loss hosting=deploy/web spare-dependencies for=7s' {HAS_PODS}"
     for node, other in (("node-1", "node-2"), ("node-2", "node-1")):
@@ -124,6 +126,7 @@ def test_a_lease_may_be_taken_only_when_it_is_expired_or_released(states, has_pa
     assert (seen.has_passed, seen.was_taken_back) == (has_passed, was_taken_back)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("last", "line"), [("web-1", "✓ pod-pause"), ("web-2", "web-2 overwrote the Lease lock")]
 )
@@ -166,12 +169,14 @@ def test_a_request_may_fail_during_a_cut_but_not_hang(cut, takes_s, line):
     assert line in run(cut, CUT)
 
 
+@pytest.mark.costly
 def test_an_outage_during_a_cut_is_tolerated(cut):
     cut.clock.after(1, lambda: put_web(cut, ready=0))
     cut.clock.after(16, lambda: put_web(cut))
     assert "Nothing failed" in run(cut, CUT)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("has_failed", "line"),
     [(False, "? db cut off"), (True, "✗ db cut off  the liveness probe of web killed 1 of its pods")],
@@ -196,6 +201,7 @@ def test_a_cut_lasts_longer_while_a_liveness_probe_fails(cut, has_failed, line):
     assert (line in output, "is being restarted" in output) == (True, has_failed)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("path", "has_file", "flags", "line"),
     [

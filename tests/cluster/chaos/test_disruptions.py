@@ -57,12 +57,14 @@ def test_a_budget_that_allows_no_eviction_is_a_finding(web):
     assert web.balsa("chaos ls") == "no fault is in force\n"
 
 
+@pytest.mark.costly
 def test_an_eviction_that_two_budgets_forbid_is_a_finding(web):
     web.answers[EVICTION] = (500, {"message": "This pod has more than one PodDisruptionBudget."})
     web.clock.after(7, lambda: uncordon(web))
     assert "✗ drain  the drain could not evict pod/a: This pod has more than one" in run(web, DRAIN)
 
 
+@pytest.mark.costly
 def test_a_drain_leaves_a_cordon_of_somebody_else_and_pods_that_cannot_move(web):
     web.put("nodes", "node-1", spec={"unschedulable": True})
     pod(web, "bare", metadata={})
@@ -72,6 +74,7 @@ def test_a_drain_leaves_a_cordon_of_somebody_else_and_pods_that_cannot_move(web)
     assert "annotations" not in web.get("nodes", "node-1")["metadata"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("code", "line"), [(0, "✓ pod-delete"), (137, "✗ pod-delete  the container c was killed")]
 )
@@ -92,6 +95,7 @@ def test_a_deleted_pod_has_to_end_within_its_grace_period(web, code, line):
     assert [each.body for each in web.api.requests("DELETE")] == [{}]
 
 
+@pytest.mark.costly
 def test_a_rollout_that_does_not_end_is_a_finding(web):
     output = run(web, "--rounds 1 --recover 1s --fault 'rollout deploy/web'")
     assert "✗ rollout  the rollout of deploy/web is stuck" in output
@@ -101,6 +105,7 @@ def test_a_rollout_that_does_not_end_is_a_finding(web):
     assert (list(begun), undone) == (list(undone), {"kubectl.kubernetes.io/restartedAt": None})
 
 
+@pytest.mark.costly
 def test_a_rollout_whose_new_pod_fits_nowhere_is_explained_soon(web):
     message = "0/2 nodes are available: 2 node(s) didn't match pod anti-affinity rules. preemption: none."
     condition = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": message}
@@ -130,6 +135,7 @@ def test_when_a_rollout_is_finished(seen, total, new, available, is_done):
     assert (not rollout.progress(workload)[1]) == is_done
 
 
+@pytest.mark.costly
 def test_a_pod_is_paused_for_as_long_as_its_lease_lasts(web, monkeypatch):
     assert "only running pods" in web.balsa("chaos inject pod-pause app=web")
     paused = []
@@ -206,6 +212,7 @@ def test_a_rolling_update_is_not_advised_for_pods_that_would_share_a_claim(pod, 
     assert ("RollingUpdate" in found) == is_safe
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("fault", ["rollout deploy/web", "drain hosting=deploy/web"])
 def test_a_container_that_is_killed_long_after_its_round_fails_that_round(web, fault):
     def put_first(**fields):
@@ -251,6 +258,7 @@ def test_each_fault_shows_its_worst_verdict():
     assert outcome.verdict_lines() == ["  ✗ rollout  x", "  ✓ drain   ✓ pod-kill"]
 
 
+@pytest.mark.costly
 def test_a_container_is_killed_for_memory_by_its_shim(web, monkeypatch):
     def show(container_id):
         statuses = [{"name": "c", "containerID": f"balsa://{container_id}", "state": {"running": {}}}]
@@ -272,6 +280,7 @@ def test_a_container_is_killed_for_memory_by_its_shim(web, monkeypatch):
     assert web.get("pods", "a")["status"]["containerStatuses"][0]["containerID"] == "balsa://second"
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("words", "why"),
     [

@@ -27,6 +27,8 @@ from tests import builders
 from tests.control_plane.apiserver.local import Local
 from tests.ports import free_port
 
+pytestmark = pytest.mark.costly
+
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases"
 PODS = "/api/v1/namespaces/default/pods"
 

@@ -17,6 +17,8 @@ from tests.cluster.simulated.cluster import SMALL
 from tests.cluster.simulated.servers import gvr
 from tests.tables import text
 
+pytestmark = pytest.mark.costly
+
 RUN = "chaos --seed 1 --store-clients 0 --order listed --rest 1s"
 OWNED = {"labels": {"app": "web"}, "ownerReferences": [{"controller": True}]}
 NO_PODS = " It stopped none of your pods; `balsa chaos deployment/NAME` aims at them."

@@ -9,6 +9,8 @@ from control_plane.api.skipped_time import NAME, NAMESPACE, Request, Skips
 from control_plane.client.gvr import CONFIGMAPS
 from tests.cluster.chaos.test_run import AVAILABLE, available, cluster, pod, run  # noqa: F401 - a fixture
 
+pytestmark = pytest.mark.costly
+
 RENEWED = "2026-01-01T00:00:00.000000Z"
 
 

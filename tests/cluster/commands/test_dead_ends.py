@@ -13,6 +13,8 @@ from component_base.program.exits import EXIT_REMOVED
 from tests.cluster.advice import commands_in
 from tests.cluster.simulated.cluster import SMALL, names_in
 
+pytestmark = pytest.mark.costly
+
 HELD, LIST = "held down for another", "POST /v3/cluster/member/list"
 slow = pytest.mark.slow
 

@@ -34,6 +34,7 @@ def without_ids(output):
     return re.sub(r"\b[0-9a-f]{12}\b", "0123456789ab", output)
 
 
+@pytest.mark.costly
 def test_images_are_loaded_listed_and_removed(machine):
     machine.home.root.mkdir()
     output = machine.session(
@@ -81,6 +82,7 @@ def test_images_are_loaded_listed_and_removed(machine):
     """)
 
 
+@pytest.mark.costly
 def test_an_image_that_is_in_use_stays(machine, monkeypatch):
     machine.balsa("image load dev.tar")
     (row,) = json.loads(machine.balsa("image ls -o json"))["images"]
@@ -137,6 +139,7 @@ def test_pulling(machine, registry):
     """)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("mode", "pulled", "warned", "starts"),
     [("auto", True, True, True), ("always", True, False, False), ("off", False, False, True)],
@@ -158,6 +161,7 @@ def test_the_names_that_are_shown():
     assert [commands._shown_names(each) for each in names] == [["a:1", "a:2"], ["a@sha256:0"], ["<none>"]]
 
 
+@pytest.mark.costly
 def test_an_image_is_loaded_from_an_engine_by_its_name(machine, monkeypatch):
     engine = SimpleNamespace(
         path="/socket",

@@ -65,6 +65,7 @@ def test_the_file_is_found_from_below_and_names_the_cluster_for_all_commands(sim
     assert shop("down", "src") == "2> using ../balsa.yaml\nstopped the cluster in HOME\n"
 
 
+@pytest.mark.costly
 def test_without_a_name_the_cluster_lies_beside_the_file(sim, shop):
     write(sim, "apiservers: 1")
     shop(f"up {TINY}", "src")
@@ -72,6 +73,7 @@ def test_without_a_name_the_cluster_lies_beside_the_file(sim, shop):
     assert json.loads(sim.home.project.read_text()) == {"format": 1, "file": "../balsa.yaml", "accepted": []}
 
 
+@pytest.mark.costly
 def test_a_cluster_that_was_made_without_the_file_stays_as_it_is(sim, shop):
     shop(f"up {TINY}")
     write(sim, "hollow-nodes: 2")
@@ -82,6 +84,7 @@ def test_a_cluster_that_was_made_without_the_file_stays_as_it_is(sim, shop):
     assert shop("up").startswith("using balsa.yaml\n")
 
 
+@pytest.mark.costly
 def test_a_strangers_file_cannot_name_a_cluster_of_yours(sim, shop):
     shop(f"up --name mine {TINY}")
     write(sim, "name: mine\nhollow-nodes: 2")
@@ -90,11 +93,13 @@ def test_a_strangers_file_cannot_name_a_cluster_of_yours(sim, shop):
     assert (Home.named("mine").is_running(), sim.spec.counts["hollow_nodes"]) == (True, 0)
 
 
+@pytest.mark.costly
 def test_a_cluster_for_a_test_ignores_the_file(sim, shop):
     write(sim, "not: valid")
     assert "the cluster is ready" in shop(f"up {TINY} --delete-after {os.getpid()}")
 
 
+@pytest.mark.costly
 def test_a_file_above_counts_only_if_it_is_yours(sim, shop, monkeypatch):
     write(sim, "not: valid")
     monkeypatch.setattr(project, "os", SimpleNamespace(geteuid=lambda: 12345))
@@ -126,6 +131,7 @@ def test_what_reaches_beyond_the_cluster_needs_a_yes(sim, shop, text, risk):
     assert sim.supervisor is None
 
 
+@pytest.mark.costly
 def test_what_the_cluster_has_already_needs_no_second_yes(sim, shop):
     write(sim, "mounts: [./a:/a]")
     assert "the cluster is ready" in shop(f"up -f balsa.yaml {TINY} --egress all")
@@ -133,6 +139,7 @@ def test_what_the_cluster_has_already_needs_no_second_yes(sim, shop):
     assert "the cluster is ready" in shop(f"up {TINY}")
 
 
+@pytest.mark.costly
 def test_a_yes_is_given_once_for_each_thing(sim, shop, monkeypatch):
     write(sim, "mounts: [./a:/a]")
     with monkeypatch.context() as terminal:
@@ -144,6 +151,7 @@ def test_a_yes_is_given_once_for_each_thing(sim, shop, monkeypatch):
     assert "nothing was changed" in shop("up")
 
 
+@pytest.mark.costly
 def test_kubectls_context_chooses_only_where_nothing_else_does(sim, shop):
     shop(f"up --name other {TINY}")
     shutil.copy(sim.home.admin, sim.directory / "kubeconfig")
@@ -160,6 +168,7 @@ def test_kubectls_context_chooses_only_where_nothing_else_does(sim, shop):
     assert sim.announced == []
 
 
+@pytest.mark.costly
 def test_git_never_sees_the_state_directory(sim, shop):
     shop(f"up {TINY}")
     ignore = sim.home.root / ".gitignore"
@@ -171,12 +180,14 @@ def test_git_never_sees_the_state_directory(sim, shop):
     assert not sim.home.root.exists()
 
 
+@pytest.mark.costly
 def test_a_gitignore_of_the_user_stays(sim, shop):
     shop(f"up {TINY}")
     (sim.home.root / ".gitignore").write_text("mine")
     assert "were kept: .gitignore" in shop("down --delete")
 
 
+@pytest.mark.costly
 def test_charts_and_kustomizations_go_through_the_users_programs(sim, shop, monkeypatch):
     def run(command, env, **_):
         commands.append(re.sub(r"/\S*balsa-helm-\w+", "SCRATCH", " ".join(command)))
@@ -232,6 +243,7 @@ def test_a_skipped_subdirectory_is_named(sim, shop):
     assert re.findall("warning: (.*) is skipped", shop("up --dry-run")) == ["k8s/skipped"]
 
 
+@pytest.mark.costly
 def test_a_job_is_done_only_if_it_is_known_to_have_completed(sim):
     def wait(reason: str) -> None:
         sim.put("events", "last", involvedObject={"kind": "Job", "name": "a", "uid": "2"}, reason=reason)
@@ -252,6 +264,7 @@ def test_a_job_is_done_only_if_it_is_known_to_have_completed(sim):
         wait("Completed")
 
 
+@pytest.mark.costly
 def test_up_explains_what_does_not_get_ready(sim, shop):
     write(sim, json.dumps(DEPLOYMENT), "a.yaml")
     write(sim, "manifests: [a.yaml]")
@@ -266,6 +279,7 @@ def test_up_explains_what_does_not_get_ready(sim, shop):
     assert "the cluster is ready" in shop("up --wait 0s")
 
 
+@pytest.mark.costly
 def test_up_ends_with_the_urls_that_it_has_tried(sim, shop, monkeypatch):
     numbers = enumerate((80, 443, 5432, 81, 82), 30001)
     ports = [{"port": port, "protocol": "TCP", "nodePort": number} for number, port in numbers]
@@ -298,6 +312,7 @@ def test_up_ends_with_the_urls_that_it_has_tried(sim, shop, monkeypatch):
     assert "30002: another program has that port" in shop("up --wait 0s")
 
 
+@pytest.mark.costly
 def test_a_published_port_without_an_application_gets_no_url(sim, shop, monkeypatch):
     monkeypatch.setattr(urls, "refusal", lambda _, port, __: errno.EACCES if port == 80 else 0)
     monkeypatch.setattr(application, "refusal", lambda _, port, __: errno.EADDRINUSE if port == 20080 else 0)
@@ -306,6 +321,7 @@ def test_a_published_port_without_an_application_gets_no_url(sim, shop, monkeypa
     assert printed.endswith("port 20080 is published, but no application answers there for localhost yet\n")
 
 
+@pytest.mark.costly
 def test_the_urls_of_an_ingress(sim):
     sim.up(f"{TINY}")
     paths = {"paths": [{"path": "/api(/|$)(.*)"}, {"path": "/"}]}
@@ -367,6 +383,7 @@ def test_docker_saves_a_build_by_its_name_since_it_may_not_know_the_id(tmp_path,
     assert commands[0][-1] == saved
 
 
+@pytest.mark.costly
 def test_an_image_is_built_and_only_a_changed_one_restarts_its_workloads(sim, shop, monkeypatch):
     def run(_what, program, verb, *flags, **_):
         commands.append(" ".join([program, verb, *flags]))
@@ -439,6 +456,7 @@ def test_a_node_port_is_tried_while_its_service_has_no_ready_pod(sim, monkeypatc
     assert [each.port for each in application.taken_node_ports(ClusterClient(sim.home, sim.spec))] == [30001]
 
 
+@pytest.mark.costly
 def test_watching_applies_each_edit_outlives_errors_and_asks_for_new_risks(sim, shop, monkeypatch):
     def take():
         if not saves:

@@ -8,6 +8,8 @@ from tests.cluster.past.recorded import Recorder
 from tests.cluster.simulated.cluster import SMALL
 from tests.tables import text
 
+pytestmark = pytest.mark.costly
+
 WEB = "/api/v1/namespaces/default/configmaps/web"
 
 

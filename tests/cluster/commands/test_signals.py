@@ -18,6 +18,8 @@ from tests.cluster.simulated.cluster import SMALL
 from tests.cluster.simulated.servers import gvr
 from tests.tables import text
 
+pytestmark = pytest.mark.costly
+
 
 @pytest.mark.slow
 def test_processes_components_and_leaders(sim):

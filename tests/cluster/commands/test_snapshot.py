@@ -19,6 +19,8 @@ from tests.cluster.simulated.cluster import SMALL
 from tests.store.in_memory import MemoryStore
 from tests.tables import text
 
+pytestmark = pytest.mark.costly
+
 
 def config_map(name):
     value = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "uid": name}}

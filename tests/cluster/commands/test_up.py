@@ -102,6 +102,7 @@ def test_a_new_cluster_below_another_one(sim, monkeypatch):
     )
 
 
+@pytest.mark.costly
 def test_a_dry_run_of_a_change(sim):
     sim.up(TINY)
     lines = sim.balsa("up --dry-run --apiservers 1..2 --schedulers 1").splitlines()
@@ -128,6 +129,7 @@ def test_up_names_the_node_ports_that_another_cluster_has(sim):
     assert "warning: service/web in shop: TCP port 127.0.0.1:30080 is taken" in sim.balsa("up")
 
 
+@pytest.mark.costly
 def test_without_namespaces_pods_share_the_loopback_interface(sim):
     sim.has_namespaces = False
     assert sim.balsa("up --network netns").endswith(
@@ -152,12 +154,14 @@ def test_without_namespaces_pods_share_the_loopback_interface(sim):
     assert pods == services + 64
 
 
+@pytest.mark.costly
 def test_loopback_can_be_asked_for(sim):
     sim.up(f"{TINY} --network loopback")
     assert "network: loopback (asked for)\n" in sim.balsa("status")
     assert "doctor" not in sim.balsa("status")
 
 
+@pytest.mark.costly
 def test_a_component_that_cannot_start_leaves_no_cluster(sim):
     sim.processes.crashing["apiserver"] = '2027-01-15T08:00:00.000Z ERROR main cannot start reason="no key"'
     assert sim.balsa(f"up {TINY} --apiservers 2") == text("""
@@ -181,6 +185,7 @@ def test_a_start_that_fails_keeps_the_settings_that_the_machine_has_adopted_mean
     assert sim.spec.flags["scheduler"] == ["--v=4"]
 
 
+@pytest.mark.costly
 def test_one_crashing_process_of_two_is_a_warning(sim):
     sim.processes.crashing["scheduler-2"] = "Traceback\nKeyError: 'x'"
     assert sim.balsa(f"up {SMALL} --nodes 1 --schedulers 2") == text("""
@@ -260,6 +265,7 @@ def test_certificates_that_cannot_be_written(sim, monkeypatch, number, message):
     assert sim.balsa(f"up {TINY}").endswith(f"2> balsa: {message}\nexit 1\n")
 
 
+@pytest.mark.costly
 def test_a_start_that_is_interrupted_stops_the_cluster(sim):
     sim.processes.stubborn.add("store")
     sim.clock.after(0.75, lambda: signal.getsignal(signal.SIGTERM)())
@@ -278,6 +284,7 @@ def test_a_start_that_is_interrupted_stops_the_cluster(sim):
     ]
 
 
+@pytest.mark.costly
 def test_a_start_that_another_command_stops(sim):
     sim.clock.after(0.75, lambda: os.kill(os.getpid(), signal.SIGTERM))
     assert (
@@ -367,6 +374,7 @@ def test_the_order_of_a_stop(sim):
     """)
 
 
+@pytest.mark.costly
 def test_a_stop_in_a_hurry_does_not_wait_for_containers(sim):
     sim.up(f"{SMALL} --nodes 1")
     sim.balsa("pause node-1")

@@ -18,6 +18,8 @@ from node.images.store import Store, directory
 from tests import builders
 from tests.cluster.simulated.cluster import SMALL
 
+pytestmark = pytest.mark.costly
+
 TWO = {
     "balsa.yaml": "images: [{name: a, build: a}, {name: b, build: b}]\nmanifests: [k8s]",
     **{f"{it}/Dockerfile": it for it in "ab"},

@@ -15,6 +15,8 @@ from control_plane.api import ingress_classes, ingress_status
 from tests.cluster.simulated.cluster import SMALL
 from tests.tables import text
 
+pytestmark = pytest.mark.costly
+
 OWNER = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web"}
 
 

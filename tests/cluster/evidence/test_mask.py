@@ -31,6 +31,7 @@ ENCODINGS = {
 }
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("encoding", ENCODINGS)
 def test_a_value_goes_and_the_text_around_it_stays(encoding):
     rng = random.Random(encoding)

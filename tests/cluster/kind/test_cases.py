@@ -19,6 +19,8 @@ from tests import privileges
 from tests.cluster.kind import cases
 from tests.cluster.kind.conftest import made
 
+pytestmark = pytest.mark.costly
+
 
 @pytest.mark.parametrize("case", cases.CASES, ids=lambda each: each.line)
 def test_it_answers_as_kind(case, kind):

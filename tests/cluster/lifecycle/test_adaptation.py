@@ -52,6 +52,7 @@ def addresses(store):
     return {json.loads(store.values()[each])["spec"]["clusterIP"] for each in (SERVICE, f"{SERVICE}2")}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("is_running", [True, False])
 def test_a_cluster_gets_the_namespaces_that_its_machine_has_gained(sim, store, is_running):
     sim.has_namespaces = False
@@ -64,6 +65,7 @@ def test_a_cluster_gets_the_namespaces_that_its_machine_has_gained(sim, store, i
     assert (json.loads(store.values()[NODE])["spec"], len(store.values())) == ({}, 3)
 
 
+@pytest.mark.costly
 def test_a_cluster_runs_on_after_a_loss_and_follows_it_at_its_next_start(sim, store):
     start(sim, store)
     sim.has_namespaces = False
@@ -74,6 +76,7 @@ def test_a_cluster_runs_on_after_a_loss_and_follows_it_at_its_next_start(sim, st
     assert addresses(store) == {sim.spec.service_cidr.replace("0.0/16", "1.7")} != {"10.96.1.7"}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("first", "then", "had_namespaces"),
     [
@@ -94,6 +97,7 @@ def test_what_the_user_chose_stays(sim, store, first, then, had_namespaces):
     assert (addresses(store), sim.spec.service_cidr) == ({address}, spec.service_cidr)
 
 
+@pytest.mark.costly
 def test_an_interrupted_change_is_finished_even_if_the_machine_has_changed_back(sim, store, monkeypatch):
     start(sim, store)
     sim.balsa("down")
@@ -121,6 +125,7 @@ def test_a_snapshot_with_the_earlier_addresses_is_refused():
         snapshot._check_addresses(state, ClusterSpec(service_cidr="127.70.0.0/16"), "clean")
 
 
+@pytest.mark.costly
 def test_a_cluster_with_encrypted_services_still_starts(sim, store):
     start(sim, store)
     sim.balsa("down")

@@ -116,6 +116,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Home:
     return made
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("flag", "expected"),
     [

@@ -16,6 +16,8 @@ from cluster.state.roster import Roster
 from control_plane.api.machines import Server
 from tests.cluster.simulated.cluster import SMALL
 
+pytestmark = pytest.mark.costly
+
 OTHER_MEMBERS_PORT = 6444
 SERVERS = tuple(Server(f"m{each}", f"192.0.2.{each + 1}", each, str(each)) for each in range(3))
 

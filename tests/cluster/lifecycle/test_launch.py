@@ -32,12 +32,14 @@ def taken():
     thread.join()
 
 
+@pytest.mark.costly
 def test_the_supervisor_is_not_forked_while_a_thread_works(tmp_path, taken):
     with (tmp_path / "lock").open("w") as file:
         pid = launch.fork_detached(Home(tmp_path), file.fileno(), taken().locked)
     assert os.waitpid(pid, 0) == (pid, 0)
 
 
+@pytest.mark.costly
 def test_nor_is_the_child_that_reads_the_files_of_pods(taken):
     assert pod_rights.call(taken().locked) is False
 

@@ -17,6 +17,8 @@ from tests.cluster.simulated.cluster import SMALL, names_in
 from tests.store.in_memory import MemoryStore, status
 from tests.tables import text
 
+pytestmark = pytest.mark.costly
+
 ETCD = "--etcd-servers http://127.0.0.1:1,http://127.0.0.1:2"
 OBJECTS = {f"/registry/pods/default/{each}": str(each) for each in range(5)}
 

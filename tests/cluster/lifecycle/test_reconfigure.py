@@ -17,6 +17,8 @@ from tests.cluster.simulated.cluster import SMALL
 from tests.cluster.simulated.servers import gvr
 from tests.tables import text
 
+pytestmark = pytest.mark.costly
+
 TINY = f"{SMALL} --nodes 0"
 JOINED = {"labels": {"balsa.dev/joined": "true"}}
 

@@ -12,6 +12,8 @@ from cluster.log_view import attempts, remote
 from tests.cluster.simulated.cluster import SMALL
 from tests.tables import text
 
+pytestmark = pytest.mark.costly
+
 
 def write(sim, path, *seconds, place="pods"):
     """Append a line for each second to POD/CONTAINER/N.log."""

@@ -22,6 +22,8 @@ from tests.cluster.simulated.cluster import names_in
 from tests.cluster.simulated.servers import gvr
 from tests.tables import text
 
+pytestmark = pytest.mark.costly
+
 JOIN = f"join 192.0.2.1:7443 --token abcdef.0123456789abcdef --discovery-token-ca-cert-hash sha256:{'0' * 64}"
 JOIN += " --node-name far"
 NODE = "/api/v1/nodes/far"

@@ -26,6 +26,8 @@ from tests.node.images.build import Image, layer
 from tests.node.images.test_engines import saved
 from tests.waiting import eventually
 
+pytestmark = pytest.mark.costly
+
 NAME = normalise("shop")
 
 

@@ -29,6 +29,8 @@ from node.machine import enrolment
 from store.api import recovery as offline
 from tests.cluster.machines.site import Killed
 
+pytestmark = pytest.mark.costly
+
 WHOLE = (["m1", "m2", "m3"], ["store-1", "m2-store", "m3-store"], ["m2", "m3", "node-1"])
 WITHOUT_M3 = (["m1", "m2"], ["store-1", "m2-store"], ["m2", "node-1"])
 ONLY_M1 = (["m1"], ["store-1"], ["node-1"])

@@ -43,6 +43,8 @@ from store.mvcc import messages as kv
 from tests.cluster.machines.test_servers import FIXTURES, SERVERS, machine
 from tests.waiting import eventually
 
+pytestmark = pytest.mark.costly
+
 ROLE = "node-role.kubernetes.io/control-plane"
 
 

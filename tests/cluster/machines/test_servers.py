@@ -63,6 +63,7 @@ def first(tmp_path):
     return machine(tmp_path, SERVERS[0], flags=flags, tls_san="api.test", schedulers=3)
 
 
+@pytest.mark.costly
 def test_shared_settings_travel_with_their_files_and_the_rest_stays(first, tmp_path):
     home, spec = machine(tmp_path, SERVERS[1], flags={"node": ["--max-pods=9"], "scheduler": ["--v=4"]})
     adopted = shared_settings.adopted(home, spec, shared_settings.of(first[1]))
@@ -80,6 +81,7 @@ def test_shared_settings_travel_with_their_files_and_the_rest_stays(first, tmp_p
     assert not copy.exists()
 
 
+@pytest.mark.costly
 def test_the_store_holds_the_settings_sealed(first, tmp_path):
     record = Record.of(first[0], Roster(servers=SERVERS), wanted := shared_settings.of(first[1]))
     assert record.shared(first[0]) == wanted
@@ -88,6 +90,7 @@ def test_the_store_holds_the_settings_sealed(first, tmp_path):
         record.shared(machine(tmp_path, SERVERS[1])[0])
 
 
+@pytest.mark.costly
 def test_the_keys_are_for_one_token_and_one_line_and_end_with_the_token(first, monkeypatch):
     applied, token = [], {"metadata": {"name": "bootstrap-token-abcdef", "uid": "u"}}
     monkeypatch.setattr(invitation, "apply", lambda _, *made: applied.extend(made))
@@ -109,6 +112,7 @@ def test_the_keys_are_for_one_token_and_one_line_and_end_with_the_token(first, m
     assert (objects.portable({stored: codec.encode(secret)}), restoring.is_kept(stored)) == ({}, True)
 
 
+@pytest.mark.costly
 def test_keys_come_only_from_a_cluster_that_offers_them_in_this_format(first, monkeypatch):
     def offer(token):
         return keys.offer(SimpleNamespace(home=first[0], spec=first[1], api=lambda _: token), "abcdef.x")
@@ -141,6 +145,7 @@ def test_of_the_files_that_are_handed_over_others_may_read_only_certificates(tmp
     }
 
 
+@pytest.mark.costly
 async def test_only_other_servers_are_heard_and_only_about_faults(first, monkeypatch):
     home, heard, port = first[0], [], ports.free_ports(1)[0]
     spec = replace(first[1], listen=f"127.0.0.1:{port - 3}")
@@ -166,6 +171,7 @@ async def test_only_other_servers_are_heard_and_only_about_faults(first, monkeyp
     assert heard == [{"op": "faults"}]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("theirs", "is_out"),
     [
@@ -183,6 +189,7 @@ def test_a_machine_stays_out_of_a_cluster_that_has_gone_on(first, monkeypatch, t
     )
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("number", "chosen", "message"),
     [
@@ -197,6 +204,7 @@ def test_what_would_part_the_machines_is_refused(tmp_path, number, chosen, messa
         changes.apply(machine(tmp_path, SERVERS[number])[1], ChangeRequest(chosen))
 
 
+@pytest.mark.costly
 def test_no_process_restarts_when_machines_come_and_go(first):
     home, spec = first
     more = replace(spec, servers=(*SERVERS, Server("m3", "192.0.2.3", 2, "c")))
@@ -206,6 +214,7 @@ def test_no_process_restarts_when_machines_come_and_go(first):
     ]
 
 
+@pytest.mark.costly
 def test_kubectl_gets_a_context_for_each_machine(first):
     home, spec = first
     pki.ensure(home, spec)
@@ -232,6 +241,7 @@ def test_the_files_of_format_1_open_and_newer_ones_are_refused(tmp_path):
         spec_file.load(home)
 
 
+@pytest.mark.costly
 async def test_authors_reach_another_machine_and_go_no_further(first, tmp_path, monkeypatch):
     """Copies that were sent on again would double with every restart."""
     other, spec = machine(tmp_path, SERVERS[1])
@@ -250,6 +260,7 @@ async def test_authors_reach_another_machine_and_go_no_further(first, tmp_path, 
     assert list(notes.NoteReader(other.journal, without_copies=True).read(0)) == []
 
 
+@pytest.mark.costly
 async def test_a_quiet_stream_of_authors_shows_that_its_machine_lives(first, monkeypatch):
     monkeypatch.setattr(authors, "_SIGN_OF_LIFE_S", 0.002)
     monkeypatch.setattr(authors, "INTERVAL_S", 0.001)

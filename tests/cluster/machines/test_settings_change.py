@@ -41,6 +41,8 @@ from store.client import StoreClient, errors
 from tests.cluster.simulated import shortcuts
 from tests.store.in_memory import MemoryStore
 
+pytestmark = pytest.mark.costly
+
 SERVERS = tuple(
     Server(f"m{number + 1}", f"192.0.2.{number + 1}", number, f"u{number}") for number in range(3)
 )

@@ -6,6 +6,8 @@ import contextlib
 import json
 from pathlib import Path
 
+import pytest
+
 from cluster.saved import file, freeze
 from component_base.program import durability
 from tests.cluster.commands.test_image_store import machine  # noqa: F401
@@ -16,6 +18,7 @@ from tests.tables import text
 FIXTURE = Path(__file__).with_name("format-1.balsa")
 
 
+@pytest.mark.costly
 def test_the_file_of_another_cluster_or_of_a_later_state_is_kept(sim, monkeypatch) -> None:
     store, path, previous = MemoryStore(monkeypatch), Path("shop.balsa"), Path("shop.previous.balsa")
     sim.up(f"{SMALL} --nodes 0")
@@ -32,6 +35,7 @@ def test_the_file_of_another_cluster_or_of_a_later_state_is_kept(sim, monkeypatc
     assert previous.read_bytes() == latest
 
 
+@pytest.mark.costly
 def test_a_saved_cluster_has_objects_volumes_and_images(machine, monkeypatch):  # noqa: F811
     def stored(kind, name, **fields):
         return json.dumps({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}, **fields})

@@ -28,6 +28,8 @@ from store.api import recovery
 from tests import builders
 from tests.node.images.build import layer
 
+pytestmark = pytest.mark.costly
+
 FIXTURE = Path(__file__).with_name("format-1.balsa")
 VOLUME = "nodes/node-1/local-volumes/pvc-1"
 POD = b"/registry/pods/default/p"

@@ -121,6 +121,7 @@ def test_a_joined_machine_that_is_left_alone_saves_a_cluster_with_nodes() -> Non
     assert list(save._omissions_on_other_machines(spec, State(1, {}))) == []
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("missing", ["", "its configuration", "its layer"])
 async def test_a_layer_is_saved_once_for_all_images(tmp_path: Path, missing: str) -> None:
     (store := Store(tmp_path / "images")).create()

@@ -43,11 +43,13 @@ def test_a_context_is_named_after_the_directory_and_the_cluster(root: str, name:
     assert kubeconfigs.context_name(Home(Path(root)), ClusterSpec(token="0123456789abcdef")) == name
 
 
+@pytest.mark.costly
 def test_clusters_in_directories_of_the_same_name_differ(tmp_path: Path) -> None:
     names = [contexts(cluster_in(tmp_path / place / "home")[0].kubeconfig) for place in ("a", "b")]
     assert names[0] & names[1] == {"balsa"}
 
 
+@pytest.mark.costly
 def test_a_file_of_before_gets_its_name_and_keeps_what_the_user_chose(tmp_path: Path) -> None:
     home, spec = cluster_in(tmp_path / "c")
     KubeConfig.load(home.admin).write(home.kubeconfig)
@@ -60,6 +62,7 @@ def test_a_file_of_before_gets_its_name_and_keeps_what_the_user_chose(tmp_path: 
     assert KubeConfig.load(home.kubeconfig).server == spec.server()
 
 
+@pytest.mark.costly
 def test_a_damaged_file_is_put_aside(tmp_path: Path) -> None:
     home, spec = cluster_in(tmp_path / "c")
     home.kubeconfig.write_text("a: [")
@@ -96,6 +99,7 @@ def test_which_file_is_merged_into(
     assert kubeconfigs.target(Home(tmp_path / "c"), {"KUBECONFIG": variable}) == tmp_path / expected
 
 
+@pytest.mark.costly
 def test_a_file_that_another_program_changes_is_waited_for(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -115,6 +119,7 @@ def test_a_file_that_another_program_changes_is_waited_for(
     assert contexts(path) == set()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("comment", ["", "# mine\n"])
 def test_the_users_copy_is_renewed_with_the_certificate(
     comment: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -139,6 +144,7 @@ def test_the_users_copy_is_renewed_with_the_certificate(
     assert config.read_text() == "current-context: prod\n"
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("mode", "is_warned"), [(0o600, False), (0o640, True), (0o604, True)])
 def test_a_merge_keeps_the_mode_as_kubectl_does_and_warns_of_other_readers(
     mode: int,

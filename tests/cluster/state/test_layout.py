@@ -53,6 +53,7 @@ def project(root: Path) -> dict[str, str]:
     return files(root)
 
 
+@pytest.mark.costly
 def test_a_cluster_is_removed_whole(tmp_path: Path) -> None:
     home = stopped_cluster(tmp_path / "c")
     assert layout.remove(home) == []
@@ -60,6 +61,7 @@ def test_a_cluster_is_removed_whole(tmp_path: Path) -> None:
     assert tmp_path.exists()
 
 
+@pytest.mark.costly
 def test_what_the_user_has_put_there_stays(tmp_path: Path) -> None:
     home = stopped_cluster(tmp_path / "c")
     own = ("notes.txt", "store/backup.db", "logs/mine", "pki/other.pem", "work/main.py")
@@ -70,6 +72,7 @@ def test_what_the_user_has_put_there_stays(tmp_path: Path) -> None:
     assert files(home.root) == dict.fromkeys(own, "mine")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("where", ["folder", "."])
 def test_a_project_is_no_cluster(
     where: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
@@ -107,6 +110,7 @@ def test_a_file_and_a_link_to_nothing(tmp_path: Path) -> None:
         layout.check_usable(Home(tmp_path / "link"))
 
 
+@pytest.mark.costly
 def test_a_link_and_the_working_directory_stay_empty(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     stopped_cluster(tmp_path / "real")
     (tmp_path / "link").symlink_to("real")
@@ -185,6 +189,7 @@ def test_what_a_first_start_leaves_is_free_and_can_be_deleted(stage: str, tmp_pa
         assert not home.root.exists()
 
 
+@pytest.mark.costly
 def test_a_removal_that_was_interrupted_is_repeated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     class Interrupted(Exception): ...
 
@@ -212,6 +217,7 @@ def test_a_removal_that_was_interrupted_is_repeated(tmp_path: Path, monkeypatch:
     assert removed >= 2
 
 
+@pytest.mark.costly
 def test_a_lost_or_damaged_specification_does_not_free_the_directory(tmp_path: Path) -> None:
     home = stopped_cluster(tmp_path / "c")
     home.spec.write_text("{")
@@ -221,6 +227,7 @@ def test_a_lost_or_damaged_specification_does_not_free_the_directory(tmp_path: P
     assert layout.remove(home) == []
 
 
+@pytest.mark.costly
 def test_files_of_pods_users_that_stay_are_explained(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The range of users was taken away, or newuidmap was, since the pods ran."""
     home = stopped_cluster(tmp_path / "cluster")

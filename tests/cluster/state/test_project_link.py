@@ -58,6 +58,7 @@ def test_a_directory_that_the_user_chose_is_no_link(sim, monkeypatch):
     assert (Path(".balsa").is_symlink(), kept()) == (False, [])
 
 
+@pytest.mark.costly
 def test_a_project_may_have_a_longer_path_than_a_socket(sim, monkeypatch):
     monkeypatch.delenv("BALSA_HOME")
     (folder := sim.directory / ("p" * 120)).mkdir()
@@ -70,6 +71,7 @@ def test_a_project_may_have_a_longer_path_than_a_socket(sim, monkeypatch):
         assert "exit" not in sim.balsa("down --delete")
 
 
+@pytest.mark.costly
 def test_a_moved_folder_keeps_its_cluster(sim, shop):
     os.chdir(moved := shop.root.parent.rename(sim.directory / "moved"))
     assert "orphaned" not in sim.balsa("ls")
@@ -77,6 +79,7 @@ def test_a_moved_folder_keeps_its_cluster(sim, shop):
     assert [each.root for each in catalog.homes()] == [moved / ".balsa"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("command", "expected"),
     [
@@ -92,6 +95,7 @@ def test_a_copied_folder_does_not_share_the_cluster(sim, shop, command, expected
     assert (layout.holds_cluster(shop), shop.is_running(), project_link.original(shop)) == (True, False, None)
 
 
+@pytest.mark.costly
 def test_a_cluster_whose_link_is_gone_is_listed_with_its_remedies(sim, shop, monkeypatch):
     directory = shop.root.readlink()
     shop.root.unlink()
@@ -119,6 +123,7 @@ def test_what_a_killed_command_has_left_is_deleted(sim, monkeypatch, left):
     assert (kept(), os.path.lexists(".balsa")) == ([], False)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("target", ["clusters/mine", "other/.balsa", "my shop/.balsa"])
 def test_a_link_from_a_repository_deletes_no_other_cluster(sim, shop, target):
     if not (other := Home(sim.directory / target)).root.exists():
@@ -129,6 +134,7 @@ def test_a_link_from_a_repository_deletes_no_other_cluster(sim, shop, target):
     assert layout.holds_cluster(other)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("variable", "value"), [("BALSA_HOME", "../clusters/mine"), ("BALSA_NAME", "mine")])
 def test_a_link_that_the_user_names_is_followed(sim, shop, monkeypatch, variable, value):
     other = Home(shutil.copytree(shop.root, sim.directory / "other" / ".balsa"))
@@ -138,6 +144,7 @@ def test_a_link_that_the_user_names_is_followed(sim, shop, monkeypatch, variable
     assert not layout.holds_cluster(other)
 
 
+@pytest.mark.costly
 def test_only_a_deletion_removes_a_dangling_link(sim, shop):
     shutil.rmtree(shop.root.readlink())
     assert (sim.balsa("down").startswith("no cluster is running"), shop.root.is_symlink()) == (True, True)
@@ -165,6 +172,7 @@ def test_a_dangling_link_goes_only_if_balsa_has_made_it(new, tmp_path):
     assert project_link.drop_foreign(new).endswith("which does not exist")
 
 
+@pytest.mark.costly
 def test_a_cluster_is_still_ours_under_another_data_directory(shop, monkeypatch):
     directory = shop.root.readlink()
     monkeypatch.setenv("BALSA_CLUSTERS", str(shop.root.parent / "other"))
@@ -172,6 +180,7 @@ def test_a_cluster_is_still_ours_under_another_data_directory(shop, monkeypatch)
     assert (list(directory.parent.iterdir()), shop.root.is_symlink()) == ([], False)
 
 
+@pytest.mark.costly
 def test_files_of_the_user_stay_and_so_does_the_way_to_them(shop):
     (shop.root / "notes").touch()
     assert (layout.remove(shop), (shop.root / "notes").exists()) == (["notes"], True)
@@ -193,6 +202,7 @@ def test_the_state_stays_in_the_project_where_it_is_better_off(new, tmp_path, mo
     assert not os.path.lexists(new.root)
 
 
+@pytest.mark.costly
 def test_a_project_that_is_noexec_too_gets_the_link_and_a_warning(sim, monkeypatch):
     monkeypatch.delenv("BALSA_HOME")
     monkeypatch.setattr(project_link, "is_noexec", lambda _: True)

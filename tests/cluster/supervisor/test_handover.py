@@ -9,6 +9,8 @@ import pytest
 from cluster.components.leased import AS_STANDBY
 from cluster.supervisor import spawn
 
+pytestmark = pytest.mark.costly
+
 
 def hold_down(sim, *names):
     sim.ask("inject", processes=list(names), fault={"kind": "kill"}, for_s=20)

@@ -21,6 +21,8 @@ from node import linux
 from tests.cluster.simulated.cluster import SMALL, names_in
 from tests.tables import outcome, text
 
+pytestmark = pytest.mark.costly
+
 
 @pytest.fixture
 def cluster(sim):

@@ -51,6 +51,7 @@ def test_a_process_that_cannot_be_forked_is_tried_again_with_backoff(cluster, mo
     assert cluster.row("scheduler-1")["state"] == "running"
 
 
+@pytest.mark.costly
 def test_a_member_waits_for_a_full_disk_and_starts_when_it_has_room(cluster, monkeypatch):
     processes = cluster.processes
     with monkeypatch.context() as patch:
@@ -90,12 +91,14 @@ def test_an_old_oom_kill_explains_nothing(cluster):
     assert cluster.row("scheduler-1")["last_exit"] == "SIGKILL"
 
 
+@pytest.mark.costly
 def test_a_start_ends_when_a_process_keeps_running_out_of_something(sim, monkeypatch):
     monkeypatch.setattr(spawn, "component", failing_with(errno.EMFILE))
     assert "down; out of file descriptors; raise the limit" in sim.balsa(f"up {SMALL}")
     assert sim.clock.elapsed_s < 30
 
 
+@pytest.mark.costly
 def test_standbys_that_die_at_once_are_replaced_within_a_budget(cluster, monkeypatch):
     before = cluster.standbys
     monkeypatch.setattr("cluster.supervisor.standby.Standby.is_well", lambda _: False)
@@ -110,12 +113,14 @@ def test_a_standby_takes_over_without_a_new_descriptor(cluster, monkeypatch):
     assert "replaced once" in cluster.balsa("status")
 
 
+@pytest.mark.costly
 def test_a_shutdown_that_fails_still_ends_every_process(cluster, monkeypatch):
     monkeypatch.setattr(type(cluster.supervisor), "_stop_children", failing_with(errno.EINVAL))
     assert "stopped the cluster" in cluster.balsa("down")
     assert (cluster.exit_status, cluster.log().endswith("INFO stopped\n")) == (0, True)
 
 
+@pytest.mark.costly
 def test_a_long_log_is_emptied_even_if_its_copy_has_no_room(cluster):
     log = cluster.home.log_of("store-1")
     log.with_suffix(".log.1").symlink_to("/dev/full")

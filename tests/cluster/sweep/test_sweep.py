@@ -19,6 +19,8 @@ from tests.cluster.simulated.store import WatchedStore
 from tests.cluster.sweep import toys
 from tests.tables import text
 
+pytestmark = pytest.mark.costly
+
 CREATE, BOTH = "--scenario 'create shop'", "--scenario 'create shop' 'delete shop'"
 
 

@@ -15,6 +15,8 @@ import uvloop
 from component_base.transport.data_protocol import BUFFER_BYTES, DataProtocol
 from tests.waiting import stretched
 
+pytestmark = pytest.mark.costly
+
 CONNECTIONS = 8
 SIZE_BYTES = 3 * BUFFER_BYTES
 

@@ -61,6 +61,7 @@ def test_every_framing_in_any_pieces(raw: bytes, statuses: list[int], body: byte
         assert _summary(events) == (statuses, body, ends)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("raw", "statuses", "body", "ends"), CASES.values(), ids=CASES)
 def test_a_read_may_be_exactly_any_part(raw: bytes, statuses: list[int], body: bytes, ends: int) -> None:
     for start, end in combinations(range(len(raw)), 2):

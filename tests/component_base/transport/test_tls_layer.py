@@ -119,6 +119,7 @@ async def pair(tls, own="both"):
         await each.lost()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("own", ["server", "client", "both"])
 @on_both_loops
 async def test_bytes_arrive_whole_and_in_order(tls, own):
@@ -143,6 +144,7 @@ async def test_a_write_is_in_the_kernel_when_it_returns(tls):
         assert server.data == b"last words"
 
 
+@pytest.mark.costly
 @on_both_loops
 async def test_a_reader_that_pauses_holds_the_writer_back(tls):
     async with pair(tls) as (server, client):
@@ -171,6 +173,7 @@ async def test_closing_delivers_what_was_written_and_ends_both_sides(tls, own, c
         assert other.error is None
 
 
+@pytest.mark.costly
 @on_both_loops
 async def test_a_client_that_is_still_sending_gets_the_last_answer(tls):
     def send_then_read(port):

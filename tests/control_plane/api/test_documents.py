@@ -54,6 +54,7 @@ def test_v3_documents_have_every_kind_path_and_reference(group: str, version: st
         assert {"group": group, "version": version, "kind": resource.kind} in gvks
 
 
+@pytest.mark.costly
 def test_v2_resolves_and_operations_are_unique() -> None:
     document = orjson.loads(OpenAPI().v2(protobuf=False).body)
     for reference in set(references(document)):
@@ -91,6 +92,7 @@ def fields(raw: bytes) -> Iterator[tuple[int, bytes]]:
             position += length
 
 
+@pytest.mark.costly
 def test_the_protobuf_form_has_every_definition() -> None:
     document = orjson.loads(OpenAPI().v2(protobuf=False).body)
     encoded = OpenAPI().v2(protobuf=True).body
@@ -181,6 +183,7 @@ def test_the_protobuf_form_keeps_what_is_empty(schema: dict[str, Any], encoded: 
     assert found == (limits if encoded is None else encoded)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("group", "version"), OFF_BY_DEFAULT, ids="/".join)
 def test_what_is_off_by_default_is_described_where_it_is_on(group: str, version: str) -> None:
     key = documents.group_version_key(group, version)
@@ -266,6 +269,7 @@ def build_at(target: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return build.ensure_built()
 
 
+@pytest.mark.costly
 def test_the_build_is_made_once_per_digest_and_old_ones_go(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -16,6 +16,8 @@ from control_plane.apiserver.storage.objects import Objects
 from store.client.errors import Unavailable
 from tests.control_plane.apiserver.local import Local
 
+pytestmark = pytest.mark.costly
+
 SECRETS = "/api/v1/namespaces/default/secrets"
 NAMES = [f"s{number:02}" for number in range(COLLECTION_WORKERS + 8)]
 

@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from control_plane.api import coredns
 from tests.control_plane.apiserver.local import Local
+
+pytestmark = pytest.mark.costly
 
 PATH, OTHERS = "/api/v1/namespaces/kube-system/services", "/api/v1/namespaces/default/services"
 DNS = f"{PATH}/kube-dns"

@@ -10,6 +10,8 @@ import pytest
 from control_plane.apiserver.subresources import eviction
 from tests.control_plane.apiserver.local import MERGE, Local
 
+pytestmark = pytest.mark.costly
+
 PODS = "/api/v1/namespaces/default/pods"
 BUDGETS = "/apis/policy/v1/namespaces/default/poddisruptionbudgets"
 READY = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}

@@ -134,6 +134,7 @@ def test_a_head_without_an_end_is_not_collected():
     assert [each.fault for each in requests.waiting] == ["the head of the request is too long"]
 
 
+@pytest.mark.costly
 async def test_a_server_that_stands_back_takes_only_what_nobody_else_takes():
     async def other_handler(request):
         return Response(200, b"other")

@@ -34,6 +34,7 @@ def events(api, watch):
     return [json.loads(line) for line in api.request("GET", watch).raw.splitlines()]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("tells_progress", later_cases_slow([True, False], quick=1))
 def test_a_watch_from_before_the_history_misses_nothing(api, monkeypatch, tells_progress):
     before = events(api, watch := changes_before_a_restart(api))

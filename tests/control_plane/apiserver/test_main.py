@@ -14,6 +14,8 @@ from tests.control_plane.apiserver.local import Local
 from tests.ports import free_port
 from tests.waiting import TIMEOUT_S, stretched
 
+pytestmark = pytest.mark.costly
+
 PART, RETIRE, RETURN = signal.SIGUSR1, signal.SIGUSR2, signal.SIGHUP
 MAPS = "/api/v1/namespaces/default/configmaps"
 OF_AN_INFORMER = {"Prefer": "bookmarks=10"}

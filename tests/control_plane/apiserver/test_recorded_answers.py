@@ -12,6 +12,8 @@ import pytest
 from tests.control_plane.apiserver import recorded
 from tests.control_plane.apiserver.local import Local
 
+pytestmark = pytest.mark.costly
+
 
 @pytest.fixture(scope="module")
 def prepared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Local]:

@@ -11,6 +11,8 @@ from tests.control_plane.apiserver.local import MERGE, Local
 from tests.control_plane.apiserver.test_trust_bundles import bundle
 from tests.ports import free_port
 
+pytestmark = pytest.mark.costly
+
 CERTIFICATES = "/apis/certificates.k8s.io"
 
 

@@ -19,6 +19,8 @@ from tests import builders
 from tests.control_plane.apiserver.local import Local
 from tests.ports import free_port
 
+pytestmark = pytest.mark.costly
+
 LAG_S = 0.3
 NS = "/api/v1/namespaces/default"
 PODS, ACCOUNTS = f"{NS}/pods", f"{NS}/serviceaccounts"

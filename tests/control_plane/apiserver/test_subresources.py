@@ -335,6 +335,7 @@ def kubelet(api: Harness) -> Iterator[int]:
     server.server_close()
 
 
+@pytest.mark.costly
 def test_logs_come_from_the_pods_node(api: Harness, pods: str, namespace: str, kubelet: int) -> None:
     node = {
         "metadata": {"name": "node-logs"},

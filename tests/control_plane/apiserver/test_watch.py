@@ -232,6 +232,7 @@ def test_watchers_of_the_same_objects_each_get_their_own_format(api: Harness, pa
             assert one.response.read(len(frame)) == other.response.read(len(frame)) == frame
 
 
+@pytest.mark.costly
 def test_the_deprecated_watch_prefix(api: Harness, path: str, namespace: str) -> None:
     put(api, path, "a")
     with closing(api.connection()) as connection:

@@ -6,6 +6,8 @@ import pytest
 
 from tests.control_plane.apiserver.local import Local
 
+pytestmark = pytest.mark.costly
+
 
 @pytest.mark.parametrize("step_s", [600, -600])
 def test_a_step_of_the_wall_clock_does_not_change_the_uptime(tmp_path, step_s):

@@ -202,6 +202,7 @@ def test_binding_a_name_has_to_be_allowed() -> None:
         cel.compile_expression(text, {})
 
 
+@pytest.mark.costly
 def test_long_chains_are_no_deep_trees() -> None:
     text = " || ".join(f"self.replicas == {number}" for number in range(2000))
     assert cel.compile_expression(text, TYPED).evaluate({"self": {"replicas": 1999}}) is True
@@ -225,6 +226,7 @@ NESTED = [
 ]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("before", "inside", "after", "most", "problem"), NESTED)
 def test_depth(before: str, inside: str, after: str, most: int, problem: str) -> None:
     """More than the stack of Python has room for."""

@@ -122,6 +122,7 @@ async def test_a_failing_list_is_tried_again(world: World, failure: object) -> N
     assert world.reported.events == ["+a=1"]
 
 
+@pytest.mark.costly
 async def test_pages_of_a_long_list(world: World) -> None:
     for number in range(1203):
         world.api.create(CONFIGMAPS, configmap(f"c{number}"))
@@ -180,6 +181,7 @@ async def test_resync_tells_everything_again() -> None:
     assert reported.events == ["+a=1", "~a=1>1", "~a=1>1"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", later_cases_slow(range(20), 5))
 async def test_any_history_ends_in_the_servers_state(seed: int) -> None:
     """Random writes, broken streams, compactions: what the handlers were told adds up to what there is."""

@@ -79,6 +79,7 @@ async def test_a_server_that_has_just_started_is_found_at_once() -> None:
     await a.stop()
 
 
+@pytest.mark.costly
 async def test_first_comes_first_and_renews() -> None:
     world = World()
     a, b = Candidate(world, "a"), Candidate(world, "b")
@@ -108,6 +109,7 @@ async def test_clean_release_is_taken_over_at_once() -> None:
     assert world.lease()["holderIdentity"] == ""
 
 
+@pytest.mark.costly
 async def test_a_dead_leader_is_followed_when_its_lease_ran_out() -> None:
     world = World()
     a, b = Candidate(world, "a"), Candidate(world, "b")
@@ -122,6 +124,7 @@ async def test_a_dead_leader_is_followed_when_its_lease_ran_out() -> None:
     await b.stop()
 
 
+@pytest.mark.costly
 async def test_a_leader_cut_off_may_not_write_before_the_next_one_starts() -> None:
     world = World()
     a, b = Candidate(world, "a"), Candidate(world, "b")
@@ -139,6 +142,7 @@ async def test_a_leader_cut_off_may_not_write_before_the_next_one_starts() -> No
     await b.stop()
 
 
+@pytest.mark.costly
 async def test_an_api_that_was_away_costs_nobody_the_lease() -> None:
     world = World()
     a, b = Candidate(world, "a"), Candidate(world, "b")
@@ -158,6 +162,7 @@ async def test_an_api_that_was_away_costs_nobody_the_lease() -> None:
     await b.stop()
 
 
+@pytest.mark.costly
 async def test_a_candidate_that_was_frozen_does_not_take_the_lease_from_one_that_was_as_well() -> None:
     world = World()
     a, b = Candidate(world, "a"), Candidate(world, "b")
@@ -259,6 +264,7 @@ class Slow:
         return answer
 
 
+@pytest.mark.costly
 async def test_a_holder_with_a_slow_api_takes_a_longer_lease_and_goes_on_writing() -> None:
     world = World()
     a = Candidate(world, "a")
@@ -278,6 +284,7 @@ async def test_a_holder_with_a_slow_api_takes_a_longer_lease_and_goes_on_writing
     await b.stop()
 
 
+@pytest.mark.costly
 async def test_a_shorter_lease_counts_although_its_answer_was_lost() -> None:
     world = World()
     a = Candidate(world, "a")

@@ -159,6 +159,7 @@ async def test_nobody_listens(server: Server) -> None:
             await client.create(CONFIGMAPS, {"metadata": {"name": "a"}}, "default")
 
 
+@pytest.mark.costly
 async def test_a_stranger_is_not_trusted(server: Server) -> None:
     other = CertificateAuthority.create("other")
     config = KubeConfig(server.config().server, other.cert_pem)

@@ -152,6 +152,7 @@ async def test_growth(machine: Machine) -> None:
     assert machine.disks.get("pvc-u1").size_bytes == 3 * GIB
 
 
+@pytest.mark.costly
 async def test_a_cloud_that_takes_its_time(machine: Machine) -> None:
     save(machine.state, State(faults={"volume": Fault(delay_s=60)}))
     claim(machine.sky)
@@ -182,6 +183,7 @@ async def test_what_disks_are_not(machine: Machine, spec: dict[str, Any], why: s
     assert why in machine.sky.message("ProvisioningFailed")
 
 
+@pytest.mark.costly
 async def test_a_clone_has_the_data_of_its_source_and_the_topology_of_its_class(machine: Machine) -> None:
     api, zone = machine.sky.api, {"key": "zone", "values": ["a"]}
     zoned = {

@@ -141,6 +141,7 @@ async def loops(
         await manager.stop()
 
 
+@pytest.mark.costly
 async def test_signed_when_approved_and_gone_an_hour_later() -> None:
     api, clock = FakeApi(), VirtualClock()
     options = Options(signing_authority=CertificateAuthority.create("test"))

@@ -33,6 +33,7 @@ def cron_status(world: World) -> dict:
     return world.get(gvr.CRON_JOBS, "c", "default").get("status") or {}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("spec", "minutes", "reasons"),
     [
@@ -55,6 +56,7 @@ async def test_two_minutes_of_a_cron_job(spec: dict, minutes: list[int], reasons
     assert world.reasons() - {"UnexpectedJob", "MissingJob"} == reasons  # these come when an informer lags
 
 
+@pytest.mark.costly
 async def test_a_job_that_has_ended_or_is_gone_is_no_longer_active() -> None:
     world = with_cron_job(successfulJobsHistoryLimit=0)
     async with world.running(CronJobController):
@@ -67,6 +69,7 @@ async def test_a_job_that_has_ended_or_is_gone_is_no_longer_active() -> None:
     assert world.reasons() >= {"SawCompletedJob", "MissingJob", "SuccessfulDelete"}
 
 
+@pytest.mark.costly
 async def test_a_failed_creation_is_tried_again_and_a_foreign_job_is_not_adopted() -> None:
     world = with_cron_job()
     world.create(gvr.JOBS, named(f"c-{MINUTE + 2}"))

@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+import pytest
+
 from certs.kubeconfig import KubeConfig
 from control_plane.api import meta
 from control_plane.client.client import Client
@@ -30,6 +32,7 @@ async def migrate(api: Local) -> None:
         await Manager(client, Options(), [StorageVersionMigrator]).run()
 
 
+@pytest.mark.costly
 def test_only_the_new_version_is_stored_afterwards(tmp_path: Path) -> None:
     spec = {"group": "a.b", "scope": "Cluster", "names": {"plural": "things", "kind": "Thing"}}
     with Local(tmp_path) as api:

@@ -15,6 +15,8 @@ from control_plane.controllers.validatingadmissionpolicy_status import (
 from tests.control_plane.api import samples
 from tests.control_plane.apiserver.local import Local
 
+pytestmark = pytest.mark.costly
+
 APPS, RBAC = "/apis/apps/v1/namespaces/default", "/apis/rbac.authorization.k8s.io/v1"
 NETWORKING, DEFAULT = "/apis/networking.k8s.io/v1", "/api/v1/namespaces/default"
 REVISION = "deployment.kubernetes.io/revision"

@@ -197,6 +197,7 @@ async def test_every_run_of_a_night_happens_once_even_if_another_manager_takes_o
     assert meta.parse_time(cron_job["status"]["lastScheduleTime"]) <= cluster.clock.wall()
 
 
+@pytest.mark.costly
 async def test_no_run_is_dropped_if_timers_fire_early(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Cluster()
     sleep = cluster.clock.sleep
@@ -243,6 +244,7 @@ async def test_a_request_that_nobody_renews_ends() -> None:
     assert 0 < skipped_s == cluster.skips.total_s < 24 * 3600
 
 
+@pytest.mark.costly
 async def test_refused_pods_do_not_slow_a_skip_down() -> None:
     cluster = Cluster()
     refusal = StatusError(403, "Forbidden", "exceeded quota")
@@ -266,6 +268,7 @@ def autoscaled(value: int) -> Cluster:
     return cluster
 
 
+@pytest.mark.costly
 async def test_time_is_not_skipped_until_metrics_can_show_a_rescale() -> None:
     cluster = autoscaled(20)
     async with cluster.controllers("horizontalpodautoscaler"):

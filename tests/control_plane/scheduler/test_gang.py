@@ -41,6 +41,7 @@ async def test_a_group_waits_for_its_last_pod(cluster: Cluster) -> None:
     assert placed(cluster) == {"a", "b", "c"}
 
 
+@pytest.mark.costly
 async def test_a_group_that_does_not_fit_as_a_whole_takes_no_room(cluster: Cluster) -> None:
     cluster.add(node("n1", cpu="2"), member("a"), member("b"), member("c"))
     await cluster.clock.advance(1)
@@ -62,6 +63,7 @@ async def test_members_beyond_the_least_are_placed_too(cluster: Cluster) -> None
     assert "f" in placed(cluster)
 
 
+@pytest.mark.costly
 async def test_two_groups_that_fit_one_at_a_time(cluster: Cluster) -> None:
     cluster.add(node("n1", cpu="3"))
     for name in "abc":
@@ -72,6 +74,7 @@ async def test_two_groups_that_fit_one_at_a_time(cluster: Cluster) -> None:
     assert len(first) == 3
 
 
+@pytest.mark.costly
 async def test_a_member_that_goes_lets_the_others_give_up(cluster: Cluster) -> None:
     cluster.add(node("n1", cpu="2"), *(member(name, least=2, cpu="2") for name in "ab"))
     await cluster.clock.advance(1)

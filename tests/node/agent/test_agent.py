@@ -19,6 +19,8 @@ from node.runtime.interface import ContainerState
 from tests.node.agent.whole_agent import Node, wanted
 from tests.waiting import eventually
 
+pytestmark = pytest.mark.costly
+
 
 async def test_the_node_is_registered_ready_with_a_lease(node: Node) -> None:
     found = node.api.get(gvr.NODES, "node-1") or {}

@@ -92,6 +92,7 @@ def test_a_file_that_is_none_or_elsewhere_is_not_read(tmp_path: Path, kind: str)
     assert "secret" not in str(caught.value)
 
 
+@pytest.mark.costly
 async def test_a_container_gets_what_an_earlier_one_has_written(world: World) -> None:
     volume = {"name": "v", "emptyDir": {}}
     container = {"name": "main", "env": [{"name": "A", "valueFrom": {"fileKeyRef": source("file")}}]}

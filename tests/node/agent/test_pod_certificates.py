@@ -81,6 +81,7 @@ def node(server: tuple[Local, Client], tmp_path: Path) -> Iterator[Node]:
     api.request("DELETE", POD)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("key_type", later_cases_slow(["ED25519", "ECDSAP384", "RSA3072"], 2))
 def test_the_volume_has_the_key_and_its_certificate(node: Node, key_type: str) -> None:
     node.answer(node.waiting(keyType=key_type))
@@ -90,6 +91,7 @@ def test_the_volume_has_the_key_and_its_certificate(node: Node, key_type: str) -
     assert (x509.load_pem_x509_certificate(chain).public_key(), both) == (public, key + chain)
 
 
+@pytest.mark.costly
 def test_the_old_certificate_stays_until_the_new_one_is_issued(node: Node) -> None:
     node.answer(node.waiting())
     due_s, first = node.set_up().renew_at_s, (node.directory / "p").read_bytes()
@@ -102,6 +104,7 @@ def test_the_old_certificate_stays_until_the_new_one_is_issued(node: Node) -> No
     assert (node.directory / "p").read_bytes() != first
 
 
+@pytest.mark.costly
 def test_a_refusal_is_final_for_the_pod(node: Node) -> None:
     node.answer(node.waiting(), ended("Denied"))
     for _ in range(2):
@@ -112,6 +115,7 @@ def test_a_refusal_is_final_for_the_pod(node: Node) -> None:
     node.waiting()
 
 
+@pytest.mark.costly
 def test_a_request_that_was_deleted_is_made_again(node: Node) -> None:
     node.waiting()
     node.api.request("DELETE", REQUESTS)
@@ -120,6 +124,7 @@ def test_a_request_that_was_deleted_is_made_again(node: Node) -> None:
     node.waiting()
 
 
+@pytest.mark.costly
 def test_a_later_pod_of_the_same_name_gets_a_key_of_its_own(node: Node) -> None:
     node.answer(node.waiting())
     node.set_up()
@@ -133,6 +138,7 @@ def test_a_later_pod_of_the_same_name_gets_a_key_of_its_own(node: Node) -> None:
     assert (node.directory / "key").read_bytes() != first
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("place", [("v", 1), ("other", 0)], ids=["another source", "another volume"])
 def test_two_sources_of_a_pod_share_no_key(node: Node, place: tuple[str, int]) -> None:
     node.answer(node.waiting())
@@ -141,6 +147,7 @@ def test_two_sources_of_a_pod_share_no_key(node: Node, place: tuple[str, int]) -
         node.api.run(node.certificates.get(node.pod, place, SOURCE))
 
 
+@pytest.mark.costly
 def test_the_request_names_the_pods_own_account(node: Node) -> None:
     node.api.create("/api/v1/namespaces/default/serviceaccounts", {"metadata": {"name": "shop"}})
     node.api.request("DELETE", POD)
@@ -165,6 +172,7 @@ def test_a_request_has_the_settings_of_its_volume_and_ends_with_its_pod(node):
     assert owner["uid"] == node.pod["metadata"]["uid"]
 
 
+@pytest.mark.costly
 def test_a_signer_gets_time_for_its_first_answer(node):
     began_s = node.api.now_s
     node.waiting()

@@ -217,6 +217,7 @@ async def test_a_shorter_grace_is_obeyed(world: World) -> None:
     await eventually(lambda: world.status.finished == ["uid-web"])
 
 
+@pytest.mark.costly
 async def test_an_image_that_cannot_be_had(world: World) -> None:
     world.runtime.bad_images["busybox"] = "ErrImagePull"
     pod = make_pod()
@@ -274,6 +275,7 @@ async def test_readiness_follows_the_probe(world: World) -> None:
     )
 
 
+@pytest.mark.costly
 async def test_a_failed_liveness_probe_restarts_the_container(world: World) -> None:
     probe = {"exec": {"command": ["true"]}, "periodSeconds": 1, "failureThreshold": 1}
     pod = make_pod(containers=[{"name": "main", "livenessProbe": probe}])

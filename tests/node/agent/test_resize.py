@@ -319,6 +319,7 @@ async def test_a_resize_from_spec_to_runtime(node: Node) -> None:
     assert json.loads(text)["containers"][0]["resources"]["limits"] == {"cpu": "1", "memory": "128Mi"}
 
 
+@pytest.mark.costly
 async def test_a_resize_of_an_init_container_is_admitted_and_completed(node: Node) -> None:
     pod = make_pod("web", containers=[{"name": "app"}], initContainers=sized()["spec"]["containers"])
     del pod["metadata"]["uid"]
@@ -344,6 +345,7 @@ async def test_a_resize_of_an_init_container_is_admitted_and_completed(node: Nod
     assert (container.config.resources.cpu_quota_us, first()["restartCount"]) == (100_000, 0)
 
 
+@pytest.mark.costly
 async def test_a_resize_of_the_pod_as_a_whole(node: Node) -> None:
     pod = as_a_whole()
     del pod["metadata"]["uid"]
@@ -372,6 +374,7 @@ async def test_a_resize_that_does_not_fit_waits(node: Node) -> None:
     await eventually(lambda: condition(node, "PodResizePending") is None)
 
 
+@pytest.mark.costly
 async def test_a_deferred_resize_gets_the_room_of_a_deleted_pod(node: Node) -> None:
     await started(node)
     (machine,) = node.api.list(gvr.NODES)
@@ -386,6 +389,7 @@ async def test_a_deferred_resize_gets_the_room_of_a_deleted_pod(node: Node) -> N
     await eventually(lambda: shown(node)["resources"]["limits"]["cpu"] == all_of_it)
 
 
+@pytest.mark.costly
 async def test_a_restarted_agent_goes_on_with_what_was_given(node: Node) -> None:
     await started(node)
     await node.stop()
@@ -395,6 +399,7 @@ async def test_a_restarted_agent_goes_on_with_what_was_given(node: Node) -> None
     assert [name for call, name in node.runtime.calls if call == "update"] == ["main"]
 
 
+@pytest.mark.costly
 async def test_a_limit_below_usage_is_an_error_until_it_fits(node: Node) -> None:
     await started(node)
     node.runtime.refuses_update = BelowUsage("67108864 100000000")

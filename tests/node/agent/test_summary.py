@@ -61,6 +61,7 @@ async def get(node: whole_agent.Node, path: str) -> str:
     return (await node.get(path, node.certificates.client("admin", "system:masters")))[1]
 
 
+@pytest.mark.costly
 async def test_the_summary_has_disks_networks_and_processes(node: whole_agent.Node) -> None:
     found = json.loads(await get(node, "/stats/summary"))
     of_node, (pod,), disk = found["node"], found["pods"], os.statvfs(node.root)
@@ -94,6 +95,7 @@ async def test_the_summary_has_disks_networks_and_processes(node: whole_agent.No
     assert ("fs" in brief["node"], "rootfs" in brief["pods"][0]["containers"][0]) == (False, False)
 
 
+@pytest.mark.costly
 async def test_the_metrics_have_them_too(node: whole_agent.Node) -> None:
     text = "".join([await get(node, f"/metrics{each}") for each in ("", "/cadvisor", "/resource")])
     for start in (

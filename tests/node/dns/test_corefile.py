@@ -230,6 +230,7 @@ async def test_the_ttl_of_kubeadms_corefile_applies_to_the_clusters_names():
         read({"Corefile": ". {\nkubernetes {\nttl 3601\n}\n}"})
 
 
+@pytest.mark.costly
 def test_the_regular_expressions_of_a_corefile_have_a_bound_together():
     def rules(pattern):
         return usual("; ".join(f"rewrite name regex {pattern}-{each} a.test" for each in range(1000)))

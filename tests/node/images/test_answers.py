@@ -101,6 +101,7 @@ def encoded(registry: Registry, encoding: str, encode: Any) -> None:
     registry.interceptor = answer
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("encoding", "encode"),
     [("deflate", zlib.compress), ("gzip", bytes)],
@@ -111,6 +112,7 @@ async def test_content_encodings(registry: Registry, puller: Puller, encoding: s
     assert (await puller.pull(registry.push("a:1", IMAGE))).id == IMAGE.id
 
 
+@pytest.mark.costly
 async def test_a_document_is_bounded_after_decoding(registry: Registry, puller: Puller) -> None:
     encoded(registry, "gzip", lambda _: gzip.compress(bytes(5 << 20), 1))
     with pytest.raises(PullFailed, match="rejecting a document of more than"):
@@ -140,10 +142,12 @@ async def test_an_identity_token_does_not_follow_a_redirect(registry: Registry, 
     assert bodies == [b""]
 
 
+@pytest.mark.costly
 async def test_a_layer_of_no_bytes(registry: Registry, puller: Puller) -> None:
     assert await puller.pull(registry.push("a:1", Image([b""], pack=bytes)))
 
 
+@pytest.mark.costly
 async def test_zstd_that_begins_with_a_skippable_frame(registry: Registry, puller: Puller) -> None:
     image = Image(IMAGE.layers, pack=lambda data: b"\x5e\x2a\x4d\x18\x02\0\0\0hi" + zstandard.compress(data))
     found = await puller.pull(registry.push("a:1", image))

@@ -45,6 +45,7 @@ def tar(files: dict[str, bytes]) -> bytes:
     return out.getvalue()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("data", "options", "names"),
     [
@@ -101,6 +102,7 @@ async def test_archives_that_are_refused(
     assert list(store.blobs.iterdir()) == []
 
 
+@pytest.mark.costly
 async def test_an_archive_on_standard_input(store: Store, tmp_path: Path) -> None:
     """Whoever unpacks its layers has another one."""
     file = tmp_path / "images.tar"

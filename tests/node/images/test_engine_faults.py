@@ -150,6 +150,7 @@ async def test_an_answer_that_says_nothing_of_the_image(
     await images.look("shop:dev")
 
 
+@pytest.mark.costly
 async def test_the_old_image_does_not_run_when_the_new_one_cannot_be_exported(
     tmp_path: Path, store: Store, docker: TroubledDocker
 ) -> None:

@@ -87,6 +87,7 @@ async def images(tmp_path: Path, store: Store, docker: FakeDocker) -> AsyncItera
         await made.close()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "name", ["docker.io/library/shop:dev", "localhost/shop:dev"], ids=["docker", "podman"]
 )

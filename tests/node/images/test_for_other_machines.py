@@ -22,6 +22,8 @@ from tests.node.images.build import Image, layer
 from tests.node.images.test_engines import saved
 from tests.node.images.test_own_registry import client  # noqa: F401
 
+pytestmark = pytest.mark.costly
+
 
 async def review(_, asked):
     groups = {"machine": [machines.GROUP], "pod": ["system:serviceaccounts"]}[asked["spec"]["token"]]

@@ -19,6 +19,8 @@ from node.images.client import SOURCE_ROOT
 from tests.node.images.build import Image, layer
 from tests.node.images.registry import Registry
 
+pytestmark = pytest.mark.costly
+
 WATCHED = """
 import sys
 

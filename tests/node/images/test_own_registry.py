@@ -56,6 +56,7 @@ async def client(store):
 IMAGE = Image([layer(("menu", b"tea"))], {"Cmd": ["serve"]})
 
 
+@pytest.mark.costly
 async def test_a_pushed_image_is_here_and_can_be_pulled(client, store, tmp_path):
     assert await client.push(IMAGE) == (201, f"/v2/team/shop/manifests/{IMAGE.digest}")
     name = f"{client.host}/team/shop:dev"
@@ -68,6 +69,7 @@ async def test_a_pushed_image_is_here_and_can_be_pulled(client, store, tmp_path)
     assert json.loads((await client.ask("GET", "/v2/team/shop/tags/list"))[1])["tags"] == ["dev"]
 
 
+@pytest.mark.costly
 async def test_a_page_of_tags_links_to_the_next(client):
     for tag in "abc":
         await client.push(IMAGE, tag)
@@ -79,6 +81,7 @@ async def test_a_page_of_tags_links_to_the_next(client):
     assert pages == [["a", "b"], ["c"]]
 
 
+@pytest.mark.costly
 async def test_its_blobs_go_with_it(client, store):
     await client.push(IMAGE)
     assert store.is_only_copy(IMAGE.id)
@@ -87,6 +90,7 @@ async def test_its_blobs_go_with_it(client, store):
     assert await client.ask("GET", f"/v2/team/shop/blobs/{IMAGE.packed_layers[0]}") == (404, "BLOB_UNKNOWN")
 
 
+@pytest.mark.costly
 async def test_an_index_with_an_attestation(client, store):
     attestation = Image([b"{}"])
     config = attestation.add(b'{"os": "unknown", "architecture": "unknown"}')
@@ -146,6 +150,7 @@ async def test_an_artifact_without_a_tag_is_named_unless_it_waits_for_a_list_of_
     assert [each.name for each in store.names()] == [f"{client.host}/team/shop@{alone.digest}"]
 
 
+@pytest.mark.costly
 async def test_a_manifest_is_found_only_in_its_own_repository(client, store):
     await client.push(IMAGE, IMAGE.digest)
     elsewhere = f"/v2/other/manifests/{IMAGE.digest}"
@@ -155,6 +160,7 @@ async def test_a_manifest_is_found_only_in_its_own_repository(client, store):
     assert (await client.ask("GET", elsewhere))[0] == 200
 
 
+@pytest.mark.costly
 async def test_a_slow_image_is_unpacked_behind_the_answer(client, store, monkeypatch):
     name, newer = f"{client.host}/team/shop:dev", Image([layer(("menu", b"coffee"))])
     await client.push(IMAGE)
@@ -169,6 +175,7 @@ async def test_a_slow_image_is_unpacked_behind_the_answer(client, store, monkeyp
     assert Path(found.layers[0], "menu").read_text() == "coffee"
 
 
+@pytest.mark.costly
 async def test_a_pull_finishes_what_the_registry_has_not_unpacked(client, store, puller, monkeypatch):
     monkeypatch.setattr(Repositories, "_unpack_for_a_while", AsyncMock())
     await client.push(IMAGE)

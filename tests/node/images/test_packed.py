@@ -27,6 +27,7 @@ async def load(store: Store, tmp_path: Path, image: Image, name: str) -> None:
     file.unlink()
 
 
+@pytest.mark.costly
 async def test_they_are_unpacked_anew(store: Store, tmp_path: Path) -> None:
     await load(store, tmp_path, IMAGE, "shop:dev")
     before = store.find("docker.io/library/shop:dev")
@@ -44,6 +45,7 @@ async def test_they_are_unpacked_anew(store: Store, tmp_path: Path) -> None:
     assert Path(found.layers[1], "tmp/b").read_text() == "two"
 
 
+@pytest.mark.costly
 async def test_what_is_kept_for_that_goes_with_the_image(store: Store, tmp_path: Path) -> None:
     await load(store, tmp_path, IMAGE, "shop:dev")
     await load(store, tmp_path, OTHER, "base:dev")
@@ -53,6 +55,7 @@ async def test_what_is_kept_for_that_goes_with_the_image(store: Store, tmp_path:
     assert store.is_packed(OTHER.id)
 
 
+@pytest.mark.costly
 async def test_no_other_bytes_are_kept_under_the_name_of_a_layer_that_is_here(
     store: Store, tmp_path: Path
 ) -> None:

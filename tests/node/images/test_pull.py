@@ -21,6 +21,8 @@ from node.images.store import Store
 from tests.node.images.build import OCI, Image, digest, layer
 from tests.node.images.registry import Registry
 
+pytestmark = pytest.mark.costly
+
 BASE = layer(("etc/", None), ("etc/name", b"base"), ("bin/", None), ("bin/tool", b"program"))
 TOP = layer(("etc/", None), ("etc/name", b"top"))
 CONFIG = {"Cmd": ["/bin/tool"], "Env": ["A=1"]}

@@ -20,6 +20,8 @@ from node.ingress.certificates import Certificates
 from tests.node.ingress.test_server import GATEWAYS, HTTP_ROUTES, World, definition
 from tests.waiting import eventually
 
+pytestmark = pytest.mark.costly
+
 PORT, OTHER_PORT = 18443, 18444
 OURS, FOREIGN = CertificateAuthority.create("ours"), CertificateAuthority.create("foreign")
 VERSIONS = (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3)

@@ -153,12 +153,14 @@ def test_usual_messages_are_not_left_to_python() -> None:
         assert [forwarded(GET, each)[-1] for each in RESPONSES] == [("answered", True)] * 3
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("head", REQUESTS)
 def test_requests_that_differ_by_one_byte(compared, head: bytes) -> None:
     for each in neighbours(head):
         compared(read_request, each)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("response", RESPONSES)
 def test_responses_that_differ_by_one_byte(compared, response: bytes) -> None:
     for each in neighbours(response):
@@ -182,6 +184,7 @@ def test_a_request_with_a_long_head_is_left_to_python() -> None:
     assert not check_whole_request((GET + b"\r\nX: ").ljust(MAX_HEAD_BYTES + 1, b"y") + b"\r\n\r\n")
 
 
+@pytest.mark.costly
 def test_each_header_with_each_value(compared) -> None:
     for line in (b"\r\n%b: %b" % (name, value) for name in NAMES for value in VALUES):
         for head in (*REQUESTS, GET, b"GET / HTTP/1.1", b"GET / HTTP/1.0\r\nHost: a"):
@@ -192,6 +195,7 @@ def test_each_header_with_each_value(compared) -> None:
             compared(forwarded, GET, response.replace(b"\r\n", line + b"\r\n", 1))
 
 
+@pytest.mark.costly
 def test_each_byte_in_each_part_of_a_head(compared) -> None:
     for each in (bytes([number]) for number in range(256)):
         for head in (

@@ -25,6 +25,8 @@ from tests.node.runtime.pods import Pods, is_alive, log_text
 from tests.node.runtime.test_streams import Given, Taken
 from tests.waiting import eventually
 
+pytestmark = pytest.mark.costly
+
 WAITS = "exec sleep 600"
 
 

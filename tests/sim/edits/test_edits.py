@@ -9,6 +9,8 @@ from cluster.commands import application
 from tests.sim.edits.simulation import modelled
 from tests.tiers import later_cases_slow
 
+pytestmark = pytest.mark.costly
+
 DEFECTS = {
     "no wait": (application, "wait", lambda *_: None),
     "no references": (uses.Uses, "user_of", lambda *_: None),

@@ -27,7 +27,7 @@ from tests.store.members import Cluster, Member, client_context_of, running_clus
 from tests.store.tls_files import TlsFiles
 from tests.waiting import eventually
 
-pytestmark = pytest.mark.usefixtures("in_process")
+pytestmark = [pytest.mark.usefixtures("in_process"), pytest.mark.costly]
 
 
 TIMEOUT_S = 10.0

@@ -99,6 +99,7 @@ async def test_idle_watches_are_told_of_progress(cluster: Cluster) -> None:
         assert (await anext(watch)).progress
 
 
+@pytest.mark.costly
 async def test_a_long_response_comes_in_fragments_to_who_takes_them(cluster: Cluster) -> None:
     async with cluster.client() as client:
         for n in range(4):
@@ -155,6 +156,7 @@ PROBES = {
 }
 
 
+@pytest.mark.costly
 async def test_probes(cluster: Cluster) -> None:
     for path, (status, part) in PROBES.items():
         response = await ask(cluster, "GET", path)
@@ -300,6 +302,7 @@ async def test_a_bad_start_says_why_in_one_line(
     assert (status, reason.decode() in why, "\n" in why) == (1, True, False), why
 
 
+@pytest.mark.costly
 async def test_a_member_without_quorum_says_so(tmp_path: Path, tls: TlsFiles) -> None:
     async with running_cluster(tmp_path, tls, size=3) as cluster:
         survivor, *others = cluster.members

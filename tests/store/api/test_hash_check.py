@@ -65,6 +65,7 @@ def test_only_a_majority_of_the_voters_decides(hashes, voters, verdict):
     assert evaluate(hashes, voters) == verdict
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("leads", [False, True], ids=["follower", "leader"])
 async def test_a_member_that_differs_gets_the_majoritys_state(tmp_path, tls, caplog, leads):
     async with running_cluster(tmp_path, tls, 3, [OFTEN, "--rejoin"]) as cluster, cluster.client() as client:
@@ -92,6 +93,7 @@ async def test_a_member_that_differs_gets_the_majoritys_state(tmp_path, tls, cap
     )
 
 
+@pytest.mark.costly
 async def test_a_member_whose_files_differ_too_is_not_replaced_and_stays_stopped(tmp_path, tls):
     (other := StoreMachine(LeaseKeeper(lambda: 0.0))).store.put(PutRequest(b"another"))
     async with running_cluster(tmp_path, tls, 3, [OFTEN, "--rejoin"]) as cluster, cluster.client() as client:
@@ -107,6 +109,7 @@ async def test_a_member_whose_files_differ_too_is_not_replaced_and_stays_stopped
         assert not list(odd.data_dir.glob("damaged-*"))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("has_users", [False, True], ids=["without --rejoin", "with authentication"])
 async def test_one_that_cannot_be_replaced_raises_the_alarm(tmp_path, tls, has_users):
     flags = [OFTEN, "--rejoin"] if has_users else [OFTEN]
@@ -120,6 +123,7 @@ async def test_one_that_cannot_be_replaced_raises_the_alarm(tmp_path, tls, has_u
             await client.range(b"k")
 
 
+@pytest.mark.costly
 async def test_a_member_that_lacks_the_last_revision_differs(tmp_path, tls):
     async with running_cluster(tmp_path, tls, 3, [OFTEN]) as cluster:
         odd, other = await cluster.followers()
@@ -128,6 +132,7 @@ async def test_a_member_that_lacks_the_last_revision_differs(tmp_path, tls):
         assert await eventually(lambda: alarms(cluster)) == {(odd.id, "CORRUPT")}
 
 
+@pytest.mark.costly
 async def test_without_a_majority_the_alarm_is_the_clusters_and_nobody_is_replaced(tmp_path, tls):
     flags = ["--experimental-corrupt-check-time=2s", "--rejoin"]
     async with running_cluster(tmp_path, tls, 3, flags) as cluster, cluster.client() as client:
@@ -136,6 +141,7 @@ async def test_without_a_majority_the_alarm_is_the_clusters_and_nobody_is_replac
         assert not list(tmp_path.glob("*/damaged-*"))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("wrong_answers", [1, 3], ids=["one differs", "all differ"])
 async def test_one_observation_is_not_enough(tmp_path, tls, caplog, monkeypatch, wrong_answers):
     real, wrong = hash_check._hash, list(range(1, wrong_answers + 1))

@@ -23,6 +23,7 @@ async def test_it_asks_one_endpoint_after_another(tmp_path, tls):
     }
 
 
+@pytest.mark.costly
 async def test_a_member_that_nobody_has_added_is_refused(tmp_path, tls):
     async with running_cluster(tmp_path, tls) as cluster:
         with pytest.raises(FatalError, match=f"has no member with the peer URL {NEW}; add this member first"):

@@ -85,6 +85,7 @@ async def test_a_lost_quorum_with_one_member_left_running(tls: TlsFiles, tmp_pat
     assert found == {**written, b"after": b"it goes on"}
 
 
+@pytest.mark.costly
 async def test_a_lost_quorum_with_one_directory_left(
     tls: TlsFiles, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -114,6 +115,7 @@ async def test_a_lost_quorum_with_one_directory_left(
     assert found == {**written, b"after": b"it goes on"}
 
 
+@pytest.mark.costly
 async def test_a_damaged_log_is_refused_and_what_precedes_is_saved(
     tls: TlsFiles, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

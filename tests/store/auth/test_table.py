@@ -185,6 +185,7 @@ def test_tokens_live_while_they_are_used() -> None:
     assert len(tokens) == 0
 
 
+@pytest.mark.costly
 def test_passwords() -> None:
     password_hash = hash_password("secret")
     assert matches("secret", password_hash)

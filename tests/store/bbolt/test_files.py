@@ -80,6 +80,7 @@ def test_a_small_bucket_may_stand_in_its_entry(tmp_path: Path) -> None:
     assert read(tmp_path / "db") == {b"a": [(b"k", b"vv")]}
 
 
+@pytest.mark.costly
 def test_damage_anywhere(tmp_path: Path) -> None:
     """Read to the end or refused, and in no more steps than there are pages."""
     path = tmp_path / "db"

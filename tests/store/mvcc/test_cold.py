@@ -57,6 +57,7 @@ def test_nothing_tells_that_values_are_in_files(space: ScratchSpace, monkeypatch
     assert ColdRecord in forms(store) & forms(loaded)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", later_cases_slow(range(20), 4))
 def test_through_moves_compactions_and_a_disk_that_fails(space: ScratchSpace, monkeypatch, seed: int) -> None:
     monkeypatch.setattr(compression, "SMALL_STORE_BYTES", 0)

@@ -73,6 +73,7 @@ def test_nothing_tells_that_records_are_compressed(monkeypatch: pytest.MonkeyPat
     assert type(plain.index.current(b"k5")) is Record
 
 
+@pytest.mark.costly
 def test_objects_that_are_alike_shrink_to_less_than_a_tenth() -> None:
     made, draw = Compression(), random.Random(1)
     records = [Record(b"k%d" % number, value(draw, number % 3), 1, 2, 3, 4) for number in range(2000)]
@@ -99,6 +100,7 @@ def test_compression_goes_on_after_many_values_that_were_not_worth_it() -> None:
     assert [type(each) for each in after[-2:]] == [CompressedRecord] * 2
 
 
+@pytest.mark.costly
 def test_the_few_records_that_a_compaction_leaves_do_not_keep_their_dictionaries(monkeypatch) -> None:
     monkeypatch.setattr(compression, "SMALL_STORE_BYTES", 0)
     monkeypatch.setattr(compression, "DICTIONARY_COST", 0.2)

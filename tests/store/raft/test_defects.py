@@ -218,6 +218,7 @@ def test_s2_nothing_is_promised_before_it_is_synced() -> None:
     assert checked == promises
 
 
+@pytest.mark.costly
 def test_s3_a_member_that_was_cut_off_comes_back_without_disturbing_the_leader() -> None:
     cluster = SimulatedCluster("ABC")
     a, c = cluster.elect("A"), cluster.members["C"]
@@ -289,6 +290,7 @@ def test_s4_one_change_of_members_at_a_time() -> None:
     assert len(log) == len(changes)
 
 
+@pytest.mark.costly
 def test_s5_a_forwarded_proposal_whose_leader_changes_is_applied_once() -> None:
     for delay in range(12):
         cluster = SimulatedCluster("ABC", seed=delay)

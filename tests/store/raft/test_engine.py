@@ -14,7 +14,7 @@ from tests.store.raft.cluster import Cluster
 from tests.virtual_time import now
 from tests.waiting import eventually
 
-pytestmark = pytest.mark.usefixtures("virtual_time")
+pytestmark = [pytest.mark.usefixtures("virtual_time"), pytest.mark.costly]
 
 
 async def test_every_member_takes_proposals_and_answers_from_its_own_state(cluster: Cluster) -> None:

@@ -35,6 +35,7 @@ def plain_bytes(log: RaftLog) -> int:
     return sum(len(data) for data, *_ in log.entries if isinstance(data, bytes))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(5))
 def test_through_appends_truncations_compactions_and_snapshots(
     log: RaftLog, space: ScratchSpace, seed: int

@@ -19,6 +19,8 @@ from tests.store.raft.memory_disk import MemoryDisk, PowerLoss
 from tests.store.raft.simulated import Outcome, SimulatedCluster, ident, small
 from tests.tiers import later_cases_slow
 
+pytestmark = pytest.mark.costly
+
 STEPS = 400
 TORN_BYTES = [0, 0, 7, 50, None]
 

@@ -406,6 +406,7 @@ def test_files_that_a_user_has_copied_are_no_part_of_the_log(store: Store) -> No
     store.assert_whole()
 
 
+@pytest.mark.costly
 def test_a_power_loss_at_any_step_of_a_repair_loses_nothing() -> None:
     for step in range(1, 100):
         (store := Store()).write(12)

@@ -45,6 +45,7 @@ async def is_whole(cluster: Cluster) -> None:
     await eventually(lambda: all(cluster.machines[name].commands == WRITES for name in cluster.urls))
 
 
+@pytest.mark.costly
 async def test_only_a_member_of_the_cluster_gets_the_log(cluster: Cluster, caplog) -> None:
     """From one that runs, and from one that is being repaired."""
     await fill(cluster, "a", "b")
@@ -70,6 +71,7 @@ async def test_only_a_member_of_the_cluster_gets_the_log(cluster: Cluster, caplo
     await is_whole(cluster)
 
 
+@pytest.mark.costly
 async def test_a_repair_that_ends_closes_its_connections_even_before_their_handshake(
     cluster: Cluster, caplog
 ) -> None:
@@ -85,6 +87,7 @@ async def test_a_repair_that_ends_closes_its_connections_even_before_their_hands
         await eventually(reader.at_eof)
 
 
+@pytest.mark.costly
 async def test_an_entry_that_is_damaged_everywhere_stops_the_store_and_is_named(cluster: Cluster) -> None:
     await fill(cluster, "a", "b")
     await cluster.stop()

@@ -15,7 +15,7 @@ from cluster.chaos.outcome import Outcome
 from tests.cluster.chaos.consistency.made_up import MadeUp
 from tests.store.members import running_cluster
 
-pytestmark = pytest.mark.usefixtures("in_process")
+pytestmark = [pytest.mark.usefixtures("in_process"), pytest.mark.costly]
 KEPT = "The store was not compacted, to keep the history of {!r}; --store-compaction always allows it."
 
 

@@ -79,6 +79,7 @@ def test_what_needs_force(key, end, is_refused):
         Guard("/registry").check(key, end)
 
 
+@pytest.mark.costly
 async def test_no_command_changes_the_keys_of_kubernetes_without_force(shell):
     lease = (await shell.run("lease grant 60")).split()[1].decode()
     await shell.run(f"put /registry/a 1 --force --lease {lease}")
@@ -94,6 +95,7 @@ async def test_no_command_changes_the_keys_of_kubernetes_without_force(shell):
     assert await shell.run("get --prefix /") == b"/registry/a\n1\n"
 
 
+@pytest.mark.costly
 async def test_a_lease_is_renewed_until_it_is_revoked(shell):
     lease = (await shell.run("lease grant 3")).split()[1].decode()
     renewing = shell.begin(f"lease keep-alive {lease}")
@@ -105,6 +107,7 @@ async def test_a_lease_is_renewed_until_it_is_revoked(shell):
     assert (await shell.run(f"lease timetolive {lease}")).decode() == expected
 
 
+@pytest.mark.costly
 async def test_a_command_runs_only_while_it_holds_the_lock(shell, monkeypatch):
     async def execute(_, ETCD_LOCK_KEY, **__):
         running.append(ETCD_LOCK_KEY)

@@ -16,6 +16,8 @@ from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.apiserver.sample_server import DEFINITION, GROUP, ROOT, VERSION, SampleServer
 from tests.waiting import stretched, until
 
+pytestmark = pytest.mark.costly
+
 SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
 NAME = f"{VERSION}.{GROUP}"
 DEADLINE_S = 30.0

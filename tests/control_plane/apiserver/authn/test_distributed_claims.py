@@ -77,6 +77,7 @@ def pointing(issuer: Issuer, server: WebhookServer) -> str:
     return issuer.token(_claim_names=NAMES, _claim_sources={"src": source})
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("made", [flags, configured])
 async def test_groups_of_a_source(
     made: Callable[[Issuer, Path], Any], issuer: Issuer, server: WebhookServer, ca_file: Path
@@ -88,6 +89,7 @@ async def test_groups_of_a_source(
     assert server.headers[-1]["Authorization"] == "Bearer let me in"
 
 
+@pytest.mark.costly
 async def test_a_source_of_another_issuer(
     issuer: Issuer, server: WebhookServer, other: WebhookServer, ca_file: Path
 ) -> None:

@@ -16,6 +16,8 @@ from control_plane.apiserver.authn.remote_keys import MAX_LOOKUPS, REFRESH_S
 from tests.control_plane.apiserver.authn.issuer import CLIENT, Issuer, rsa_key
 from tests.control_plane.apiserver.webhook_server import WebhookServer
 
+pytestmark = pytest.mark.costly
+
 NOW_S = 2_000_000_000.0
 
 

@@ -264,6 +264,7 @@ async def test_others_can_verify_with_the_published_keys(world: World) -> None:
     assert document["id_token_signing_alg_values_supported"] == ["ES256"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("curve", [None, ec.SECP384R1()], ids=["RSA", "P-384"])
 async def test_keys_that_another_cluster_has_left(tmp_path: Path, curve: ec.EllipticCurve | None) -> None:
     """The old key signs; the tokens of a newer one in the same file are good too."""

@@ -214,6 +214,7 @@ def test_sets_have_no_order() -> None:
     assert validated(schema, spec(one=["a", "b"], other=["b", "a"])) == []
 
 
+@pytest.mark.costly
 def test_one_rule_that_costs_too_much_stops_all() -> None:
     many = {"type": "array", "items": {"type": "integer"}}
     costly = {"rule": "self.many.all(a, self.many.all(b, self.many.all(c, a + b + c >= 0)))"}
@@ -232,6 +233,7 @@ def test_all_rules_share_a_budget(monkeypatch: pytest.MonkeyPatch) -> None:
     assert OUT_OF_BUDGET in found[0]
 
 
+@pytest.mark.costly
 def test_a_message_that_costs_too_much_stops_all(monkeypatch: pytest.MonkeyPatch) -> None:
     many = {"type": "array", "items": {"type": "integer"}}
     costly = "string(self.many.all(a, self.many.all(b, self.many.all(c, a + b + c >= 0))))"

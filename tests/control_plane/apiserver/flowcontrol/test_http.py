@@ -101,6 +101,7 @@ def metric(api: Local, name: str, *labels: str) -> float | None:
     return None
 
 
+@pytest.mark.costly
 def test_requests_are_classified_by_what_was_added(api: Local) -> None:
     made_level = api.create(LEVELS, level("noxu-level", 1, {"type": "Reject"}))
     made_schema = api.create(SCHEMAS, schema("noxu-schema", "noxu-level", "noxu"))
@@ -178,6 +179,7 @@ def dump(api: Local, page: str, level_name: str) -> list[dict[str, str]]:
     return [dict(zip(head[1:], row[1:], strict=True)) for row in rows if row[0] == level_name]
 
 
+@pytest.mark.costly
 def test_who_finds_no_seat_is_told_when_to_come_again(api: Local, one_seat: Any) -> None:
     name, write = one_seat({"type": "Reject"})
     first, second = write("a", 2), write("a", 1)
@@ -196,6 +198,7 @@ def test_who_finds_no_seat_is_told_when_to_come_again(api: Local, one_seat: Any)
     assert (api.run(first).status, api.request("GET", f"{MAPS}/{name}-1").status) == (201, 404)
 
 
+@pytest.mark.costly
 def test_who_finds_no_seat_waits_in_a_queue_for_15_s(api: Local, one_seat: Any) -> None:
     name, write = one_seat({"type": "Queue", "queuing": {"queues": 1, "handSize": 1, "queueLengthLimit": 3}})
     began_s = api.now_s

@@ -73,6 +73,7 @@ async def test_what_is_compacted_already() -> None:
     assert await Compactor(store, 300.0).compact(Seen(3, 400)) == Seen(4, 11)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("changes", [True, False], ids=["changed", "as it was"])
 def test_a_list_can_be_continued_for_an_interval(tmp_path: Path, changes: bool) -> None:
     """Whether or not the cache could still answer."""
@@ -91,6 +92,7 @@ def test_a_list_can_be_continued_for_an_interval(tmp_path: Path, changes: bool) 
         assert [each["metadata"]["name"] for each in rest][:1] == ["b"]
 
 
+@pytest.mark.costly
 def test_the_horizon_only_rises_and_ignores_what_is_no_revision(tmp_path: Path) -> None:
     horizon, seen = Horizon(), []
     with Local(tmp_path) as api:

@@ -86,6 +86,7 @@ async def contents(client: StoreClient) -> Objects:
 MOVED = {**{new: old.encode() for old, new in MOVES.items()}, STAYS: STAYS.encode(), EVENT_NOW: b"event"}
 
 
+@pytest.mark.costly
 async def test_a_kill_after_each_transaction(store: Cluster) -> None:
     kills = 0
     async with client_of(store) as client:
@@ -105,6 +106,7 @@ async def test_a_kill_after_each_transaction(store: Cluster) -> None:
         assert client.values.check() is None
 
 
+@pytest.mark.costly
 async def test_several_at_once_and_the_price_of_the_next_start(store: Cluster) -> None:
     async with client_of(store) as client:
         await fill(client)
@@ -123,6 +125,7 @@ async def test_several_at_once_and_the_price_of_the_next_start(store: Cluster) -
         await asyncio.gather(*(each.close() for each in several))
 
 
+@pytest.mark.costly
 async def test_what_no_key_decrypts_moves_when_there_is_one(store: Cluster) -> None:
     """Moved as it is, it could never be read again: its key is part of what was encrypted."""
     async with client_of(store) as client:
@@ -137,6 +140,7 @@ async def test_what_no_key_decrypts_moves_when_there_is_one(store: Cluster) -> N
         assert await contents(client) == MOVED
 
 
+@pytest.mark.costly
 async def test_nothing_moves_while_a_server_of_a_former_version_is_there(store: Cluster) -> None:
     """It would take what has moved for deleted."""
     async with client_of(store) as client:
@@ -153,6 +157,7 @@ async def test_nothing_moves_while_a_server_of_a_former_version_is_there(store: 
         assert await contents(client) == MOVED
 
 
+@pytest.mark.costly
 async def test_what_was_written_at_todays_place_already_is_newer(store: Cluster) -> None:
     async with client_of(store) as client:
         await fill(client)

@@ -175,6 +175,7 @@ def test_bad_configuration(document: Object) -> None:
         parse(document)
 
 
+@pytest.mark.costly
 def test_only_an_administrators_trace_goes_on_in_the_server(tmp_path: Path, collector: Collector) -> None:
     document = {"apiVersion": "apiserver.config.k8s.io/v1beta1", "kind": "TracingConfiguration"}
     (tmp_path / "tracing.yaml").write_text(

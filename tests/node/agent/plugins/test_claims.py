@@ -16,6 +16,8 @@ from tests.node.agent.plugins.claim_driver import NAME, ClaimDriver
 from tests.node.agent.whole_agent import Node, wanted
 from tests.waiting import eventually
 
+pytestmark = pytest.mark.costly
+
 
 @pytest.fixture
 async def driver(node: Node) -> AsyncIterator[ClaimDriver]:

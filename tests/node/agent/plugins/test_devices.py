@@ -35,6 +35,7 @@ def using(count: int) -> list[Object]:
     return [{"name": "main", "resources": {"limits": amounts, "requests": amounts}}]
 
 
+@pytest.mark.costly
 async def test_a_container_gets_what_the_plugin_says(node: Node, plugin: DevicePlugin) -> None:
     await eventually(lambda: offered(node) == ("3", "2"))
     node.api.create(gvr.PODS, wanted("web", containers=using(1)))
@@ -47,6 +48,7 @@ async def test_a_container_gets_what_the_plugin_says(node: Node, plugin: DeviceP
     assert [name for name, _ in plugin.calls] == ["Allocate", "PreStartContainer"]
 
 
+@pytest.mark.costly
 async def test_health_and_a_plugin_that_ends(node: Node, plugin: DevicePlugin) -> None:
     await eventually(lambda: offered(node) == ("3", "2"))
     plugin.change(c="Healthy")
@@ -58,6 +60,7 @@ async def test_health_and_a_plugin_that_ends(node: Node, plugin: DevicePlugin) -
     await eventually(lambda: offered(node) == ("3", "3"))
 
 
+@pytest.mark.costly
 async def test_a_restarted_agent_gives_no_device_twice(node: Node, plugin: DevicePlugin) -> None:
     await eventually(lambda: offered(node) == ("3", "2"))
     node.api.create(gvr.PODS, wanted("first", containers=using(1)))
@@ -77,6 +80,7 @@ async def test_a_restarted_agent_gives_no_device_twice(node: Node, plugin: Devic
     assert given == [["b"], ["a"]]
 
 
+@pytest.mark.costly
 async def test_a_pod_that_cannot_have_its_devices_fails(node: Node, plugin: DevicePlugin) -> None:
     await eventually(lambda: offered(node) == ("3", "2"))
     plugin._allocate = lambda _: {}  # type: ignore[method-assign]
@@ -103,6 +107,7 @@ async def test_who_is_refused(node: Node, other: Object, message: str) -> None:
         await DevicePlugin(Places(node.root)).register(**other)
 
 
+@pytest.mark.costly
 async def test_a_pod_shows_the_health_of_its_devices(node: Node, plugin: DevicePlugin) -> None:
     def shown() -> Any:
         statuses = node.api.get(gvr.PODS, "web", "default")["status"].get("containerStatuses") or [{}]

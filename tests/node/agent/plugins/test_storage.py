@@ -26,6 +26,8 @@ from tests.node.agent.plugins.storage_driver import NAME, StorageDriver
 from tests.node.agent.whole_agent import Node, wanted
 from tests.waiting import eventually
 
+pytestmark = pytest.mark.costly
+
 UNIQUE = f"kubernetes.io/csi/{NAME}^disk-1"
 
 

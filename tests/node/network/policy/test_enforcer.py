@@ -110,6 +110,7 @@ async def node(
     await made.stop()
 
 
+@pytest.mark.costly
 async def test_ingress_is_for_the_named_clients_and_ports(node: Node) -> None:
     assert (node.gate.has_had_policies, node.gate.admits("a", "b", "TCP", 1)) == (False, True)
     await node.isolate("ingress", {"from": [FAR], "ports": PORTS}, {"ports": [{"port": "web"}]})
@@ -169,6 +170,7 @@ async def test_the_nodes_dns_counts_as_the_pods_of_kube_dns_unless_there_are_suc
     assert node.send("own", "dns:53") == "accept"
 
 
+@pytest.mark.costly
 async def test_where_the_node_leads_connections_it_checks_their_true_servers(node: Node) -> None:
     await node.isolate("egress", {"to": [FAR], "ports": PORTS})
     assert node.send("own", "far2:80", "forward", "node/a", wanted="service:1") == "accept"
@@ -209,6 +211,7 @@ async def test_a_reset_is_kept_from_a_client_that_is_not_known_yet(node: Node) -
     assert node.send("own", "own2", "forward", "node/a", flags=RST) == "accept"
 
 
+@pytest.mark.costly
 async def test_rules_follow_labels_and_nothing_else(node: Node) -> None:
     await node.isolate("ingress", {"from": [FAR | {"namespaceSelector": {"matchLabels": {"is": "good"}}}]})
     for kind, place, metadata, outcome, changes in (
@@ -243,6 +246,7 @@ async def test_rules_outlive_an_agent_and_the_next_one_removes_what_has_no_polic
     assert (node.send("far", "own:1"), node.marker.exists()) == ("accept", False)
 
 
+@pytest.mark.costly
 async def test_a_refusal_is_reported_once_and_tried_again(node: Node, networks: Networks) -> None:
     networks.refuses = lambda kind, _: errno.ENOENT if kind == 0xA06 else 0
     await node.isolate("ingress")
@@ -255,6 +259,7 @@ async def test_a_refusal_is_reported_once_and_tried_again(node: Node, networks: 
     assert node.send("far", "own:1") == "reset"
 
 
+@pytest.mark.costly
 async def test_the_kernel_is_told_of_connections_before_the_first_rule_only(
     node: Node, tmp_path: Path
 ) -> None:

@@ -45,6 +45,7 @@ def make(kernel: Kernel) -> Make:
     return container
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("changes", "owner", "cloned", "joined"),
     [

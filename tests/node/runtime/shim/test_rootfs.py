@@ -140,6 +140,7 @@ def test_a_volume_that_the_image_declares_starts_as_a_copy(kernel: Kernel, files
     assert list(files["/empty"].iterdir()) == []
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("layers", "source", "path", "text"),
     [(IMAGE, "/", "/image/bin/app", "of the image"), (IMAGE[:1], "/bin", "/image/app", "old")],
@@ -152,6 +153,7 @@ def test_an_image_volume_is_read_only(
     assert files[path].read_text() == text
 
 
+@pytest.mark.costly
 def test_a_read_only_root_leaves_volumes_and_the_hosts_file_writable(kernel: Kernel, files: Files) -> None:
     etc = {"/etc/hosts": "127.0.0.1 web\n", "/etc/resolv.conf": "nameserver 10.0.0.10\n"}
     wanted = [volume("/volumes/data", "/tmp"), volume("/volumes/inner", "/var/tmp")]
@@ -162,6 +164,7 @@ def test_a_read_only_root_leaves_volumes_and_the_hosts_file_writable(kernel: Ker
     assert files["/work/here"].is_dir()
 
 
+@pytest.mark.costly
 def test_each_start_renews_the_hosts_file_alone(kernel: Kernel, files: Files) -> None:
     files.put({f"{POD}/etc/hosts": "was changed by the pod", f"{POD}/etc/hostname": "was changed"})
     enter(kernel, layers=IMAGE, etc_files={"/etc/hosts": "new", "/etc/hostname": "web"})
@@ -191,6 +194,7 @@ def test_a_volume_shows_no_hidden_path(kernel: Kernel, files: Files, source: str
     assert (files[f"{prefix}/token"].read_text(), files[f"{prefix}/a"].read_text()) == ("", "text")
 
 
+@pytest.mark.costly
 def test_with_users_of_its_own_the_pod_sees_files_with_their_owners(kernel: Kernel, files: Files) -> None:
     wanted = [
         volume("/volumes/data", "/data"),
@@ -217,6 +221,7 @@ def test_a_file_system_whose_owners_cannot_be_mapped_is_named(kernel: Kernel) ->
 # without an image
 
 
+@pytest.mark.costly
 def test_without_an_image_the_root_shows_the_machine(kernel: Kernel, files: Files) -> None:
     files.put({"/tmp/old": "", "/etc/resolv.conf": "-> /run/resolver", "/etc/shadow": "secret"})
     mounts = enter(kernel, hidden=["/state", "/etc/shadow"], etc_files={"/etc/resolv.conf": "of the pod"})
@@ -232,6 +237,7 @@ def test_without_an_image_the_root_shows_the_machine(kernel: Kernel, files: File
     assert files.canonical("/var/run") == "/run"
 
 
+@pytest.mark.costly
 def test_the_machines_other_disks_get_overlays_of_their_own(kernel: Kernel, files: Files) -> None:
     disks = {
         "/home": "tmpfs",
@@ -263,6 +269,7 @@ def refuse_overlays_of(kernel: Kernel, *paths: str) -> None:
     kernel.refuses = lambda *call: errno.EINVAL if call[1:2] == ("overlay",) and call[2] in targets else 0
 
 
+@pytest.mark.costly
 def test_what_cannot_have_an_overlay_is_shown_child_by_child(kernel: Kernel, files: Files) -> None:
     files.put({"/sbin": "-> bin", "/vmlinuz": "", "/tmp/old": "", "/a/file": "text", "/a/link": "-> file"})
     files.put({"/a/plain/": "", "/a/b/c/d/e/file": "deep"})
@@ -285,6 +292,7 @@ def test_what_cannot_have_an_overlay_is_shown_child_by_child(kernel: Kernel, fil
     )
 
 
+@pytest.mark.costly
 def test_a_large_directory_with_mounts_below_it_makes_room_for_a_volume(kernel: Kernel, files: Files) -> None:
     files.put({f"/many/{number}": "-> x" for number in range(65)})
     refuse_overlays_of(kernel, "/", "/many")

@@ -109,6 +109,7 @@ def test_a_call_from_head_to_trailers(pair: Pair) -> None:
     assert pair.server.open_streams == 0
 
 
+@pytest.mark.costly
 def test_equal_and_changing_headers_are_all_understood(pair: Pair) -> None:
     for number in range(200):
         headers = [*HEADERS, ("grpc-timeout", f"{number // 3}m"), ("x-long", "v" * (number % 50) * 30)]

@@ -12,6 +12,8 @@ from tests import builders
 from tests.control_plane.apiserver.harness import Answer, Harness
 from tests.waiting import until
 
+pytestmark = pytest.mark.costly
+
 BASE = "/apis/admissionregistration.k8s.io/v1"
 
 

@@ -16,6 +16,8 @@ from tests.control_plane.apiserver.webhook_server import WebhookServer, patch
 from tests.ports import free_port
 from tests.waiting import until
 
+pytestmark = pytest.mark.costly
+
 BASE = "/apis/admissionregistration.k8s.io/v1"
 
 

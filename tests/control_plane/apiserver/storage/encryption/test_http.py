@@ -17,6 +17,8 @@ from control_plane.apiserver.storage.encryption.configuration import load
 from control_plane.apiserver.watch_cache.feed import Feed
 from tests.control_plane.apiserver.local import Local
 
+pytestmark = pytest.mark.costly
+
 SECRETS = "/api/v1/namespaces/default/secrets"
 
 

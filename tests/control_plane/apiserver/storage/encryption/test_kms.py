@@ -182,6 +182,7 @@ def plugin(tmp_path: Path) -> Iterator[Plugin]:
     made.stop()
 
 
+@pytest.mark.costly
 def test_over_http(plugin: Plugin, tmp_path: Path) -> None:
     kms = {"apiVersion": "v2", "name": "outside", "endpoint": f"unix://{tmp_path}/kms.sock", "timeout": "60s"}
     document = {
