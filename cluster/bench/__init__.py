@@ -4,6 +4,7 @@ what to measure   plan.py (pure): the workloads and their steps; loads/ has thei
 a whole cluster   cluster_load/
 the target        targets.py; connection.py, http1.py and grpc.py speak to it; etcd.py has the store's messages
 the generator     generator.py drives the clients; tally.py and histogram.py (pure) count
+its processes     workers.py starts and combines them, worker.py is one; division.py (pure) divides the load
 a run             run.py; faults.py injects, budget.py (pure) bounds what is written
 its test data     places.py: namespace.py and key_space.py hold and remove it, with chores.py
 the result        result.py, verdict.py, text.py (all pure); report.py

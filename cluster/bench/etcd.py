@@ -17,6 +17,7 @@ RANGE, PUT, DELETE_RANGE, TXN = (
     f"/etcdserverpb.KV/{each}" for each in ("Range", "Put", "DeleteRange", "Txn")
 )
 GRANT, REVOKE, KEEP_ALIVE = (f"/etcdserverpb.Lease/Lease{each}" for each in ("Grant", "Revoke", "KeepAlive"))
+LEASES = "/etcdserverpb.Lease/LeaseLeases"
 WATCH = "/etcdserverpb.Watch/Watch"
 STATUS = "/etcdserverpb.Maintenance/Status"
 AUTHENTICATE = "/etcdserverpb.Auth/Authenticate"

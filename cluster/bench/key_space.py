@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import itertools
 import re
+import secrets
 from contextlib import suppress
 
 from cluster.bench import chores, etcd
@@ -12,6 +13,7 @@ from cluster.bench.connection import Failed, Server
 from cluster.bench.grpc import GrpcClient
 from cluster.bench.http1 import HttpClient
 from cluster.chaos import owner
+from component_base.encodings.protobuf import fields
 from store.client.types import prefix_end
 
 ROOT = b"/balsa-bench/"
@@ -19,6 +21,7 @@ MAX_ABANDONED = 100  # at most this many key spaces are found at a time
 FILL_KEYS, FILL_BYTES = 100, 512 * 1024  # in one transaction; etcd takes 128 operations and 1.5 MiB
 DEFAULT_QUOTA_BYTES = 2 * 1024**3
 ROOM_TIMEOUT_S = 2.0
+_LEASE_IDS = 2**32  # A measurement takes the IDs of its leases from a range of this size.
 _QUOTA = re.compile(rb"^etcd_server_quota_backend_bytes ([0-9.e+]+)$", re.MULTILINE)
 
 
@@ -67,6 +70,7 @@ class KeySpace:
         self.prefix = ROOT + run.encode() + b"/"
         self.end = prefix_end(self.prefix)
         self.leases: set[int] = set()  # these leases may have been granted and are not revoked yet
+        self.first_lease = secrets.randbits(62) + 1
 
     def __str__(self) -> str:
         return f"the keys below {self.prefix.decode()}"
@@ -82,9 +86,18 @@ class KeySpace:
         at_once = max(1, min(FILL_KEYS, FILL_BYTES // (len(value) + 1)))
         await chores.for_each(GrpcClient, self.server, range(0, count, at_once), write)
 
+    async def find_leases(self) -> None:
+        """Ask the store for the leases that a dead process has left. If that fails, they have to expire."""
+        with GrpcClient(self.server) as client, suppress(Failed):
+            for field, status in fields(await client.call(etcd.LEASES, b"")):
+                lease = etcd.read_number(status, 1) if field == 2 and isinstance(status, bytes) else 0
+                if 0 <= lease - self.first_lease < _LEASE_IDS:
+                    self.leases.add(lease)
+
     async def remove(self) -> None:
         """Revoke the key space's leases and delete its keys. Raises Failed."""
         await chores.for_each(GrpcClient, self.server, list(self.leases), self._revoke)
+        self.first_lease += _LEASE_IDS
         with GrpcClient(self.server) as client:
             await ask(client, etcd.DELETE_RANGE, etcd.range_(self.prefix, self.end))
 

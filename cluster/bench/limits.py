@@ -30,8 +30,11 @@ class Shares:
     quota_cores: float = 0.0  # the smallest CPU quota that was exhausted for most of the time, if any
 
 
-def limited_by(shares: Shares, generator: float, has_reached_rate: bool = False) -> str:
-    """Name the limit of a measurement in which the generator used this share of a core."""
+def limited_by(
+    shares: Shares, generator: float, has_reached_rate: bool = False, all_generators: float = 0.0
+) -> str:
+    """Name the limit of a measurement in which the generator used this share of a core. If it had several
+    processes, `generator` is the share of the busiest, and `all_generators` is their sum."""
     if has_reached_rate:
         return RATE
     if shares.quota_cores:
@@ -43,7 +46,7 @@ def limited_by(shares: Shares, generator: float, has_reached_rate: bool = False)
     if shares.cpu.get(busiest, 0.0) >= SATURATED:
         return f"CPU of {_named(busiest, shares)}"
     if shares.machine >= SATURATED:  # a sync then also counts the wait for a core
-        others = shares.machine - (sum(shares.cpu.values()) + generator) / shares.cores
+        others = shares.machine - (sum(shares.cpu.values()) + (all_generators or generator)) / shares.cores
         remark = ", shared with other programs" if shares.cpu and others >= _BY_OTHERS else ""
         return f"the machine's {shares.cores} core{'s' if shares.cores > 1 else ''}{remark}"
     if busy.get(busiest, 0.0) >= SATURATED:

@@ -154,9 +154,11 @@ def _figures(result: Result, other: Result | None) -> Markup:
             )
         )
     share = f"{result.failed / (result.failed + result.succeeded):.2%} of all" if result.failed else "none"
+    processes = len(result.generator_cpu_shares)
+    busiest = f", in the busiest of {processes} processes" if processes > 1 else ""
     items += [
         ("Errors", f"{result.failed:,}", share),
-        ("Generator", f"{result.generator_cpu_share:.0%}", "of one core"),
+        ("Generator", f"{result.generator_cpu_share:.0%}", f"of one core{busiest}"),
     ]
     return parts.figures(*items)
 

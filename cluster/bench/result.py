@@ -113,6 +113,9 @@ class Result(msgspec.Struct, kw_only=True):
     limited_by: str = ""
     settings: dict[str, str] = {}  # those that `--vary` gave its cluster
     samples: int | None = None  # the number of latencies; earlier releases did not save it
+    # These are the shares of a core that each process of the generator, and of one's own cluster, has used.
+    generator_cpu_shares: list[float] = []
+    cluster_cpu_shares: dict[str, float] = {}
 
     def supported_ms(self, name: str) -> float | None:
         """Return a percentile of the latency, or None if there were too few requests for it."""
@@ -169,7 +172,7 @@ def of(
     blows: Sequence[InjectedFault] = (),
 ) -> Result:
     tally = measured.tally
-    succeeded = sum(each.succeeded for each in tally.slices)
+    succeeded = tally.succeeded
     return Result(
         step=step,
         unit=unit,
@@ -184,6 +187,9 @@ def of(
         unsent=measured.unsent,
         generator_cpu_share=round(measured.cpu_share, 2),
         generator_busy_share=round(measured.busy_share, 2),
+        generator_cpu_shares=[
+            round(share, 3) for share in measured.worker_cpu_shares or [measured.cpu_share]
+        ],
         faults=list(_impacts(tally, blows)),
         series=list(_points(tally, succeeded)),
     )

@@ -9,14 +9,15 @@ from __future__ import annotations
 
 import asyncio
 import math
+import os
 import signal
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from time import monotonic, time
 from typing import Any
 
-from cluster.bench import budget, key_space, limits, loads, meter, places, result, verdict
+from cluster.bench import budget, division, key_space, limits, loads, meter, places, quotas, result, verdict
 from cluster.bench.budget import Budget
 from cluster.bench.cluster_load.phases import POD_BYTES, ClusterLoad
 from cluster.bench.connection import Failed
@@ -28,6 +29,8 @@ from cluster.bench.places import Place
 from cluster.bench.plan import API, CREATE, DELETE, REST, STORE, WORKLOADS, Step
 from cluster.bench.result import Outcome, Result
 from cluster.bench.targets import Target
+from cluster.bench.worker import Job
+from cluster.bench.workers import Workers
 from cluster.chaos import elections, owner
 from cluster.chaos.planned import Entry
 from cluster.errors import ClusterError
@@ -46,6 +49,8 @@ class Settings:
     faults: Sequence[Entry]
     image: str
     max_write_bytes: int = 0
+    processes: int = 0  # With 0, the number is chosen for each step.
+    requests: int = 0  # If this is set, it replaces `seconds`.
 
 
 class Run:
@@ -70,20 +75,21 @@ class Run:
         self._is_careful = False  # while true, the first signal lets the current work finish
         self._doing = "connecting"
         self._began_s = monotonic()
-        self._load: Load[Any] | None = None  # the load that is being measured
+        self._measuring: tuple[Load[Any], Generator | Workers] | None = None
         self._cluster_load: ClusterLoad | None = None  # set from its first phase to its last
 
     def progress(self) -> str:
         """Return the benchmark's progress line: the current step and, while it is measured, its time and rate."""
         if self._cluster_load:
             return f"{self._doing}: {self._cluster_load.doing}"
-        if (load := self._load) is None:
+        if self._measuring is None:
             return self._doing
+        load, generator = self._measuring
         tally = load.tally
         if (passed_s := min(monotonic() - tally.from_s, tally.seconds)) <= 0:
             return f"{self._doing}: warming up"
-        per_s = sum(each.succeeded for each in tally.slices) / passed_s
-        return f"{self._doing}: {passed_s:.0f} of {tally.seconds:.0f} s, {number(per_s)}/s"
+        planned = "" if self._settings.requests else f" of {tally.seconds:.0f}"
+        return f"{self._doing}: {passed_s:.0f}{planned} s, {number(generator.succeeded / passed_s)}/s"
 
     def overdue(self) -> str:
         """Return a notice if the benchmark's target has not answered within the usual timeout, which a busy machine
@@ -154,9 +160,7 @@ class Run:
             await self._phase(step, place)
             return
         faults = self._faults()
-        await self._take(
-            step, loads.of(step, place, self._settings.image), await self._allowance_bytes(place), faults
-        )
+        await self._take(step, place, await self._allowance_bytes(place), faults)
         if faults:
             await self._recover(step, faults)
         if not self._stop.is_set():
@@ -192,38 +196,52 @@ class Run:
         if room_bytes is not None and needed_bytes > room_bytes:
             raise ClusterError(f"it would write {budget.exceeded(room_bytes)}")
 
-    async def _take(self, step: Step, load: Load[Any], allowance_bytes: int, faults: Faults | None) -> None:
+    async def _take(self, step: Step, place: Place, allowance_bytes: int, faults: Faults | None) -> None:
         """Prepare a benchmark step's load, measure it and record the result. It writes at most
         `allowance_bytes`.
         """
-        if load.fill_bytes + load.write_bytes > allowance_bytes:
+        settings = self._settings
+        processes = division.process_count(step, _usable_cores(), settings.processes)
+        # Workers open the watches themselves.
+        load = loads.of(step if processes == 1 else replace(step, watchers=0), place, settings.image)
+        if load.fill_bytes + load.write_bytes * (settings.requests or 1) > allowance_bytes:
             raise ClusterError(f"it would write {budget.exceeded(allowance_bytes)}")
         most = (allowance_bytes - load.fill_bytes) // load.write_bytes if load.write_bytes else math.inf
-        pace = Pace(step.clients, self._settings.seconds, self._settings.warm_up_s, step.rate, most)
+        pace = Pace(step.clients, settings.seconds, settings.warm_up_s, step.rate, most)
+        if settings.requests:
+            pace = replace(pace, seconds=math.inf, warm_up_s=0.0, max_requests=settings.requests)
+        job = Job(step, place, settings.image, pace, measures_outages=bool(faults))
+        generator = (
+            Generator(load, pace, self._stop) if processes == 1 else Workers(load, job, processes, self._stop)
+        )
         self._budget.spent_bytes += load.fill_bytes
         async with load:
             self._doing = str(step)
             with self._carefully():
-                measured = await self._measure(load, pace, faults)
+                measured = await self._measure(load, generator, faults)
         self._budget.spent_bytes += measured.sent * load.write_bytes
         found = result.of(step, load.unit, measured, load.first_s, faults.blows if faults else ())
         if len(self._readings) == 2 and found.seconds:
             before, after = self._readings
             has_reached_rate = bool(step.rate) and not verdict.is_behind(found)
-            found.limited_by = limits.limited_by(after.since(before), measured.cpu_share, has_reached_rate)
+            shares = after.since(before)
+            found.limited_by = limits.limited_by(
+                shares, measured.cpu_share, has_reached_rate, sum(measured.worker_cpu_shares)
+            )
+            found.cluster_cpu_shares = {name: round(share, 3) for name, share in shares.cpu.items()}
         if own := self._target.own:
             began = time() - (monotonic() - measured.tally.from_s)
             found.elections = elections.during(own.home, began, found.seconds)
         self._outcome.results.append(found)
         self._measured(found)
-        if measured.sent >= most:
+        if measured.sent >= most and not settings.requests:
             lines = self._outcome.remarks if found.seconds else self._outcome.failures
             ended = f"{step} ended after {found.seconds:.1f} s"
             lines.append(f"{ended}, or it would have written {budget.exceeded(allowance_bytes)}.")
 
-    async def _measure(self, load: Load[Any], pace: Pace, faults: Faults | None) -> Measured:
-        generator = Generator(load, pace, self._stop)
-
+    async def _measure(
+        self, load: Load[Any], generator: Generator | Workers, faults: Faults | None
+    ) -> Measured:
         async def inject() -> None:
             await generator.started.wait()
             if faults:
@@ -234,19 +252,19 @@ class Run:
                 await self._read_meter(load, generator)
 
         self._readings = []
-        self._load, injecting = load, asyncio.create_task(inject())
+        self._measuring, injecting = (load, generator), asyncio.create_task(inject())
         try:
             measured = await generator.run()
             if not faults:
                 await injecting
             return measured
         finally:
-            self._load = None
+            self._measuring = None
             await cancel(injecting)
             if faults:
                 await faults.heal()
 
-    async def _read_meter(self, load: Load[Any], generator: Generator) -> None:
+    async def _read_meter(self, load: Load[Any], generator: Generator | Workers) -> None:
         """Read the meter when the warm-up ends and when the measurement does, which may be early."""
         with suppress(TimeoutError):
             async with asyncio.timeout(load.tally.from_s - monotonic()):
@@ -302,3 +320,9 @@ class Run:
             self._outcome.remarks += self._budget.remarks(
                 has_journal=bool(self._target.own) and API in self._places
             )
+
+
+def _usable_cores() -> float:
+    return min(
+        [len(os.sched_getaffinity(0)), *(quota.cores for quota in quotas.read([os.getpid()]).values())]
+    )

@@ -2,13 +2,14 @@
 
     warm-up: nothing counts │ from_s   everything counts   to_s │ late answers count for latency, not for throughput
 
-Without the late ones, the requests that hang at the end would be missing from the percentiles.
+Without the late ones, the requests that hang at the end would be missing from the percentiles. A measurement
+of infinite length lasts until `end` is called, and doubles the length of its slices whenever they are used up.
 """
 
 from __future__ import annotations
 
 import math
-from collections import Counter
+from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 
 from cluster import outages
@@ -19,6 +20,9 @@ MAX_SLICES = 240
 MAX_ERROR_KINDS = 16
 OTHER, MISSING = "other", "event missing"  # kinds of errors
 
+# A success is the time of an answer, and the time at which its request was sent.
+Success = tuple[float, float]
+
 
 @dataclass(slots=True)
 class Slice:
@@ -28,14 +32,22 @@ class Slice:
     pause_end_s: float = 0.0
     latencies: Histogram = field(default_factory=Histogram)
 
+    def add_counts(self, other: Slice) -> None:
+        self.succeeded += other.succeeded
+        self.failed += other.failed
+        self.latencies = Histogram((self.latencies, other.latencies))
+
 
 class Tally:
     def __init__(self, from_s: float, seconds: float, rate: float = 0.0, warm_up_s: float = 0.0) -> None:
         self.from_s, self.to_s = from_s, from_s + seconds
-        count = min(max(int(seconds / SLICE_S), 1), MAX_SLICES)
-        self.slice_s = seconds / count
+        count = max(int(min(seconds / SLICE_S, MAX_SLICES)), 1)
+        self.slice_s = SLICE_S if seconds == math.inf else seconds / count
         self.slices = [Slice() for _ in range(count)]
         self.errors: Counter[str] = Counter()
+        self.operations: defaultdict[str, Slice] = defaultdict(Slice)
+        # If this is a list, the successes are collected in it, and another tally finds the outages.
+        self.successes: list[Success] | None = None
         self.last_success_s = from_s
         self._account = outages.PacedAccount(0.0, -warm_up_s, 1 / rate) if rate else outages.Account(0.0)
 
@@ -43,27 +55,59 @@ class Tally:
     def seconds(self) -> float:
         return self.to_s - self.from_s
 
-    def succeed(self, began_s: float, now_s: float, sent_s: float | None = None) -> None:
+    @property
+    def succeeded(self) -> int:
+        return sum(slice_.succeeded for slice_ in self.slices)
+
+    def succeed(
+        self, began_s: float, now_s: float, sent_s: float | None = None, operation: str | None = None
+    ) -> None:
         """Count a success. Its request was due at `began_s`, and was sent then unless `sent_s` is given."""
         if now_s < self.from_s:
             return
         slice_ = self._slice(now_s)
         slice_.latencies.add(now_s - began_s)
+        if operation:
+            self.operations[operation].latencies.add(now_s - began_s)
+            self.operations[operation].succeeded += now_s <= self.to_s
         if now_s <= self.to_s:
             slice_.succeeded += 1
-            ended = self._account.succeed((sent_s or began_s) - self.from_s, now_s - self.from_s)
-            if ended and ended.length_s > slice_.pause_s:
-                slice_.pause_s, slice_.pause_end_s = ended.length_s, ended.to_s
-            self.last_success_s = now_s
+            if self.successes is None:
+                self._note_service(slice_, now_s, sent_s or began_s)
+            else:
+                self.successes.append((now_s, sent_s or began_s))
+
+    def note_service(self, now_s: float, sent_s: float) -> None:
+        """Let a success that another tally has counted end an outage. Call this in the order of the answers."""
+        self._note_service(self._slice(now_s), now_s, sent_s)
+
+    def _note_service(self, slice_: Slice, now_s: float, sent_s: float) -> None:
+        ended = self._account.succeed(sent_s - self.from_s, now_s - self.from_s)
+        if ended and ended.length_s > slice_.pause_s:
+            slice_.pause_s, slice_.pause_end_s = ended.length_s, ended.to_s
+        self.last_success_s = now_s
 
     def fail(self, kind: str, now_s: float, count: int = 1) -> None:
         if now_s >= self.from_s:
             self._slice(now_s).failed += count
-            self.errors[kind if kind in self.errors or len(self.errors) < MAX_ERROR_KINDS else OTHER] += count
+            self._count_errors(kind, count)
+
+    def _count_errors(self, kind: str, count: int) -> None:
+        self.errors[kind if kind in self.errors or len(self.errors) < MAX_ERROR_KINDS else OTHER] += count
+
+    def add_counts(self, other: Tally) -> None:
+        """Add all but the outages of another process's tally, which began with this one and ended no later."""
+        for number, slice_ in enumerate(other.slices):
+            self._slice(self.from_s + (number + 0.5) * other.slice_s).add_counts(slice_)
+        for operation, counts in other.operations.items():
+            self.operations[operation].add_counts(counts)
+        for kind, count in other.errors.items():
+            self._count_errors(kind, count)
 
     def end(self, now_s: float) -> None:
         """End the measurement at `now_s` if that is before its planned end, and drop the time slices after
         it."""
+        self._stretch_to(now_s)
         self.to_s = max(self.from_s, min(self.to_s, now_s))
         del self.slices[max(1, math.ceil(round(self.seconds / self.slice_s, 6))) :]
 
@@ -89,4 +133,17 @@ class Tally:
 
     def _slice(self, now_s: float) -> Slice:
         number = int((now_s - self.from_s) / self.slice_s)
-        return self.slices[number if number < len(self.slices) else -1]
+        if number >= len(self.slices):
+            self._stretch_to(now_s)
+            number = min(int((now_s - self.from_s) / self.slice_s), len(self.slices) - 1)
+        return self.slices[number]
+
+    def _stretch_to(self, now_s: float) -> None:
+        while self.to_s == math.inf and now_s - self.from_s >= MAX_SLICES * self.slice_s:
+            joined = []
+            for pair in zip(self.slices[::2], self.slices[1::2], strict=True):
+                dropped, kept = sorted(pair, key=lambda slice_: slice_.pause_s)
+                kept.add_counts(dropped)
+                joined.append(kept)
+            self.slices = joined + [Slice() for _ in joined]
+            self.slice_s *= 2

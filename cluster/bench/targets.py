@@ -11,6 +11,7 @@ import ssl
 import subprocess
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
@@ -130,18 +131,19 @@ def etcd(endpoints: Sequence[str], cacert: str = "", cert: str = "", key: str = 
     """Describe an etcd from the arguments that etcdctl takes. A bare address uses TLS if a certificate is given.
     Raises ClusterError.
     """
-
-    def make_tls() -> ssl.SSLContext:
-        context = tls.client_context(cacert) if cacert else tls.client_context_of()
-        if cert:
-            tls.load_chain(context, cert, key or cert)
-        return context
-
+    make_tls = partial(_etcd_context, cacert, cert, key)
     try:
         make_tls()
     except CertsError as error:
         raise ClusterError(str(error)) from error
     return Server([_url(each, "https" if cacert or cert else "http") for each in endpoints], make_tls)
+
+
+def _etcd_context(cacert: str, cert: str, key: str) -> ssl.SSLContext:
+    context = tls.client_context(cacert) if cacert else tls.client_context_of()
+    if cert:
+        tls.load_chain(context, cert, key or cert)
+    return context
 
 
 def _url(address: str, scheme: str) -> str:

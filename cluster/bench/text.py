@@ -32,6 +32,8 @@ class Table:
         cells = [str(result.step.clients), number(result.per_s), *latencies, f"{result.failed:,}"]
         line = self._line(result.step.title, cells + (compared(result) if self._baseline else []))
         yield f"{line}  {result.limited_by or NONE}"
+        if (count := len(result.generator_cpu_shares)) > 1:
+            yield f"  {count} generator processes; the busiest used {result.generator_cpu_share:.0%} of a core"
         if result.first_ms is not None:
             yield f"  the first list took {duration(result.first_ms)}"
         if result.objectives:

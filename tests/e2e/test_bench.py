@@ -19,6 +19,7 @@ from cluster.bench import plan
 from cluster.client import ClusterClient
 from cluster.home import CLUSTERS_VARIABLE, Home
 from cluster.state import spec_file
+from cluster.supervisor import process_table
 from tests.e2e.conftest import Cluster
 from tests.waiting import until
 
@@ -69,9 +70,34 @@ def measured(outcome: dict[str, Any]) -> list[str]:
     ]
 
 
-def test_every_workload_is_measured_and_leaves_nothing(bench: Bench) -> None:
+@pytest.mark.parametrize("processes", [1, 2])
+def test_every_workload_is_measured_and_leaves_nothing(bench: Bench, processes: int) -> None:
     names = [each for each in plan.WORKLOADS if each != plan.CLUSTER_LOAD]
-    assert measured(bench.run(f"{' '.join(names)} {BRIEF} --objects 3 --watchers 2")) == names
+    line = f"{' '.join(names)} {BRIEF} --objects 3 --watchers 2 --processes {processes}"
+    assert measured(bench.run(line)) == names
+
+
+def test_processes_share_the_requests_and_their_watchers_see_all_writes(bench: Bench) -> None:
+    puts, events = bench.run("store-put store-watch --requests 301 --watchers 5 --processes 3")["results"]
+    assert puts["succeeded"] == 301
+    assert len(puts["generator_cpu_shares"]) == 3
+    assert events["samples"] == 5 * 301
+
+
+def workers_of(process: subprocess.Popen[bytes]) -> list[int]:
+    return list(map(int, Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()))
+
+
+def test_a_dead_worker_fails_the_run_and_leaves_nothing(bench: Bench) -> None:
+    with bench.start("store-lease --seconds 60 --processes 2") as process:
+        until(lambda: len(workers_of(process)) == 2 and bench.made(), "the workers' first key")
+        victim, survivor = workers_of(process)
+        os.kill(victim, signal.SIGKILL)
+        (failure,) = json.loads(process.communicate()[0])["failures"]
+    assert "load generator process 1 of 2 was killed by signal 9" in failure
+    assert process.returncode == 1
+    assert not process_table.state(survivor)
+    assert bench.made() == []
 
 
 def test_cluster_load_takes_simulated_nodes_only_and_leaves_nothing(tmp_path: Path) -> None:
@@ -98,23 +124,25 @@ def test_a_kubeconfig_and_endpoints_with_json_and_large_objects(bench: Bench) ->
         f"--kubeconfig {bench.home.kubeconfig} --endpoints {','.join(bench.api.spec.store_endpoints())} "
         f"--cacert {pki}/store-ca.crt --cert {pki}/store-client.crt --key {pki}/store-client.key"
     )
-    assert measured(bench.run(line)) == names
+    assert measured(bench.run(f"{line} --processes 2")) == names
 
 
-def test_a_fault_is_injected_drawn_and_healed(bench: Bench, tmp_path: Path) -> None:
+@pytest.mark.parametrize("processes", [1, 2])
+def test_a_fault_is_injected_drawn_and_healed(bench: Bench, tmp_path: Path, processes: int) -> None:
     leader = bench.cluster.leader("store")
     line = (
         f"store-put --rate 50 --seconds 3 --warm-up 0 --fault 'kill store leader' --report {tmp_path}/r.html"
     )
-    (impact,) = bench.run(line)["results"][0]["faults"]
+    (impact,) = bench.run(f"{line} --processes {processes}")["results"][0]["faults"]
     assert impact["fault"] == f"kill {leader} (the leader)"
     assert impact["fault"] in (tmp_path / "r.html").read_text()
     row = bench.cluster.process(leader)
     assert (row["state"], row["faults"]) == ("running", [])
 
 
-def test_ctrl_c_removes_what_was_made(bench: Bench) -> None:
-    with bench.start("api-create --rate 20 --seconds 600") as process:
+@pytest.mark.parametrize("processes", [1, 2])
+def test_ctrl_c_removes_what_was_made(bench: Bench, processes: int) -> None:
+    with bench.start(f"api-create --rate 20 --seconds 600 --processes {processes}") as process:
         until(lambda: "pods" in bench.made(), "the first pod")
         process.send_signal(signal.SIGINT)
         outcome = json.loads(process.communicate()[0])
@@ -127,12 +155,15 @@ def test_ctrl_c_removes_what_was_made(bench: Bench) -> None:
 
 
 def test_what_a_killed_run_leaves_is_found_and_removed(bench: Bench) -> None:
-    with bench.start("store-put --rate 20 --seconds 600") as process:
+    with bench.start("store-put --rate 20 --seconds 600 --processes 2") as process:
         try:
             until(bench.made, "the first key")
             assert "no run has left anything" in bench.cluster.balsa("bench", "--clean")
+            until(lambda: len(workers_of(process)) == 2, "the workers")
+            workers = workers_of(process)
         finally:
             process.kill()
+    until(lambda: all(process_table.state(pid) in ("", "Z") for pid in workers), "the workers to exit")
     assert "removed the keys below /balsa-bench/" in bench.cluster.balsa("bench", "--clean")
     assert bench.made() == []
 
@@ -153,7 +184,7 @@ def left(tmp_path: Path) -> list[str]:
 
 
 def test_each_variant_has_a_cluster_of_its_own(tmp_path: Path) -> None:
-    with vary(tmp_path, "--vary stores=1,3 --seconds 0.5 --clients 2") as process:
+    with vary(tmp_path, "--vary stores=1,3 --seconds 0.5 --clients 2 --processes 2") as process:
         rows = json.loads(process.communicate()[0])["comparison"]
     assert [(each["settings"], each["errors"]) for each in rows] == [
         ({"stores": "1"}, 0),
@@ -164,7 +195,7 @@ def test_each_variant_has_a_cluster_of_its_own(tmp_path: Path) -> None:
 
 
 def test_a_flag_a_delay_and_no_fsync_go_together_with_a_failover(tmp_path: Path) -> None:
-    varied = "--vary store.election-timeout=300 --vary disk-delay=10ms --vary fsync=off"
+    varied = "--vary store.election-timeout=300 --vary network-delay=10ms --vary fsync=off"
     with vary(tmp_path, f"{varied} --seconds 4 --clients 3 --fault 'kill store leader'") as process:
         (row,) = json.loads(process.communicate()[0])["comparison"]
     assert row["p50_ms"] >= 10, "no write can be quicker than its delay"

@@ -139,8 +139,11 @@ class Watch(Create):
     async def prepare(self) -> None:
         await super().prepare()
         self._watchers.written = 0
+        await self.join()
+
+    async def join(self) -> None:
         version = await api_stream.resource_version(self._namespace.server, self._collection)
-        await self._watchers.open(self._step.watchers, version)
+        await self._watchers.open_part(self._step.watchers, version)
 
     async def request(self, client: HttpClient, number: int, began_s: float) -> None:
         await super().request(client, number, began_s)

@@ -74,6 +74,9 @@ class PodLoad(Load[HttpClient]):
             self._template = Template(objects.restricted(self._pod))
             await super().prepare()
 
+    async def join(self) -> None:
+        await self.prepare()
+
     async def request(self, client: HttpClient, number: int, began_s: float) -> None:
         name = objects.name(number)
         awaited = self._awaited[name] = Awaited(asyncio.get_running_loop().create_future())

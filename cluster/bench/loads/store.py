@@ -81,6 +81,9 @@ class Mix(GrpcLoad):
         exponent = _ZIPF_EXPONENT if step.distribution == ZIPFIAN else 0.0
         self._weights = list(accumulate(rank**-exponent for rank in range(1, step.objects + 1)))
 
+    async def join(self) -> None:
+        self._random.seed(self.part.index + 1)
+
     async def request(self, client: GrpcClient, number: int, began_s: float) -> None:
         (index,) = self._random.choices(self._by_popularity, cum_weights=self._weights)
         if (drawn := self._random.randrange(self._total)) < self._writes:
@@ -106,12 +109,8 @@ class Lease(GrpcLoad):
 
     unit = "leases"
 
-    def __init__(self, space: KeySpace, step: Step) -> None:
-        super().__init__(space, step)
-        self._first = secrets.randbits(62) + 1
-
     async def request(self, client: GrpcClient, number: int, began_s: float) -> None:
-        lease, open_ = self._first + number, self._space.leases
+        lease, open_ = self._space.first_lease + number, self._space.leases
         if len(open_) < MAX_OPEN_LEASES:
             open_.add(lease)
         await client.call(etcd.GRANT, etcd.grant(lease, LEASE_TTL_S))
@@ -133,6 +132,11 @@ class Watch(GrpcLoad):
         with self.client(0) as client:
             answer = await key_space.ask(client, etcd.PUT, etcd.put(self._key(0), self._value))
         await self._watchers.open(self._step.watchers, etcd.read_number(answer, 1, 3))
+
+    async def join(self) -> None:
+        with self.client(0) as client:
+            answer = await key_space.ask(client, etcd.RANGE, etcd.range_(self._key(0)))
+        await self._watchers.open_part(self._step.watchers, etcd.read_number(answer, 1, 3))
 
     async def request(self, client: GrpcClient, number: int, began_s: float) -> None:
         stamp = objects.stamp(began_s)

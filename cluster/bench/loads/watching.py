@@ -47,17 +47,29 @@ class Watchers:
     """
 
     def __init__(self, load: Load[Any], follow: Follow) -> None:
-        self.written = 0  # acknowledged writes, of which every watcher is owed an event
         self._load, self._follow = load, follow
         self._all: list[Watcher] = []
         self._tasks: list[asyncio.Task[None]] = []
 
+    @property
+    def written(self) -> int:
+        return self._load.written
+
+    @written.setter
+    def written(self, count: int) -> None:
+        self._load.written = count
+
     async def open(self, count: int, position: Any) -> None:
         """Open `count` watches, and return when all of them are established. Raises Failed."""
-        for first in range(0, count, OPEN_AT_ONCE):
-            more = [
-                Watcher(self._load, each, position) for each in range(first, min(first + OPEN_AT_ONCE, count))
-            ]
+        await self._open(range(count), position)
+
+    async def open_part(self, total: int, position: Any) -> None:
+        """Open those of `total` watches that fall to this process. Raises Failed."""
+        await self._open(self._load.part.watchers(total), position)
+
+    async def _open(self, indexes: range, position: Any) -> None:
+        for first in range(0, len(indexes), OPEN_AT_ONCE):
+            more = [Watcher(self._load, index, position) for index in indexes[first : first + OPEN_AT_ONCE]]
             self._all += more
             self._tasks += [asyncio.create_task(self._keep_following(each)) for each in more]
             done, pending = await asyncio.wait([each.opened for each in more], timeout=OPEN_TIMEOUT_S)

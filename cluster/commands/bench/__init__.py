@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 MAX_CLIENTS, MAX_OBJECTS, MAX_SECONDS, MAX_RATE = 10_000, 1_000_000, 24 * 3600, 1_000_000
 MAX_SIZE_BYTES, MAX_WRITE_BYTES = 1024**2, 1024**4
-_MAX_REPEATS = 100
+_MAX_REPEATS, _MAX_PROCESSES, _MAX_REQUESTS = 100, 64, 10**9
 UNITS = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3}
 WORKLOADS = "\n".join(f"  {name:<13}{each.help}" for name, each in plan.WORKLOADS.items())
 EPILOG = f"""\
@@ -85,10 +85,13 @@ def _load_arguments(parser: ArgumentParser) -> None:
     counts, rate = _list(_number(int, 1, MAX_CLIENTS)), _number(float, 0.01, MAX_RATE)
     encodings, kinds = _list(_choice(plan.ENCODINGS)), _list(_choice(plan.KINDS))
     sizes, distributions = _list(_bytes(MAX_SIZE_BYTES)), _list(_choice(plan.DISTRIBUTIONS))
+    processes = _number(int, 1, _MAX_PROCESSES)
     for flag, parse, metavar, text in (
         ("--clients", counts, "N,...", "connections, each with one request at a time (default: 16 or 1)"),
         ("--seconds", _seconds(0.1), "N", "of each measurement (default: 10; 15 with a fault)"),
         ("--warm-up", _seconds(0), "N", "seconds before it, not counted (default: a fifth, up to 2)"),
+        ("--requests", _number(int, 1, _MAX_REQUESTS), "N", "send exactly N requests, without a time limit"),
+        ("--processes", processes, "N", "of the load generator (default: by the load, up to half the cores)"),
         ("--rate", _list(rate), "N,...", "send N per second; latency counts from when due"),
         ("--encoding", encodings, "E,...", "protobuf (default), json or table"),
         ("--kind", kinds, "K,...", "of the objects: pod (default) or configmap"),

@@ -256,6 +256,10 @@ def _settings(args: Namespace) -> Settings:
         )
     if args.fault and plan.CLUSTER_LOAD in args.workloads:
         raise BadUsage("cluster-load takes no --fault; `balsa kill` and `balsa chaos` can run beside it")
+    if (args.requests or args.processes) and plan.CLUSTER_LOAD in args.workloads:
+        raise BadUsage("cluster-load does not take --requests or --processes")
+    if args.requests and (args.seconds or args.warm_up or args.fault):
+        raise BadUsage("--requests cannot be combined with --seconds, --warm-up or --fault")
     if args.image and "pod-start" not in args.workloads:
         raise BadUsage("--image is for pod-start")
     seconds = args.seconds or (
@@ -264,7 +268,14 @@ def _settings(args: Namespace) -> Settings:
     warm_up_s = min(seconds * WARM_UP_SHARE, MAX_WARM_UP_S) if args.warm_up is None else args.warm_up
     image = args.image or objects.PAUSE_IMAGE
     return Settings(
-        steps, seconds, warm_up_s, faults.entries(args.fault, seconds), image, args.max_write or 0
+        steps,
+        seconds,
+        warm_up_s,
+        faults.entries(args.fault, seconds),
+        image,
+        args.max_write or 0,
+        args.processes or 0,
+        args.requests or 0,
     )
 
 

@@ -65,6 +65,8 @@ def test_every_workload_has_a_load_in_each_of_its_encodings(name: str) -> None:
         ("store-put --endpoints ''", "is no address"),
         ("api-get --fault 'kil store'", "a fault must be one of"),
         ("api-get --compare /dev/null", "/dev/null is not what"),
+        ("store-put --requests 5 --seconds 1", "--requests cannot be combined"),
+        ("cluster-load --processes 2", "cluster-load does not take"),
         ("api-get --report /", "nothing can be written to /"),
     ],
 )

@@ -124,3 +124,17 @@ def test_only_members_that_sync_get_the_disks_delay(monkeypatch, fsync, faults):
     )
     variants._delay_members(None, {"fsync": fsync, "disk-delay": "5ms", "network-delay": "5ms"})
     assert injected == faults
+
+
+def test_a_fixed_number_of_requests_has_no_time_limit(sim, servers):
+    sim.balsa("bench store-put --requests 700 --clients 1 --endpoints 127.0.0.1:1 --save a")
+    (result,) = json.loads((sim.directory / "a").read_text())["results"]
+    assert result["succeeded"] == 700
+    assert result["seconds"] == pytest.approx(28, abs=0.1)
+    assert [point["per_s"] for point in result["series"][:20]] == pytest.approx([25] * 20, abs=2)
+
+
+def test_more_requests_than_the_write_limit_allows_are_refused(sim, servers):
+    output = sim.balsa("bench store-put --requests 700 --max-write 10k --endpoints 127.0.0.1:1")
+    assert "it would write more than" in output
+    assert servers.calls["Put"] == 0

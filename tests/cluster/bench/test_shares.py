@@ -9,6 +9,7 @@ import pytest
 
 from cluster.bench import etcd, generator, result
 from cluster.bench.generator import Generator, Pace
+from cluster.bench.key_space import KeySpace
 from cluster.bench.loads import store
 from cluster.bench.plan import Step
 from cluster.bench.tally import Tally
@@ -67,6 +68,6 @@ async def test_each_lease_has_an_id_of_its_own_that_is_not_zero(
     monkeypatch: pytest.MonkeyPatch, drawn: int
 ) -> None:
     monkeypatch.setattr(store.secrets, "randbits", lambda _: drawn)
-    grants = (await calls(store.Lease(SPACE, STEP), [0, 1, 3]))[::4]
+    grants = (await calls(store.Lease(KeySpace(None, "run"), STEP), [0, 1, 3]))[::4]
     assert [etcd.read_number(each, 2) - drawn for each in grants] == [1, 2, 4]
     assert SPACE.leases == set()
