@@ -1,4 +1,7 @@
-"""The output ends with each failed test, its servers' last log lines, and the command that repeats it."""
+"""The output ends with each failed test, its servers' last log lines, and the command that repeats it.
+
+`make guards` imports this plugin before pytest does, and it has no assertions: PYTEST_DONT_REWRITE
+"""
 
 from __future__ import annotations
 

@@ -10,17 +10,11 @@ import pytest
 
 from cluster.dashboard import guard, peers
 from cluster.dashboard.sessions import LINK_LIFETIME_S, MAX_LINKS, MAX_SESSIONS, SESSION_LIFETIME_S, Sessions
-
-
-class Clock:
-    now_s = 0.0
-
-    def __call__(self) -> float:
-        return self.now_s
+from tests.tables import Clock
 
 
 def test_a_link_works_once_and_in_time() -> None:
-    clock = Clock()
+    clock = Clock(0.0)
     sessions = Sessions(clock)
     code, late = sessions.new_code(), sessions.new_code()
     session = sessions.redeem(code, lambda: False)
@@ -35,7 +29,7 @@ def test_a_link_works_once_and_in_time() -> None:
 
 
 def test_half_of_a_session_is_nothing() -> None:
-    sessions = Sessions(Clock())
+    sessions = Sessions(Clock(0.0))
     first, second = (sessions.redeem(sessions.new_code(), lambda: True) for _ in range(2))
     assert first is not None
     assert second is not None
@@ -45,20 +39,20 @@ def test_half_of_a_session_is_nothing() -> None:
 
 
 def test_a_link_in_a_command_line_is_of_no_use_to_others() -> None:
-    sessions = Sessions(Clock())
+    sessions = Sessions(Clock(0.0))
     code = sessions.new_code(is_personal=True)
     assert sessions.redeem(code, lambda: False) is None
     assert sessions.redeem(code, lambda: True) is not None
 
 
 def test_too_many_links_end_the_oldest() -> None:
-    sessions = Sessions(Clock())
+    sessions = Sessions(Clock(0.0))
     codes = [sessions.new_code() for _ in range(MAX_LINKS + 1)]
     assert [sessions.redeem(code, lambda: True) is not None for code in codes] == [False] + [True] * MAX_LINKS
 
 
 def test_too_many_sessions_end_the_oldest() -> None:
-    sessions = Sessions(Clock())
+    sessions = Sessions(Clock(0.0))
     made = [sessions.redeem(sessions.new_code(), lambda: True) for _ in range(MAX_SESSIONS + 1)]
     assert [sessions.admits(each.cookie, each.key) for each in made] == [False] + [True] * MAX_SESSIONS
 

@@ -18,6 +18,7 @@ from node.dns.resolver import Resolver
 from node.dns.upstream import SILENCE_S, HostServers, Server, Upstream
 from node.network.namespaces import bound_socket
 from tests.node.dns.cluster import FixedDirectory, alias, lines, resolver
+from tests.tables import Clock
 
 NAME = "www.example.com."
 SOA = "example.com. 600 IN SOA ns.example.com. admin.example.com. 1 2 3 4 20"
@@ -75,13 +76,6 @@ def _parts(line: str) -> list[str]:
     return line.split(maxsplit=4)
 
 
-class Clock:
-    now_s = 0.0
-
-    def __call__(self) -> float:
-        return self.now_s
-
-
 @pytest.fixture
 async def start() -> AsyncIterator[Callable[[NameServer], object]]:
     started: list[NameServer] = []
@@ -111,7 +105,7 @@ async def ask(resolver: Resolver, name: str = NAME, kind: str = "A", **options: 
 
 
 async def test_asked_once_and_kept(start) -> None:
-    server, clock = await start(NameServer(f"{NAME} 300 IN A 192.0.2.1")), Clock()
+    server, clock = await start(NameServer(f"{NAME} 300 IN A 192.0.2.1")), Clock(0.0)
     clock.now_s = 3.0
     asked = asking(server, clock=clock)
     answers = await asyncio.gather(*(ask(asked, name) for name in (NAME, NAME, NAME.upper())))
@@ -126,7 +120,7 @@ async def test_asked_once_and_kept(start) -> None:
 
 
 async def test_that_there_is_none_is_kept_too(start) -> None:
-    server, clock = await start(NameServer(rcode=3, authority=SOA)), Clock()
+    server, clock = await start(NameServer(rcode=3, authority=SOA)), Clock(0.0)
     asked = asking(server, clock=clock)
     for now_s, times in ((0, 1), (19, 1), (21, 2)):  # the last number of the authority is 20
         clock.now_s = now_s
@@ -154,7 +148,7 @@ async def test_a_silent_server_is_asked_last(start, monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr("node.dns.upstream.TRY_TIMEOUT_S", 0.05)
     silent, good = await start(NameServer()), await start(NameServer(f"{NAME} 0 IN A 192.0.2.1"))
     silent.change = lambda answer: None
-    clock = Clock()
+    clock = Clock(0.0)
     asked = asking(silent, good, clock=clock)
     for now_s, times in ((0, 1), (1, 1), (SILENCE_S + 1, 2)):
         clock.now_s = now_s
@@ -230,7 +224,7 @@ def test_servers_from_text(text: str, server: Server | None) -> None:
 
 
 def test_the_hosts_servers_change(tmp_path: Path) -> None:
-    file, clock = tmp_path / "resolv.conf", Clock()
+    file, clock = tmp_path / "resolv.conf", Clock(0.0)
     servers = HostServers(file, clock)
     assert list(servers()) == []
     file.write_text("nameserver 127.0.0.53\nnameserver nonsense\n")

@@ -206,3 +206,35 @@ async def test_the_expiries_that_are_left_from_an_earlier_term_are_dropped(membe
     await asyncio.sleep(5)
     member.paused_s, member.engine.propose = 60, propose_across_an_election
     assert await member.leases_after(QUIET_INTERVAL_S + 0.1) == [31]
+
+
+async def test_an_outage_between_two_looks_at_the_leader_is_given_back(member):
+    await member.grant(100)
+    await asyncio.sleep(50.5)
+    member.keeper._note_leader(has_leader=False)
+    await asyncio.sleep(QUIET_INTERVAL_S)
+    before_s = member.keeper.remaining_s(100)
+    member.lead()
+    assert member.keeper.remaining_s(100) >= before_s + RECONNECT_S + QUIET_INTERVAL_S
+
+
+async def test_one_confirmation_by_the_quorum_serves_all_expiries_that_are_due(member):
+    confirmations = []
+    member.engine.read_index = lambda: asyncio.sleep(0, confirmations.append(now()))
+    member.lead()
+    proposer = member.keeper._for_this_term(member.engine)
+    for id in (1, 2):
+        await proposer.propose(c.encode(c.LeaseGrant(id, 100)))
+    assert len(confirmations) == 1
+    member.lead(False)
+    await member.keeper._for_this_term(member.engine).propose(b"")
+    assert len(confirmations) == 1
+
+
+async def test_an_outage_counts_from_the_last_time_that_a_leader_was_seen(member):
+    await member.grant(100)
+    await asyncio.sleep(25 * QUIET_INTERVAL_S + 0.5)
+    member.engine.has_leader = False
+    await asyncio.sleep(10)
+    member.lead()
+    assert member.keeper.remaining_s(100) >= 100 - 25 * QUIET_INTERVAL_S + RECONNECT_S - 1
