@@ -47,6 +47,8 @@ def test_the_readme_needs_no_kubectl_and_prints_what_it_shows(unstarted: Project
     # The guide's benchmark of a failover uses this cluster, to save the start of another.
     failover = "balsa bench api-create --fault 'kill store leader' --seconds 6"
     commands = commands.replace("balsa down", f"{failover}\nbalsa down")
+    # The watch needs time to connect before the failover, and must not outlive a command that fails.
+    commands = commands.replace(" &\n", " &\ntrap 'kill $(jobs -p) 2>/dev/null || true' EXIT\n/bin/sleep 2\n")
     path = os.pathsep.join(each for each in os.get_exec_path() if not os.path.lexists(Path(each, "kubectl")))
     output = unstarted.type(f"PATH={shlex.quote(path)}\n{commands.replace('make up', '.venv/bin/balsa up')}")
     assert missing(re.sub(r"(?m)^\$ .*\n", "", _CONSOLE), output) == [], output
