@@ -19,18 +19,22 @@ WITH_THE_API = set(matrix.THROUGH_API) - {API}  # the guide says once that these
 
 
 def rows() -> dict[str, list[str]]:
-    lines = GUIDE.partition("\n| process |")[2].partition("\n\n")[0].splitlines()[2:]
+    lines = GUIDE.partition("\n| Failed process |")[2].partition("\n\n")[0].splitlines()[2:]
     return {title: rest for title, *rest in (map(str.strip, line.split("|")[1:-1]) for line in lines)}
+
+
+def capitalised(text: str) -> str:
+    return text[0].upper() + text[1:]
 
 
 def listed(services: set[str]) -> str:
     shown = services - WITH_THE_API if API in services else services
-    return ", ".join(each for each in matrix.SERVICES if each in shown) or "–"
+    return capitalised(", ".join(each for each in matrix.SERVICES if each in shown) or "none")
 
 
 @pytest.mark.parametrize("kind", matrix.KINDS, ids=lambda kind: kind.name)
 def test_the_guide_has_what_the_matrix_expects(kind: matrix.Kind) -> None:
-    stops, connections, more = rows()[kind.title]
+    stops, connections, more = rows()[capitalised(kind.title)]
     assert stops == listed(matrix.stopped([Strike(PAUSE, kind)]))
     assert connections == listed(set(kind.connections))
     assert (f"Lease for {matrix.LEASE_S:g} s" in more) == kind.has_lease
@@ -40,7 +44,7 @@ def test_the_guide_has_what_the_matrix_expects(kind: matrix.Kind) -> None:
 
 
 def test_no_row_and_no_component_is_left_out() -> None:
-    assert rows().keys() == {each.title for each in matrix.KINDS}
+    assert rows().keys() == {capitalised(each.title) for each in matrix.KINDS}
     only_on_request = {"hollow-node", "machine-agent", "registry"}
     assert COMPONENTS.keys() - {each.component for each in matrix.KINDS} == only_on_request
     assert matrix.PROBABLY_NO_MAJORITY in GUIDE

@@ -67,7 +67,7 @@ STATED = {
         "70 s, for a late retry": (70, "cluster.sweep.settings:Settings.patience_s"),
     },
     "guides/restarts.md": {
-        "under a fault; after a minute": (MINUTE, "cluster.supervisor.rolling:TIMEOUT_S"),
+        "still blocked after a minute": (MINUTE, "cluster.supervisor.rolling:TIMEOUT_S"),
     },
     "guides/several-machines.md": {
         "the network's MTU minus 50": (50, "node.network.overlay.peers:OVERHEAD_BYTES"),
