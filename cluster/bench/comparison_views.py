@@ -12,7 +12,7 @@ from cluster.bench import comparison, report, samples
 from cluster.bench.comparison import Row
 from cluster.bench.plan import Step
 from cluster.bench.result import Outcome
-from cluster.bench.text import NONE, milliseconds
+from cluster.bench.text import NONE, milliseconds, operations
 from cluster.report import page as parts
 from cluster.report.chart import Curve, distributions, number
 from cluster.report.markup import Markup, tag
@@ -136,6 +136,7 @@ def _notes(rows: Sequence[Row]) -> Iterator[str]:
     if any(each.baseline and each.is_noise is None for each in rows):
         yield f"Too few repeats to tell a difference from noise; use --repeat {samples.ADVISED_REPEATS} or more."
     for row in rows:
+        yield from (f"{row}, {line}." for line in operations(row.results))
         if row.run != rows[0].run and not row.baseline:
             yield f"{row} has no baseline."
         if count := row.unended_outages:

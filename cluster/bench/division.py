@@ -27,9 +27,11 @@ class Part:
     index: int = 0
     count: int = 1
 
-    def clients(self, total: int) -> list[int]:
-        """Return the indexes of this part's clients."""
-        return list(range(self.index, total, self.count))
+    def clients(self, total: int, connections: int = 0) -> list[int]:
+        """Return the indexes of this part's clients. Those that share a connection stay together."""
+        return [
+            client for client in range(total) if client % (connections or total) % self.count == self.index
+        ]
 
     def watchers(self, total: int) -> range:
         """Return the indexes of this part's watchers. The processes with the fewest clients get theirs first."""
@@ -42,7 +44,7 @@ def process_count(step: Step, cores: float, requested: int = 0) -> int:
     The automatic number leaves half the cores to the target. It depends on no measurement, so all repeats of a
     step have the same generator.
     """
-    connections = step.clients + step.watchers
+    connections = (step.connections or step.clients) + step.watchers
     if requested:
         return min(requested, connections)
     if step.workload in _WAITING_WORKLOADS:

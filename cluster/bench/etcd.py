@@ -50,6 +50,12 @@ def guarded_put(key: bytes, value: bytes) -> bytes:
     return message_field(1, compare) + puts([(key, value)]) + message_field(3, message_field(1, range_(key)))
 
 
+def compare_and_swap(key: bytes, mod_revision: int, value: bytes) -> bytes:
+    """Encode a transaction that puts a value only if the key was last changed at this revision."""
+    compare = number_field(2, _MOD_REVISION) + bytes_field(3, key) + number_field(6, mod_revision)
+    return message_field(1, compare) + puts([(key, value)])
+
+
 def grant(lease: int, ttl_s: int) -> bytes:
     return number_field(1, ttl_s) + number_field(2, lease)
 

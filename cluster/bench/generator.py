@@ -41,6 +41,7 @@ class Load(Generic[C]):
     fill_bytes = 0  # about how much the preparation adds to the store's history
     first_s: float | None = None  # the latency of the first request, where that has to fill a cache
     part = Part()
+    connections = 0  # If this is set, client n uses connection n modulo this number.
     written = 0  # Every watcher is owed an event for each of these acknowledged writes.
 
     def __init__(self) -> None:
@@ -166,7 +167,7 @@ class Generator:
 
     async def run(self) -> Measured:
         with ExitStack() as opened:
-            indexes = self._load.part.clients(self._pace.clients)
+            indexes = self._load.part.clients(self._pace.clients, self._load.connections)
             clients = [opened.enter_context(self._load.client(index)) for index in indexes]
             await self._connect(clients)
             self._start_s = await self._peers.start_s()

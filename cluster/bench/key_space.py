@@ -3,10 +3,13 @@ store has."""
 
 from __future__ import annotations
 
+import copy
 import itertools
 import re
 import secrets
+from collections.abc import Iterable
 from contextlib import suppress
+from dataclasses import replace
 
 from cluster.bench import chores, etcd
 from cluster.bench.connection import Failed, Server
@@ -71,19 +74,27 @@ class KeySpace:
         self.end = prefix_end(self.prefix)
         self.leases: set[int] = set()  # these leases may have been granted and are not revoked yet
         self.first_lease = secrets.randbits(62) + 1
+        self._digits = 8
 
     def __str__(self) -> str:
         return f"the keys below {self.prefix.decode()}"
 
     def key(self, number: int) -> bytes:
-        return b"%b%08d" % (self.prefix, number)
+        return b"%b%0*d" % (self.prefix, self._digits, number)
+
+    def view(self, urls: Iterable[str], key_bytes: int) -> KeySpace:
+        """Return this key space as one measurement uses it: through these members, and with keys of this size."""
+        view = copy.copy(self)
+        view.server = replace(self.server, urls=list(urls))
+        view._digits = max(self._digits, key_bytes - len(self.prefix))
+        return view
 
     async def fill(self, count: int, value: bytes) -> None:
         async def write(client: GrpcClient, first: int) -> None:
             keys = map(self.key, range(first, min(first + at_once, count)))
             await ask(client, etcd.TXN, etcd.puts(zip(keys, itertools.repeat(value))))
 
-        at_once = max(1, min(FILL_KEYS, FILL_BYTES // (len(value) + 1)))
+        at_once = max(1, min(FILL_KEYS, FILL_BYTES // (len(value) + len(self.key(0)))))
         await chores.for_each(GrpcClient, self.server, range(0, count, at_once), write)
 
     async def find_leases(self) -> None:

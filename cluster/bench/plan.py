@@ -6,6 +6,7 @@ import itertools
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from difflib import get_close_matches
+from enum import StrEnum
 from typing import Any
 
 from cluster.errors import ClusterError
@@ -15,15 +16,38 @@ STORE, API = "store", "api"
 PROTOBUF, JSON, TABLE = ENCODINGS = ("protobuf", "json", "table")
 POD, CONFIG_MAP = KINDS = ("pod", "configmap")
 LINEARIZABLE, SERIALIZABLE = CONSISTENCIES = ("linearizable", "serializable")
-UNIFORM, ZIPFIAN = DISTRIBUTIONS = ("uniform", "zipfian")
+UNIFORM, ZIPFIAN, LATEST = DISTRIBUTIONS = ("uniform", "zipfian", "latest")
+ALL_MEMBERS, LEADER, FOLLOWERS = MEMBERS = ("all", "leader", "followers")
+_MEMBERS_TITLES = {LEADER: "to the leader", FOLLOWERS: "to followers"}
+MIN_KEY_BYTES = 41  # A key has the run's prefix of up to 33 bytes, and eight digits.
 STORE_MIX, MIX, SCAN_KEYS = "store-mix", "80:15:5", 100
 CLIENTS, SECONDS, FAULT_SECONDS = 16, 10.0, 15.0
 VALUE_BYTES = 256
-_READING = ("store-range", STORE_MIX)
 CLUSTER_LOAD, PODS = "cluster-load", 3000
 CREATE, REST, ROLLOUT, DELETE = PHASES = ("create", "rest", "rollout", "delete")
 TOUR = ("store-put", "store-range", "api-create", "api-get")  # a plain `balsa bench` runs these
 TOUR_SECONDS = 2.5  # for each of its six steps, which with warm-up and cleanup makes about 30 s
+
+
+class Operation(StrEnum):
+    READ = "read"
+    UPDATE = "update"
+    INSERT = "insert"
+    SCAN = "scan"
+    READ_MODIFY_WRITE = "read-modify-write"
+    COMMIT = "commit"
+    CONFLICT = "conflict"
+
+
+YCSB_PERCENTAGES = {
+    "ycsb-a": {Operation.READ: 50, Operation.UPDATE: 50},
+    "ycsb-b": {Operation.READ: 95, Operation.UPDATE: 5},
+    "ycsb-c": {Operation.READ: 100},
+    "ycsb-d": {Operation.READ: 95, Operation.INSERT: 5},
+    "ycsb-e": {Operation.SCAN: 95, Operation.INSERT: 5},
+    "ycsb-f": {Operation.READ: 50, Operation.READ_MODIFY_WRITE: 50},
+}
+_READING = ("store-range", STORE_MIX, "store-cas", *YCSB_PERCENTAGES)
 
 
 class BadUsage(ClusterError):
@@ -44,19 +68,34 @@ class Workload:
     objects: int = 0
     watchers: int = 0
     clients: int = CLIENTS
+    distribution: str = ""
+    value_bytes: int = VALUE_BYTES
 
 
-def _store(text: str, objects: int = 0, watchers: int = 0, clients: int = CLIENTS) -> Workload:
-    return Workload(text, STORE, (PROTOBUF,), (), True, objects, watchers, clients)
+def _store(text: str, **options: Any) -> Workload:
+    return Workload(text, STORE, (PROTOBUF,), (), **options)
+
+
+def _ycsb(name: str) -> Workload:
+    shares = ", ".join(f"{percent}% {operation}s" for operation, percent in YCSB_PERCENTAGES[name].items())
+    distribution = LATEST if name == "ycsb-d" else ZIPFIAN
+    return _store(f"{shares}; {distribution} keys", objects=1000, distribution=distribution, value_bytes=1000)
 
 
 WORKLOADS = {
     "store-put": Workload("write a key", STORE, kinds=(), objects=10_000),
     "store-range": Workload("read a key", STORE, kinds=(), objects=1000),
-    STORE_MIX: _store(f"read a key, write one or scan {SCAN_KEYS}, at random", objects=10_000),
+    STORE_MIX: _store(
+        f"read a key, write one or scan {SCAN_KEYS}, at random", objects=10_000, distribution=UNIFORM
+    ),
     "store-txn": _store("compare a key's revision and write it, as an API server does", objects=1000),
+    "store-cas": _store(
+        "read a key, then write it unless it has changed; counts conflicts", objects=100, distribution=UNIFORM
+    ),
     "store-watch": _store("write keys that are watched; counts events", objects=1000, watchers=10, clients=1),
     "store-lease": _store("grant a lease, attach a key, keep it alive, revoke it"),
+    "store-renew": _store("renew leases, on one stream for each client", objects=1000, has_size=False),
+    **{name: _ycsb(name) for name in YCSB_PERCENTAGES},
     "api-create": Workload("create a pod of 3 KiB, which no scheduler takes"),
     "api-get": Workload("read a pod", encodings=ENCODINGS, objects=50),
     "api-list": Workload(
@@ -96,7 +135,10 @@ class Step:
     pods: int = 0
     consistency: str = LINEARIZABLE
     mix: str = ""  # the weights of store-mix, as READS:WRITES:SCANS
-    distribution: str = ""  # of the keys of store-mix
+    distribution: str = ""  # of the keys, if they are drawn at random
+    members: str = ALL_MEMBERS
+    key_bytes: int = 0  # With 0, keys are not padded.
+    connections: int = 0  # With 0, each client has its own.
 
     @property
     def title(self) -> str:
@@ -108,15 +150,18 @@ class Step:
             self.workload,
             self.phase,
             self.mix,
-            self.distribution,
+            self.distribution if self.mix or self.distribution != usual.distribution else "",
             self.consistency if self.consistency != usual.consistency else "",
             counted(self.pods, "pod") if self.pods else "",
             self.kind if self.kind != usual.kind else "",
             self.encoding if not is_store or self.encoding != usual.encoding else "",
             f"{self.size_bytes:,} B" if self.size_bytes != usual.size_bytes else "",
+            f"keys of {self.key_bytes:,} B" if self.key_bytes else "",
             counted(self.objects, "object") if self.objects != usual.objects else "",
             counted(self.watchers, "watcher") if self.watchers else "",
             f"at {self.rate:g}/s" if self.rate else "",
+            counted(self.connections, "connection") if self.connections else "",
+            _MEMBERS_TITLES.get(self.members, ""),
         )
         return ", ".join(filter(None, words))
 
@@ -128,9 +173,9 @@ def step(name: str) -> Step:
     """Return the parameters for measuring the named benchmark workload with all its defaults."""
     it = WORKLOADS[name]
     encoding, kind = (next(iter(each), "") for each in (it.encodings, it.kinds))
-    size_bytes = VALUE_BYTES if it.side == STORE else 0
+    size_bytes = it.value_bytes if it.side == STORE and it.has_size else 0
     usual = Step(name, it.clients, encoding, kind, size_bytes, it.objects, it.watchers)
-    return replace(usual, mix=MIX, distribution=UNIFORM) if name == STORE_MIX else usual
+    return replace(usual, mix=MIX if name == STORE_MIX else "", distribution=it.distribution)
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,6 +193,9 @@ class Choices:
     consistency: Sequence[str] = ()
     mix: Sequence[str] = ()
     distribution: Sequence[str] = ()
+    members: Sequence[str] = ()
+    key_size: Sequence[int] = ()
+    connections: Sequence[int] = ()
 
 
 def steps(names: Sequence[str], choices: Choices, sides: Sequence[str] = (STORE, API)) -> list[Step]:
@@ -168,11 +216,19 @@ def steps(names: Sequence[str], choices: Choices, sides: Sequence[str] = (STORE,
         "pods": any(each.pods for each in found),
         "consistency": any(each in _READING for each in chosen),
         "mix": STORE_MIX in chosen,
-        "distribution": STORE_MIX in chosen,
+        "distribution": any(planned.distribution for planned in found),
+        "members": any(WORKLOADS[name].side == STORE for name in chosen),
+        "key_size": any(planned.key_bytes for planned in found),
+        "connections": any(planned.connections for planned in found),
     }
     for option, is_used in used.items():
         if getattr(choices, option) and not is_used:
-            raise BadUsage(f"--{option} means nothing for {', '.join(chosen)}")
+            raise BadUsage(f"--{option.replace('_', '-')} means nothing for {', '.join(chosen)}")
+    for planned in found:
+        if planned.connections and planned.encoding == JSON:
+            raise BadUsage("--connections needs gRPC, so it cannot be combined with --encoding json")
+        if planned.connections > planned.clients:
+            raise BadUsage(f"{planned}: --connections cannot be more than --clients")
     return found
 
 
@@ -201,6 +257,9 @@ def _combinations(name: str, choices: Choices, is_tour: bool) -> list[Step]:
         "consistency": name in _READING and choices.consistency,
         "objects": it.objects and choices.objects,
         "size_bytes": it.has_size and choices.size,
+        "key_bytes": usual.size_bytes and choices.key_size,
+        "members": it.side == STORE and choices.members,
+        "connections": it.side == STORE and choices.connections,
         "rate": choices.rate,
         "kind": it.kinds and choices.kind,
         "encoding": it.encodings and encodings,

@@ -104,6 +104,8 @@ def _measurement(result: Result, other: Result | None) -> Iterator[Markup]:
     compared = {"This run": result, **({"Baseline": other} if other else {})}
     rows = ([name, *(text.latency(each, one) for one in PERCENTILES)] for name, each in compared.items())
     yield parts.table(["Latency", *PERCENTILES], rows)
+    if result.operations:
+        yield _operations(result)
     if result.faults:
         yield _faults(result)
     if result.objectives:
@@ -206,6 +208,19 @@ def _charts(result: Result, other: Result | None) -> Markup:
         axis.labels(),
         class_="charts",
     )
+
+
+def _operations(result: Result) -> Markup:
+    rows = (
+        [
+            name,
+            f"{figures.count:,}",
+            number(figures.per_s),
+            *map(text.milliseconds, map(figures.latency_ms.get, PERCENTILES)),
+        ]
+        for name, figures in result.operations.items()
+    )
+    return parts.table(["Operation", "Count", "Per second", *PERCENTILES], rows)
 
 
 def _faults(result: Result) -> Markup:

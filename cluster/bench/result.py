@@ -12,7 +12,7 @@ import msgspec
 
 from cluster.bench.generator import Measured
 from cluster.bench.histogram import Histogram
-from cluster.bench.plan import SERIALIZABLE, WORKLOADS, BadUsage, Step
+from cluster.bench.plan import ALL_MEMBERS, SERIALIZABLE, WORKLOADS, BadUsage, Step
 from cluster.bench.samples import supports
 from cluster.bench.tally import Tally
 from cluster.chaos.elections import Election
@@ -20,6 +20,7 @@ from cluster.chaos.outcome import InjectedFault
 
 FORMAT = 1
 _FORMAT_WITH_READ_OPTIONS = 2  # a reader of format 1 would take such steps for others
+_FORMAT_WITH_CLIENT_OPTIONS = 3  # Its steps may choose members, connections and the size of keys.
 BUSY_LOAD = 1.5  # the load average per core at which a machine counts as busy
 FILE_MARK = re.compile(rb'\{\s*"balsa_bench":')
 PERCENTILES = {"p50": 50, "p90": 90, "p99": 99, "p99.9": 99.9, "max": 100}
@@ -87,6 +88,14 @@ class Usage(msgspec.Struct):
     restarted: bool = False
 
 
+class OperationResult(msgspec.Struct):
+    """The figures of one kind of operation. `latency_ms` has the percentiles that its samples support."""
+
+    count: int
+    per_s: float
+    latency_ms: dict[str, float]
+
+
 class Result(msgspec.Struct, kw_only=True):
     step: Step
     unit: str
@@ -116,6 +125,8 @@ class Result(msgspec.Struct, kw_only=True):
     # These are the shares of a core that each process of the generator, and of one's own cluster, has used.
     generator_cpu_shares: list[float] = []
     cluster_cpu_shares: dict[str, float] = {}
+    operations: dict[str, OperationResult] = {}
+    clients_by_role: dict[str, int] = {}
 
     def supported_ms(self, name: str) -> float | None:
         """Return a percentile of the latency, or None if there were too few requests for it."""
@@ -155,6 +166,8 @@ class Outcome(msgspec.Struct, kw_only=True):
 
 def format_of(steps: Sequence[Step]) -> int:
     """Return the oldest format that can hold the results of these steps."""
+    if any(step.members != ALL_MEMBERS or step.key_bytes or step.connections for step in steps):
+        return _FORMAT_WITH_CLIENT_OPTIONS
     has_options = any(each.mix or each.consistency == SERIALIZABLE for each in steps)
     return _FORMAT_WITH_READ_OPTIONS if has_options else FORMAT
 
@@ -190,6 +203,7 @@ def of(
         generator_cpu_shares=[
             round(share, 3) for share in measured.worker_cpu_shares or [measured.cpu_share]
         ],
+        operations=_operations(tally) if tally.seconds else {},
         faults=list(_impacts(tally, blows)),
         series=list(_points(tally, succeeded)),
     )
@@ -235,6 +249,15 @@ def percentiles_ms(latencies: Histogram) -> dict[str, float]:
 def _supported_ms(latencies: Histogram) -> dict[str, float]:
     found = percentiles_ms(latencies)
     return {name: ms for name, ms in found.items() if supports(len(latencies), PERCENTILES[name])}
+
+
+def _operations(tally: Tally) -> dict[str, OperationResult]:
+    return {
+        str(name): OperationResult(
+            counts.succeeded, round(counts.succeeded / tally.seconds, 2), _supported_ms(counts.latencies)
+        )
+        for name, counts in sorted(tally.operations.items())
+    }
 
 
 def _points(tally: Tally, succeeded: int) -> Iterator[Point]:
@@ -294,8 +317,8 @@ def decode(data: bytes, name: str) -> Outcome:
     BadUsage."""
     try:
         document = json.loads(data)
-        if (written := document["balsa_bench"]) not in (FORMAT, _FORMAT_WITH_READ_OPTIONS):
-            raise BadUsage(f"{name} has format {written}, and this version of Balsa reads 1 and 2")
+        if (written := document["balsa_bench"]) not in range(FORMAT, _FORMAT_WITH_CLIENT_OPTIONS + 1):
+            raise BadUsage(f"{name} has format {written}, and this version of Balsa reads 1 to 3")
         outcome = msgspec.convert(document, Outcome)
     except (ValueError, KeyError, TypeError, RecursionError, msgspec.ValidationError) as error:
         raise BadUsage(f"{name} is not what `balsa bench --save` writes") from error

@@ -17,7 +17,19 @@ from dataclasses import dataclass, replace
 from time import monotonic, time
 from typing import Any
 
-from cluster.bench import budget, division, key_space, limits, loads, meter, places, quotas, result, verdict
+from cluster.bench import (
+    budget,
+    division,
+    key_space,
+    limits,
+    loads,
+    members,
+    meter,
+    places,
+    quotas,
+    result,
+    verdict,
+)
 from cluster.bench.budget import Budget
 from cluster.bench.cluster_load.phases import POD_BYTES, ClusterLoad
 from cluster.bench.connection import Failed
@@ -201,6 +213,7 @@ class Run:
         `allowance_bytes`.
         """
         settings = self._settings
+        place, clients_by_role = await self._aim(step, place)
         processes = division.process_count(step, _usable_cores(), settings.processes)
         # Workers open the watches themselves.
         load = loads.of(step if processes == 1 else replace(step, watchers=0), place, settings.image)
@@ -221,10 +234,32 @@ class Run:
                 measured = await self._measure(load, generator, faults)
         self._budget.spent_bytes += measured.sent * load.write_bytes
         found = result.of(step, load.unit, measured, load.first_s, faults.blows if faults else ())
+        found.clients_by_role = clients_by_role
+        self._add_context(found, measured)
+        self._outcome.results.append(found)
+        self._measured(found)
+        if measured.sent >= most and not settings.requests:
+            lines = self._outcome.remarks if found.seconds else self._outcome.failures
+            ended = f"{step} ended after {found.seconds:.1f} s"
+            lines.append(f"{ended}, or it would have written {budget.exceeded(allowance_bytes)}.")
+
+    async def _aim(self, step: Step, place: Place) -> tuple[Place, dict[str, int]]:
+        """Return the place as a step's clients reach it, and how many of them go to the leader and to followers."""
+        if not isinstance(place, KeySpace):
+            return place, {}
+        chosen = await members.choose(place.server, step.members)
+        if (remark := members.remark(chosen, step.members)) and remark not in self._outcome.remarks:
+            self._outcome.remarks.append(remark)
+        return place.view(chosen, step.key_bytes), members.clients_by_role(chosen, step)
+
+    def _add_context(self, found: Result, measured: Measured) -> None:
+        """Add to a result what limited it, and the elections during it."""
         if len(self._readings) == 2 and found.seconds:
             before, after = self._readings
-            has_reached_rate = bool(step.rate) and not verdict.is_behind(found)
-            shares = after.since(before)
+            shares, has_reached_rate = (
+                after.since(before),
+                bool(found.step.rate) and not verdict.is_behind(found),
+            )
             found.limited_by = limits.limited_by(
                 shares, measured.cpu_share, has_reached_rate, sum(measured.worker_cpu_shares)
             )
@@ -232,12 +267,6 @@ class Run:
         if own := self._target.own:
             began = time() - (monotonic() - measured.tally.from_s)
             found.elections = elections.during(own.home, began, found.seconds)
-        self._outcome.results.append(found)
-        self._measured(found)
-        if measured.sent >= most and not settings.requests:
-            lines = self._outcome.remarks if found.seconds else self._outcome.failures
-            ended = f"{step} ended after {found.seconds:.1f} s"
-            lines.append(f"{ended}, or it would have written {budget.exceeded(allowance_bytes)}.")
 
     async def _measure(
         self, load: Load[Any], generator: Generator | Workers, faults: Faults | None

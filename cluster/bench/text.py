@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from statistics import median
 
 from cluster.bench import verdict
 from cluster.bench.plan import Step
@@ -32,6 +33,7 @@ class Table:
         cells = [str(result.step.clients), number(result.per_s), *latencies, f"{result.failed:,}"]
         line = self._line(result.step.title, cells + (compared(result) if self._baseline else []))
         yield f"{line}  {result.limited_by or NONE}"
+        yield from (f"  {line}" for line in operations([result]))
         if (count := len(result.generator_cpu_shares)) > 1:
             yield f"  {count} generator processes; the busiest used {result.generator_cpu_share:.0%} of a core"
         if result.first_ms is not None:
@@ -56,6 +58,21 @@ class Table:
     def _line(self, title: str, cells: Sequence[str]) -> str:
         padded = (cell.rjust(width) for cell, width in zip(cells, self._columns.values(), strict=True))
         return "  ".join((title.ljust(self._width), *padded))
+
+
+def operations(repeats: Sequence[Result]) -> Iterator[str]:
+    """Describe each kind of operation, with its count in all repeats of a measurement and its median figures."""
+    total = max(1, sum(result.succeeded for result in repeats))
+    for name in sorted({name for result in repeats for name in result.operations}):
+        found = [result.operations[name] for result in repeats if name in result.operations]
+        count, per_s = sum(figures.count for figures in found), [figures.per_s for figures in found]
+        per_s += [0.0] * (len(repeats) - len(found))
+        latencies = "".join(
+            f", {percentile} {duration(median(figures.latency_ms[percentile] for figures in found))}"
+            for percentile in ("p50", "p99", "max")
+            if all(percentile in figures.latency_ms for figures in found)
+        )
+        yield f"{name}: {count:,} ({count / total:.1%}), {number(median(per_s))} per second{latencies}"
 
 
 def latency(result: Result, name: str) -> str:

@@ -13,7 +13,7 @@ import os
 import socket
 import sys
 import tempfile
-from contextlib import AsyncExitStack, suppress
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from time import monotonic
@@ -60,17 +60,16 @@ class Workers:
 
     async def run(self) -> Measured:
         """Measure, and return when all workers have exited. Raises ClusterError."""
-        async with AsyncExitStack() as stack:
-            try:
-                tickets = stack.enter_context(tempfile.TemporaryFile()).fileno()
-                numbers = stack.enter_context(tempfile.TemporaryFile()).fileno()
-                os.lseek(numbers, next(self._load.numbers), os.SEEK_SET)
+        try:
+            with tempfile.TemporaryFile() as tickets, tempfile.TemporaryFile() as numbers:
+                os.lseek(numbers.fileno(), next(self._load.numbers), os.SEEK_SET)
                 for index in range(self._count):
-                    self._workers.append(await self._spawn(index, [tickets, numbers]))
-                    stack.push_async_callback(_end, self._workers[-1])
-            except OSError as error:
-                raise ClusterError(f"the load generator cannot start its processes: {error}") from error
+                    self._workers.append(await self._spawn(index, [tickets.fileno(), numbers.fileno()]))
             parts = await self._collect()
+        except OSError as error:
+            raise ClusterError(f"the load generator cannot start its processes: {error}") from error
+        finally:
+            await asyncio.gather(*map(_end, self._workers))
         return Measured.combined(parts, self._load.tally, self._job.pace, self._stop.is_set())
 
     async def _spawn(self, index: int, counters: list[int]) -> _Worker:

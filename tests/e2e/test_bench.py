@@ -84,6 +84,14 @@ def test_processes_share_the_requests_and_their_watchers_see_all_writes(bench: B
     assert events["samples"] == 5 * 301
 
 
+def test_only_concurrent_clients_conflict(bench: Bench) -> None:
+    alone, together = bench.run("store-cas --objects 1 --requests 80 --clients 1,8 --connections 1")[
+        "results"
+    ]
+    assert alone["operations"]["commit"]["count"] == 80
+    assert together["operations"].keys() == {"commit", "conflict"}
+
+
 def workers_of(process: subprocess.Popen[bytes]) -> list[int]:
     return list(map(int, Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()))
 

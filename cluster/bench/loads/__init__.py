@@ -1,6 +1,7 @@
 """The requests of each workload of `plan.WORKLOADS`: store.py, api.py, and pods.py for those that wait for a pod.
 
 watching.py is what the two watch workloads share, and api_stream.py reads the API's events.
+ycsb.py has YCSB's workloads, and popularity.py draws keys at random.
 """
 
 from __future__ import annotations
@@ -10,9 +11,9 @@ from typing import Any
 from cluster.bench import objects
 from cluster.bench.generator import Load
 from cluster.bench.key_space import KeySpace
-from cluster.bench.loads import api, pods, store
+from cluster.bench.loads import api, pods, store, ycsb
 from cluster.bench.namespace import Namespace
-from cluster.bench.plan import JSON, Step
+from cluster.bench.plan import JSON, YCSB_PERCENTAGES, Step
 
 OF_STORE: dict[str, type[store.StoreLoad[Any]]] = {
     "store-put": store.Put,
@@ -21,6 +22,9 @@ OF_STORE: dict[str, type[store.StoreLoad[Any]]] = {
     "store-txn": store.Txn,
     "store-watch": store.Watch,
     "store-lease": store.Lease,
+    "store-cas": store.CompareAndSwap,
+    "store-renew": store.Renew,
+    **dict.fromkeys(YCSB_PERCENTAGES, ycsb.Ycsb),
 }
 OF_GATEWAY: dict[str, type[store.StoreLoad[Any]]] = {
     "store-put": store.JsonPut,

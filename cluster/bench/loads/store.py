@@ -6,23 +6,25 @@ import math
 import random
 import secrets
 from base64 import b64encode
-from itertools import accumulate
 from typing import Any, TypeVar
 
-from cluster.bench import etcd, key_space, objects
+from cluster.bench import chores, etcd, key_space, objects
 from cluster.bench.connection import Client, Failed
 from cluster.bench.generator import Load
 from cluster.bench.grpc import GrpcClient
 from cluster.bench.http1 import HttpClient
 from cluster.bench.key_space import KeySpace
+from cluster.bench.loads.popularity import Popularity
 from cluster.bench.loads.watching import Watcher, Watchers
-from cluster.bench.plan import SCAN_KEYS, SERIALIZABLE, ZIPFIAN, Step
+from cluster.bench.multiplexing import Channel, ChannelClient
+from cluster.bench.plan import SCAN_KEYS, SERIALIZABLE, Operation, Step
 from component_base.encodings.protobuf import fields
 
 REVISION_BYTES = 200  # a store needs this much for a revision beside its value
 LEASE_TTL_S = 60  # the leases of a killed run expire by themselves
 MAX_OPEN_LEASES = 10_000  # this many are remembered; further leases that a failure leaves have to expire
-_ZIPF_EXPONENT = 0.99  # as in YCSB
+_SLOW_RENEWALS_PER_S = 200
+_LEASE_EXISTS = 9  # This is gRPC's FAILED_PRECONDITION.
 _CREATED, _CANCELED, _CANCEL_REASON, _EVENTS = 3, 4, 6, 11  # fields of a WatchResponse
 
 C = TypeVar("C", bound=Client[Any])
@@ -37,8 +39,9 @@ class StoreLoad(Load[C]):
         self._space, self._step = space, step
         self._is_serializable = step.consistency == SERIALIZABLE
         self._value = secrets.token_bytes(step.size_bytes)
-        self.write_bytes = (step.size_bytes + REVISION_BYTES) * self.writes
-        self.fill_bytes = (step.size_bytes + REVISION_BYTES) * step.objects * self.needs_keys
+        revision_bytes = step.key_bytes + step.size_bytes + REVISION_BYTES
+        self.write_bytes = revision_bytes * self.writes
+        self.fill_bytes = revision_bytes * step.objects * self.needs_keys
 
     async def prepare(self) -> None:
         if self.needs_keys:
@@ -50,8 +53,23 @@ class StoreLoad(Load[C]):
 
 
 class GrpcLoad(StoreLoad[GrpcClient]):
+    keeps_streams = False
+
+    def __init__(self, space: KeySpace, step: Step) -> None:
+        super().__init__(space, step)
+        self.connections = step.connections
+        self._channels: dict[int, Channel] = {}
+
+    async def prepare(self) -> None:
+        await super().prepare()
+        self._channels.clear()  # A channel that was used would continue with the next member.
+
     def client(self, index: int) -> GrpcClient:
-        return GrpcClient(self._space.server, index)
+        if not self.connections and not self.keeps_streams:
+            return GrpcClient(self._space.server, index)
+        index %= self.connections or self._step.clients
+        channel = self._channels.setdefault(index, Channel(self._space.server, index))
+        return ChannelClient(channel, self.keeps_streams)
 
 
 class Put(GrpcLoad):
@@ -66,33 +84,61 @@ class Range(GrpcLoad):
         await client.call(etcd.RANGE, etcd.range_(self._key(number), serializable=self._is_serializable))
 
 
-class Mix(GrpcLoad):
-    """Reads, writes and scans. They are drawn with a fixed seed, so that runs differ only in what they measure."""
+class RandomLoad(GrpcLoad):
+    """A load whose requests are drawn with fixed seeds, so that runs differ only in what they measure."""
 
     needs_keys = True
+
+    def __init__(self, space: KeySpace, step: Step) -> None:
+        super().__init__(space, step)
+        self._random = random.Random(0)  # noqa: S311 - it only shapes the load
+        self._keys = Popularity(step.distribution, step.objects, self._random)
+
+    async def join(self) -> None:
+        """Draw other requests than the other processes do. The popular keys stay the same in all of them."""
+        self._random.seed(self.part.index + 1)
+
+    async def _read(self, client: GrpcClient, index: int, end: bytes = b"") -> bytes:
+        message = etcd.range_(self._space.key(index), end, serializable=self._is_serializable)
+        return await client.call(etcd.RANGE, message)
+
+    async def _write(self, client: GrpcClient, index: int) -> None:
+        await client.call(etcd.PUT, etcd.put(self._space.key(index), self._value))
+
+
+class Mix(RandomLoad):
+    """Reads, writes and scans."""
 
     def __init__(self, space: KeySpace, step: Step) -> None:
         super().__init__(space, step)
         self._reads, self._writes, scans = map(int, step.mix.split(":"))
         self._total = self._reads + self._writes + scans
         self.write_bytes = math.ceil(self.write_bytes * self._writes / self._total)
-        self._random = random.Random(0)  # noqa: S311 - it only shapes the load
-        self._by_popularity = self._random.sample(range(step.objects), step.objects)
-        exponent = _ZIPF_EXPONENT if step.distribution == ZIPFIAN else 0.0
-        self._weights = list(accumulate(rank**-exponent for rank in range(1, step.objects + 1)))
 
-    async def join(self) -> None:
-        self._random.seed(self.part.index + 1)
+    async def request(self, client: GrpcClient, number: int, began_s: float) -> str:
+        index, drawn = self._keys.draw(), self._random.randrange(self._total)
+        if drawn < self._writes:
+            await self._write(client, index)
+            return Operation.UPDATE
+        if drawn < self._writes + self._reads:
+            await self._read(client, index)
+            return Operation.READ
+        await self._read(client, index, self._space.key(index + SCAN_KEYS))
+        return Operation.SCAN
 
-    async def request(self, client: GrpcClient, number: int, began_s: float) -> None:
-        (index,) = self._random.choices(self._by_popularity, cum_weights=self._weights)
-        if (drawn := self._random.randrange(self._total)) < self._writes:
-            await client.call(etcd.PUT, etcd.put(self._key(index), self._value))
-        else:
-            end = b"" if drawn < self._writes + self._reads else self._space.key(index + SCAN_KEYS)
-            await client.call(
-                etcd.RANGE, etcd.range_(self._key(index), end, serializable=self._is_serializable)
-            )
+
+class CompareAndSwap(RandomLoad):
+    """Optimistic updates. A conflict is a correct answer of the store, so it is counted, but not as an error."""
+
+    unit = "attempts"
+
+    async def request(self, client: GrpcClient, number: int, began_s: float) -> str:
+        index = self._keys.draw()
+        mod_revision = etcd.read_number(await self._read(client, index), 2, 3)
+        answer = await client.call(
+            etcd.TXN, etcd.compare_and_swap(self._key(index), mod_revision, self._value)
+        )
+        return Operation.COMMIT if etcd.read_number(answer, 2) else Operation.CONFLICT
 
 
 class Txn(GrpcLoad):
@@ -120,6 +166,34 @@ class Lease(GrpcLoad):
         open_.discard(lease)
 
 
+class Renew(GrpcLoad):
+    """Renews leases in turn. Each client keeps one stream open, as etcd's clients do."""
+
+    unit = "renewals"
+    writes, keeps_streams = False, True
+
+    async def prepare(self) -> None:
+        leases = range(self._space.first_lease, self._space.first_lease + self._step.objects)
+        await chores.for_each(GrpcClient, self._space.server, leases, self._grant)
+        await super().prepare()
+
+    async def _grant(self, client: GrpcClient, lease: int) -> None:
+        # A lease has to last until its next turn, even if the renewals are slow.
+        turn_s = self._step.objects / min(self._step.rate or math.inf, _SLOW_RENEWALS_PER_S)
+        self._space.leases.add(lease)
+        try:
+            await key_space.ask(client, etcd.GRANT, etcd.grant(lease, LEASE_TTL_S + int(turn_s)))
+        except Failed as error:
+            if error.code != _LEASE_EXISTS:
+                raise
+
+    async def request(self, client: GrpcClient, number: int, began_s: float) -> None:
+        lease = self._space.first_lease + number % self._step.objects
+        ttl_s = etcd.read_number(await client.call(etcd.KEEP_ALIVE, etcd.lease_id(lease)), 3)
+        if not ttl_s:
+            raise Failed("lease expired")
+
+
 class Watch(GrpcLoad):
     unit = "events"
     counts_itself = True
@@ -129,12 +203,12 @@ class Watch(GrpcLoad):
         self._watchers = Watchers(self, self._follow)
 
     async def prepare(self) -> None:
-        with self.client(0) as client:
+        with GrpcClient(self._space.server) as client:
             answer = await key_space.ask(client, etcd.PUT, etcd.put(self._key(0), self._value))
         await self._watchers.open(self._step.watchers, etcd.read_number(answer, 1, 3))
 
     async def join(self) -> None:
-        with self.client(0) as client:
+        with GrpcClient(self._space.server) as client:
             answer = await key_space.ask(client, etcd.RANGE, etcd.range_(self._key(0)))
         await self._watchers.open_part(self._step.watchers, etcd.read_number(answer, 1, 3))
 
@@ -151,7 +225,7 @@ class Watch(GrpcLoad):
 
     async def _follow(self, watcher: Watcher) -> None:
         request = etcd.watch(self._space.prefix, self._space.end, watcher.position + 1)
-        with self.client(watcher.index) as client:
+        with GrpcClient(self._space.server, watcher.index) as client:
             watcher.index += 1  # if this member fails, try the next one
             await client.stream(etcd.WATCH, request, lambda response: _read_events(watcher, response))
 

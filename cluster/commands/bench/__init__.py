@@ -31,6 +31,7 @@ examples:
   balsa bench store-put --vary stores=1,3,5 --clients 1,16,64 --repeat 3 --report raft.html
   balsa bench store-put --fault 'pause store leader' --repeat 20 --vary store.election-timeout=300,1000
   balsa bench store-mix --mix 95:5:0,50:45:5 --distribution zipfian --consistency linearizable,serializable
+  balsa bench ycsb-a ycsb-b --members leader,followers --clients 64 --connections 4 --requests 100000
   balsa bench --saved main.json branch.json --max-regression 10%
   balsa bench api-create --fault 'kill store leader' --report bench.html
   balsa bench api-create --kubeconfig kind.yaml --save kind.json; balsa bench api-create --compare kind.json
@@ -85,9 +86,11 @@ def _load_arguments(parser: ArgumentParser) -> None:
     counts, rate = _list(_number(int, 1, MAX_CLIENTS)), _number(float, 0.01, MAX_RATE)
     encodings, kinds = _list(_choice(plan.ENCODINGS)), _list(_choice(plan.KINDS))
     sizes, distributions = _list(_bytes(MAX_SIZE_BYTES)), _list(_choice(plan.DISTRIBUTIONS))
-    processes = _number(int, 1, _MAX_PROCESSES)
+    processes, members = _number(int, 1, _MAX_PROCESSES), _list(_choice(plan.MEMBERS))
     for flag, parse, metavar, text in (
-        ("--clients", counts, "N,...", "connections, each with one request at a time (default: 16 or 1)"),
+        ("--clients", counts, "N,...", "clients, each with one request at a time (default: 16 or 1)"),
+        ("--connections", counts, "N,...", "that a store's clients share (default: one for each client)"),
+        ("--members", members, "M,...", "of the store that get the load: all (default), leader or followers"),
         ("--seconds", _seconds(0.1), "N", "of each measurement (default: 10; 15 with a fault)"),
         ("--warm-up", _seconds(0), "N", "seconds before it, not counted (default: a fifth, up to 2)"),
         ("--requests", _number(int, 1, _MAX_REQUESTS), "N", "send exactly N requests, without a time limit"),
@@ -95,11 +98,17 @@ def _load_arguments(parser: ArgumentParser) -> None:
         ("--rate", _list(rate), "N,...", "send N per second; latency counts from when due"),
         ("--encoding", encodings, "E,...", "protobuf (default), json or table"),
         ("--kind", kinds, "K,...", "of the objects: pod (default) or configmap"),
-        ("--size", sizes, "BYTES,...", "of a value (default: 256) or an object, as 16KiB"),
+        ("--size", sizes, "BYTES,...", "of a value (default: 256; YCSB: 1000) or an object, as 16KiB"),
+        ("--key-size", _list(_key_size), "BYTES,...", f"of a store's keys, at least {plan.MIN_KEY_BYTES}"),
         ("--objects", _number(int, 1, MAX_OBJECTS), "N", "how many are read, listed or changed"),
         ("--consistency", _list(_consistency), "C,...", "of reads: linearizable (default) or serializable"),
         ("--mix", _list(_mix), "R:W:S,...", f"reads, writes and scans of store-mix (default: {plan.MIX})"),
-        ("--distribution", distributions, "D,...", "of the keys of store-mix: uniform (default) or zipfian"),
+        (
+            "--distribution",
+            distributions,
+            "D,...",
+            "of random keys: uniform (default outside YCSB), zipfian or latest",
+        ),
         ("--pods", _number(int, 1, MAX_OBJECTS), "N", "of cluster-load (default: 3,000)"),
         ("--watchers", counts, "N,...", "of a watch workload, whose clients write (default: 10)"),
         ("--image", str, "IMAGE", "of pod-start (default: Kubernetes' pause image)"),
@@ -145,6 +154,12 @@ def _choice(choices: tuple[str, ...]) -> Callable[[str], str]:
 def _consistency(text: str) -> str:
     """Parse a consistency, which etcd's tools also write as l or s."""
     return {each[0]: each for each in plan.CONSISTENCIES}.get(text) or _choice(plan.CONSISTENCIES)(text)
+
+
+def _key_size(text: str) -> int:
+    if (size := _bytes(MAX_SIZE_BYTES)(text)) < plan.MIN_KEY_BYTES:
+        raise ArgumentTypeError(f"a key needs at least {plan.MIN_KEY_BYTES} bytes, because it names its run")
+    return size
 
 
 def _mix(text: str) -> str:

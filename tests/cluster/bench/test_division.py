@@ -72,3 +72,7 @@ def test_combined_tallies_give_the_result_of_a_single_one(seconds, rate):
     found, expected = (result.of(plan.step("store-put"), "", run, None, faults) for run in (together, alone))
     assert found == expected
     assert found.faults[0].pause_s == pytest.approx(8, abs=0.5)
+
+
+def test_clients_that_share_a_connection_are_in_one_part():
+    assert [Part(index, 2).clients(7, connections=3) for index in range(2)] == [[0, 2, 3, 5, 6], [1, 4]]

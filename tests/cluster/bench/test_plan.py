@@ -48,7 +48,9 @@ def test_every_workload_has_a_load_in_each_of_its_encodings(name: str) -> None:
     workload = plan.WORKLOADS[name]
     place = (KeySpace if workload.side == plan.STORE else Namespace)(None, "run")
     for step in plan.steps([name], Choices(encoding=workload.encodings, kind=workload.kinds)):
-        assert bool(loads.of(step, place).write_bytes) == (name not in ("store-range", "api-get", "api-list"))
+        assert bool(loads.of(step, place).write_bytes) == (
+            name not in ("store-range", "store-renew", "ycsb-c", "api-get", "api-list")
+        )
 
 
 @pytest.mark.parametrize(
@@ -67,6 +69,10 @@ def test_every_workload_has_a_load_in_each_of_its_encodings(name: str) -> None:
         ("api-get --compare /dev/null", "/dev/null is not what"),
         ("store-put --requests 5 --seconds 1", "--requests cannot be combined"),
         ("cluster-load --processes 2", "cluster-load does not take"),
+        ("api-get --members leader", "--members means nothing for api-get"),
+        ("store-renew --key-size 64", "--key-size means nothing for store-renew"),
+        ("store-put --connections 2 --encoding json", "--connections needs gRPC"),
+        ("store-put --connections 17", "cannot be more than --clients"),
         ("api-get --report /", "nothing can be written to /"),
     ],
 )

@@ -14,6 +14,7 @@ from aetcd.rpc import rpc_pb2 as rpc
 
 from cluster.bench import etcd, grpc, http1
 from cluster.bench.connection import Failed
+from cluster.bench.multiplexing import SharedConnection
 
 OK = [("grpc-status", "0")]
 
@@ -25,14 +26,14 @@ def prefixed(message: bytes) -> bytes:
 class Peer:
     """A server, and the client's transport to it. `h2` raises when the client oversteps a window."""
 
-    def __init__(self) -> None:
+    def __init__(self, connection: type = grpc.GrpcConnection, timeout_s: float = 600) -> None:
         self.server = h2.connection.H2Connection(
             h2.config.H2Configuration(client_side=False, header_encoding="ascii")
         )
         self.server.initiate_connection()
         self.events: list = []
         self.is_aborted = False
-        self.client = grpc.GrpcConnection("http://store:1", "secret", 600)
+        self.client = connection("http://store:1", "secret", timeout_s)
         self.client.connection_made(self)
         self.flush()
 
@@ -170,6 +171,45 @@ async def test_a_server_that_speaks_something_else(peer: Peer) -> None:
     answer = peer.client.call("/a", b"", None)
     peer.client.data_received(b"HTTP/1.1 400 Bad Request\r\n\r\n")
     assert (answer.exception().kind, peer.is_aborted) == ("malformed answer", True)
+
+
+async def test_calls_on_a_shared_connection_get_their_own_answers() -> None:
+    peer = Peer(SharedConnection)
+    first, refused, third, cut = (peer.client.send("/a", b"?").answer for _ in range(4))
+    await asyncio.sleep(0)
+    peer.answer(5, prefixed(b"third"))
+    peer.answer(3, b"", [("grpc-status", "5")])
+    peer.answer(1, prefixed(b"first"))
+    peer.flush()
+    peer.client.connection_lost(None)
+    assert [first.result(), third.result()] == [b"first", b"third"]
+    assert refused.exception().code == 5
+    assert cut.exception().kind == "connection lost"
+
+
+async def test_a_kept_stream_carries_requests_until_the_server_ends_it() -> None:
+    peer = Peer(SharedConnection)
+    first = peer.client.send("/a", b"1", keeps_stream=True)
+    await asyncio.sleep(0)
+    peer.answer(1, b"", None)
+    for byte in prefixed(b"one"):
+        peer.server.send_data(1, bytes([byte]))
+    peer.flush()
+    assert first.answer.result() == b"one"
+    second = peer.client.send("/a", b"2", True, first.stream)
+    await asyncio.sleep(0)
+    assert peer.request(1) == prefixed(b"1") + prefixed(b"2")
+    peer.server.send_headers(1, OK, end_stream=True)
+    peer.flush()
+    assert second.answer.exception().kind == "connection lost"
+    assert peer.client.send("/a", b"3", True, first.stream).stream == 3
+
+
+async def test_a_call_on_a_shared_connection_times_out() -> None:
+    peer = Peer(SharedConnection, timeout_s=0.01)
+    with pytest.raises(Failed, match="timeout"):
+        await peer.client.send("/a", b"").answer
+    assert not peer.client.is_usable
 
 
 PUT = rpc.RequestOp(request_put=rpc.PutRequest(key=b"k", value=b"v"))

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 from argparse import Namespace
 from collections import Counter
 from types import SimpleNamespace
@@ -9,6 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from cluster.bench import etcd, limits, loads, meter, plan, quotas, variants
+from cluster.bench.connection import Server
 from cluster.bench.key_space import KeySpace
 from component_base.program import durability
 from store.api import flags
@@ -138,3 +140,52 @@ def test_more_requests_than_the_write_limit_allows_are_refused(sim, servers):
     output = sim.balsa("bench store-put --requests 700 --max-write 10k --endpoints 127.0.0.1:1")
     assert "it would write more than" in output
     assert servers.calls["Put"] == 0
+
+
+@pytest.mark.parametrize(
+    ("letter", "expected"),
+    [
+        ("a", {"read": 500, "write": 500}),
+        ("b", {"read": 950, "write": 50}),
+        ("c", {"read": 1000}),
+        ("d", {"read": 950, "write": 50}),
+        ("e", {"scan": 950, "write": 50}),
+        ("f", {"read": 1000, "write": 500}),
+    ],
+)
+def test_the_requests_of_ycsb(letter, expected):
+    sent = requests(f"ycsb-{letter}", 1000)
+    kinds = Counter(
+        "write" if method == etcd.PUT else "scan" if 2 in fields else "read" for method, fields in sent
+    )
+    assert kinds == pytest.approx(expected, abs=35)
+
+
+def test_ycsb_d_inserts_new_keys_and_reads_the_newest_most():
+    keys, ages = [KeySpace(None, "run").key(index) for index in range(20)], Counter()
+    for method, fields in requests("ycsb-d", 2000, objects=20):
+        if method == etcd.PUT:
+            assert fields[1] not in keys
+            keys.append(fields[1])
+        else:
+            ages[keys[::-1].index(fields[1])] += 1
+    assert [age for age, _ in ages.most_common(2)] == [0, 1]
+
+
+@pytest.mark.parametrize("repeats", [1, 2])
+def test_each_operation_has_its_latency(sim, servers, repeats):
+    output = sim.balsa(f"bench ycsb-f --seconds 1 --repeat {repeats} --endpoints 127.0.0.1:1 --report r")
+    p50_ms = dict(re.findall(r"(read\S*): .* p50 (\S+) ms", output))
+    assert float(p50_ms["read"]) < float(p50_ms["read-modify-write"])
+    assert "read-modify-write" in (sim.directory / "r").read_text()
+
+
+@pytest.mark.parametrize("size", [plan.MIN_KEY_BYTES, 1024])
+def test_keys_have_the_chosen_size(size):
+    space = KeySpace(Server([], None), "abcdef-4194304-abcd")
+    assert len(space.view([], size).key(7)) == size
+
+
+def test_a_file_of_format_3_opens(sim, request):
+    output = sim.balsa(f"bench --saved '{request.path.with_name('saved-3.json')}'")
+    assert "ycsb-a, keys of 64 B, 2 connections, to the leader" in output

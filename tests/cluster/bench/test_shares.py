@@ -38,7 +38,7 @@ def test_a_point_of_a_chart_has_25_samples_while_20_points_stay(successes: int, 
     assert len([*result._points(Tally(0, 20), successes)]) == points
 
 
-SPACE = SimpleNamespace(key=lambda number: b"k%d" % number, leases=set())
+SPACE = SimpleNamespace(key=lambda number: b"k%d" % number)
 STEP = Step("any", 1, size_bytes=57, objects=7)
 
 
@@ -68,6 +68,7 @@ async def test_each_lease_has_an_id_of_its_own_that_is_not_zero(
     monkeypatch: pytest.MonkeyPatch, drawn: int
 ) -> None:
     monkeypatch.setattr(store.secrets, "randbits", lambda _: drawn)
-    grants = (await calls(store.Lease(KeySpace(None, "run"), STEP), [0, 1, 3]))[::4]
+    space = KeySpace(None, "run")
+    grants = (await calls(store.Lease(space, STEP), [0, 1, 3]))[::4]
     assert [etcd.read_number(each, 2) - drawn for each in grants] == [1, 2, 4]
-    assert SPACE.leases == set()
+    assert space.leases == set()
