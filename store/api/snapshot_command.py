@@ -28,6 +28,7 @@ from component_base.program.process import FatalError
 from store.api import credentials, etcd_restore, flags, recovery, snapshot_file
 from store.api.etcd_buckets import EtcdView
 from store.api.machine import StoreMachine
+from store.api.service import RELEASE_STEP
 from store.api.snapshot_file import BadSnapshot
 from store.mvcc.snapshot import Damaged
 from store.raft import origin
@@ -181,6 +182,8 @@ def _salvage(args: argparse.Namespace) -> Iterator[bytes]:
     machine, status, damage = recovery.load(args.data_dir, args.up_to_damage)
     if damage is not None:
         print(f"everything after the damaged record is lost: {damage}", file=sys.stderr)
+    while machine.release_some(RELEASE_STEP):
+        pass  # Replaying the log has only marked the history as compacted.
     with closing(EtcdView(machine, status)) as view:
         for piece, _ in snapshot_file.pieces(view):
             yield piece

@@ -178,3 +178,12 @@ async def test_a_stopped_members_log_is_replayed_only_beyond_its_snapshot(
         await asyncio.sleep(1)
     machine, status, _ = recovery.load(cluster.members[0].data_dir)
     assert (machine.store.revision, status.snapshot_index > 0) == (revision, True)
+
+
+async def test_a_backup_of_a_directory_has_no_compacted_values(tls, tmp_path):
+    async with running_cluster(tmp_path, tls, 1) as cluster, cluster.client() as client:
+        await client.put(b"k", b"an overwritten value")
+        await client.compact((await client.put(b"k", b"the present value")).revision)
+    assert run("snapshot", "save", str(tmp_path / "backup"), "--data-dir", str(tmp_path / "m1")) == 0
+    assert b"the present value" in (tmp_path / "backup").read_bytes()
+    assert b"an overwritten value" not in (tmp_path / "backup").read_bytes()
