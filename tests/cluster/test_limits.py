@@ -32,8 +32,8 @@ from tests.store.limits_page import figures, misfits
 
 PROMISED = {
     "processes of one kind": [component.MAX_PROCESSES],
-    "[time that is skipped]": [skipped_time.MAX_SKIP_S],
-    "jumps in time": [skipped_time.MAX_JUMPS],
+    "Length of one [time skip]": [skipped_time.MAX_SKIP_S],
+    "Time jumps": [skipped_time.MAX_JUMPS],
     "life of a kubeconfig": [kubeconfig.USUAL_S, kubeconfig.LONGEST_S],
     "logins to the dashboard": [
         sessions.MAX_LINKS,
@@ -42,14 +42,14 @@ PROMISED = {
         sessions.SESSION_LIFETIME_S,
     ],
     "lines of a container on another machine": [remote.MAX_LINES],
-    "control-plane machines": [machines.MOST_SERVERS],
+    "Control-plane machines": [machines.MOST_SERVERS],
     "files that the shared settings": [shared_settings.MAX_FILES_BYTES],
     "a machine's trial of shared settings": [
         shared.FOLLOW_TIMEOUT_S,
         settings_trial.SILENCE_S,
         settings_trial.LEASE_S,
     ],
-    "simulated nodes": [hollow_node.MAX_NODES],
+    "Simulated nodes": [hollow_node.MAX_NODES],
     "a cluster file |": [reader.MAX_BYTES],
     "wait of a cluster file's manifest": [WAIT_S],
     "wait of `balsa up` for an object": [_GONE_TIMEOUT_S, inventory._LOCK_TIMEOUT_S],
@@ -62,7 +62,7 @@ PROMISED = {
         load.MAX_VOLUME_BYTES,
         file.MAX_INDEX_BYTES,
     ],
-    "log of a process": [log_rotation.LOG_SIZE_LIMIT_BYTES],
+    "Process log size": [log_rotation.LOG_SIZE_LIMIT_BYTES],
     "restarts of a process": [restarts.RESTART_DELAY_S, restarts.RESTART_DELAY_LIMIT_S],
     "silence of a process": [watchdog._SILENT_S],
     "each stage of `balsa up`": [up.START_TIMEOUT_S, MOST_SLOWDOWN],

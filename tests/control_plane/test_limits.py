@@ -55,7 +55,7 @@ from tests.store.limits_page import figures, misfits
 JOURNAL = writer.Bounds()
 GROWTH = leader_election.LONGEST_TRY_S / leader_election.TRY_S
 PROMISED = {
-    "nodes of all machines together": [machines.MOST_NODES],
+    "Nodes across all machines": [machines.MOST_NODES],
     "a call of the API server to the store": [REQUEST_TIMEOUT_S, wiring.LONGEST_STORE_TIMEOUT_S],
     "a renewal of a leader election lease": [
         leader_election.TRY_S,
@@ -63,7 +63,7 @@ PROMISED = {
         leader_election.LONGEST_TRY_S,
         leader_election.LEASE_DURATION_S * GROWTH,
     ],
-    "body of one request": [messages.MAX_BODY_SIZE_BYTES],
+    "API request body size": [messages.MAX_BODY_SIZE_BYTES],
     "body of a request that is passed on": [proxy.MAX_BODY_BYTES, aggregated.MAX_PROXIED_BODY_BYTES],
     "a proxied HTML page": [proxied_pages.MAX_PAGE_BYTES],
     "a YAML body": [yaml_text.MAX_DEPTH, yaml_text.MAX_NODES],
@@ -85,14 +85,17 @@ PROMISED = {
         external_issuer.MAX_DOCUMENT_SIZE_BYTES,
         documents.MAX_DOCUMENT_SIZE_BYTES,
     ],
-    "patterns of an API object": [patterns._MAX_STEPS],
-    "patterns of a Corefile": [patterns.NODE_STEPS],
-    "patterns of an Ingress": [patterns.NODE_STEPS],
+    "Patterns in an API object": [patterns._MAX_STEPS],
+    "Patterns in a Corefile": [patterns.NODE_STEPS],
+    "Patterns in an Ingress": [patterns.NODE_STEPS],
     "a regular expression": [patterns.MAX_PROGRAM_BYTES, jsonpath.MAX_PATH_CHARS],
     "time without a request on a connection": [server.KEEPALIVE_TIMEOUT_S],
     "a channel of the scheduler": [channel_frames.MAX_REQUEST_BYTES, channel_frames.MAX_REQUESTS],
-    "time of one request": [pipeline.REQUEST_TIMEOUT_S],
-    "requests at once": [limits.MAX_READS_IN_FLIGHT + limits.MAX_WRITES_IN_FLIGHT, fairness.MAX_WAIT_S],
+    "API request duration": [pipeline.REQUEST_TIMEOUT_S],
+    "Concurrent API requests": [
+        limits.MAX_READS_IN_FLIGHT + limits.MAX_WRITES_IN_FLIGHT,
+        fairness.MAX_WAIT_S,
+    ],
     "the journal of changes": [JOURNAL.max_age_days * writer.DAY_MS / 1000, JOURNAL.max_bytes],
     "waiting for the journal's latest changes": [catch_up.TIMEOUT_S],
     "changes in the watch cache": [
@@ -102,7 +105,7 @@ PROMISED = {
     ],
     "objects that are kept as protobuf": [kept.MAX_BYTES],
     "time for which events are held back": [waiters.MAX_REST_S],
-    "events |": [leases.EVENT_TTL_S],
+    "Event retention": [leases.EVENT_TTL_S],
     "exec, attach and port-forward connections": [tunnels.MAX_TUNNELS, tunnels.IDLE_TIMEOUT_S],
     "nesting of an object": [decode.MAX_DEPTH],
     "audit events that wait for a webhook": [WEBHOOK_BATCH.buffer_size],

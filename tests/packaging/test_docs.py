@@ -79,7 +79,7 @@ def test_every_picture_is_small_and_shown() -> None:
 def test_the_states_of_features_follow_their_legend() -> None:
     """A feature is partial exactly if its row names something that is missing."""
     text = (ROOT / "docs" / "compatibility.md").read_text()
-    tables = re.findall(r"^\| feature \| state \| missing \|\n.*\n((?:\|.*\n)+)", text, re.MULTILINE)
+    tables = re.findall(r"^\| Feature \| State \| Missing parts \|\n.*\n((?:\|.*\n)+)", text, re.MULTILINE)
     rows = [[cell.strip() for cell in row.split("|")[1:-1]] for row in "".join(tables).splitlines()]
     assert {state for _, state, _ in rows} == {"partial", "untested", "missing"}
     assert [feature for feature, state, missing in rows if (state == "partial") != bool(missing)] == []

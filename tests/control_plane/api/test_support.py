@@ -16,7 +16,7 @@ from control_plane.api.support.table import Acted, Entry, Unsupported, fields
 from tests.control_plane.api.support_tables import BUILT_IN, differences
 
 PAGE = Path(__file__).parents[3] / "docs/compatibility.md"
-HEAD = "| kind | field | what happens | why |\n|---|---|---|---|\n"
+HEAD = "| Kind | Field | Outcome | Message |\n|---|---|---|---|\n"
 
 
 def test_every_field_of_the_schemas_is_in_its_table() -> None:
