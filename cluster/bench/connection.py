@@ -15,6 +15,8 @@ from dataclasses import dataclass, field
 from typing import ClassVar, Generic, Self, TypeVar, cast
 from urllib.parse import urlsplit
 
+from component_base.transport import tls_layer
+
 REQUEST_TIMEOUT_S = 10.0
 TIMEOUT, LOST = "timeout", "connection lost"
 
@@ -151,12 +153,12 @@ class Client(Generic[C]):
         tls = self.server.tls(self.ALPN) if parts.scheme == "https" else None
         try:
             async with asyncio.timeout(self._timeout_s):
-                _, connection = await asyncio.get_running_loop().create_connection(
-                    lambda: self._new_connection(url),
+                connection = await tls_layer.connect(
+                    self._new_connection(url),
                     parts.hostname or "",
                     parts.port or (443 if tls else 80),
-                    ssl=tls,
-                    server_hostname=(self.server.server_name or parts.hostname) if tls else None,
+                    tls,
+                    self.server.server_name,
                 )
         except TimeoutError as error:
             raise Failed(TIMEOUT, f"no connection within {self._timeout_s:.2g} s") from error

@@ -41,14 +41,14 @@ def accepting(
     return lambda: TlsLayer(protocol(), context, None, handshake_timeout_s)
 
 
-async def connect(protocol: P, host: str, port: int, context: ssl.SSLContext | None) -> P:
-    """Connect a protocol to a server, by TLS unless `context` is None. Raises OSError, which includes TLS
-    errors."""
+async def connect(protocol: P, host: str, port: int, context: ssl.SSLContext | None, name: str = "") -> P:
+    """Connect a protocol to a server, by TLS unless `context` is None. Its certificate has to be for `name`,
+    or else for `host`. Raises OSError, which includes TLS errors."""
     loop = asyncio.get_running_loop()
     if context is None:
         await loop.create_connection(lambda: protocol, host, port)
         return protocol
-    await _open(TlsLayer(protocol, context, host, HANDSHAKE_TIMEOUT_S), host=host, port=port)
+    await _open(TlsLayer(protocol, context, name or host, HANDSHAKE_TIMEOUT_S), host=host, port=port)
     return protocol
 
 

@@ -231,15 +231,17 @@ class Watch(GrpcLoad):
 
 
 def _read_events(watcher: Watcher, response: bytes) -> None:
+    last_event = b""
     for number, value in fields(response):
         if number == _EVENTS and isinstance(value, bytes):
-            pair: dict[int, Any] = dict(fields(etcd.read_bytes(value, 2)))
-            watcher.position = pair[3]
-            watcher.saw(pair.get(5, b""))
+            last_event = value
+            watcher.saw(value)
         elif number == _CANCELED:
             raise Failed("canceled", etcd.read_bytes(response, _CANCEL_REASON).decode(errors="replace"))
         elif number == _CREATED and not etcd.read_number(response, _CANCELED):
             watcher.is_open()
+    if last_event:
+        watcher.position = etcd.read_number(last_event, 2, 3)
 
 
 class GatewayLoad(StoreLoad[HttpClient]):
