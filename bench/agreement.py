@@ -3,19 +3,23 @@
 It takes turns with wrk for the API, with h2load for gRPC, and with a plain aiohttp script for watches. Each gets
 the same requests, credentials and number of connections. The servers are Balsa's, and Kubernetes' and etcd where
 they are installed. Debian has the two programs in `wrk` and `nghttp2-client`.
+
+The driver `agreement-go` is the part that compares throughput and p99 with etcd's Go client, on three members.
 """
 
 from __future__ import annotations
 
 import asyncio
+import itertools
 import json
 import os
 import re
 import shutil
 import subprocess
+import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from contextlib import AsyncExitStack, ExitStack
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -27,7 +31,7 @@ import uvloop
 from bench import sizes, turns, versions
 from bench.cluster import kubernetes, target
 from bench.cluster.target import API_ONLY, RUN, Target
-from bench.store.clusters import PROGRAMS
+from bench.store.clusters import PROGRAMS, running
 from bench.turns import Figures
 from bench.versions import TODAY, Code
 from cluster.bench import etcd, key_space, loads, objects, targets
@@ -38,10 +42,13 @@ from cluster.bench.key_space import KeySpace
 from cluster.bench.namespace import ask
 from cluster.bench.plan import Step
 from cluster.state.ports import free_ports
+from tests.peers import go_programs
 
 _SECONDS, _WARM_UP_S = 2, 0.2
 _GET, _CREATE = target.of_config_maps("api-get", objects=1), target.of_config_maps("api-create")
 _WATCH, _PUT = target.of_config_maps("api-watch", watchers=100), target.step("store-put", objects=1)
+# Each workload has its name in the Go client, and its number of keys.
+_GO_WORK = {"store-put": ("put", 10_000), "store-range": ("get", 1)}
 _WRK_CREATE = """
 local number = {first}
 wrk.headers["Content-Type"] = "application/json"
@@ -69,7 +76,58 @@ def run() -> dict[str, Any]:
                 space = _start_member(stack, PROGRAMS[name], home.root)
                 theirs = partial(_h2load, space, home.root)
                 found[f"{name}: {_PUT}"] = _in_turns(partial(loads.of, _PUT, space), _PUT, "h2load", theirs)
+    return found | (run_go_client() if shutil.which("go") else {})
+
+
+def run_go_client() -> dict[str, Any]:
+    """Take turns with etcd's Go client on one store. Both have a connection to each member, the leader first.
+
+    The store and the generators get separate cores. Otherwise, the generator that needs less CPU time would leave
+    more to the store.
+    """
+    found, cores = {}, sorted(os.sched_getaffinity(0))
+    with asyncio.Runner() as runner:
+        stack = AsyncExitStack()
+        stack.callback(os.sched_setaffinity, 0, cores)
+        try:
+            os.sched_setaffinity(0, cores[len(cores) // 2 :])
+            store = runner.run(stack.enter_async_context(running(["balsa"])))["balsa"]
+            os.sched_setaffinity(0, cores[: len(cores) // 2] or cores)
+            leader = runner.run(store.leader())
+            urls = store.urls[leader:] + store.urls[:leader]
+            for workload, clients in itertools.product(_GO_WORK, (1, 64)):
+                generators = {
+                    TODAY: partial(_command, urls, store.pki, workload, clients),
+                    "Go": partial(_go_client, urls, store.pki, workload, clients),
+                }
+                figures = turns.compare(generators, lambda generate: generate(), sizes.rounds(5))
+                step = target.step(workload, clients=clients)
+                found |= {f"{step}, {name}": medians for name, medians in figures.items()}
+        finally:
+            runner.run(stack.aclose())
     return found
+
+
+def _command(urls: list[str], pki: Path, workload: str, clients: int) -> Figures:
+    words = [sys.executable, "-m", "cluster.cli", "bench", workload, f"--objects={_GO_WORK[workload][1]}"]
+    words += [f"--clients={clients}", f"--connections={min(clients, len(urls))}"]
+    words += [f"--seconds={_SECONDS}", "--warm-up=0", "--output=json", f"--endpoints={','.join(urls)}"]
+    words += [f"--cacert={pki}/ca.crt", f"--cert={pki}/client.crt", f"--key={pki}/client.key"]
+    done = subprocess.run(words, capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise RuntimeError(done.stderr)
+    (result,) = json.loads(done.stdout)["results"]
+    return {"per s": result["per_s"], "p99, ms": result["latency_ms"]["p99"]}
+
+
+def _go_client(urls: list[str], pki: Path, workload: str, clients: int) -> Figures:
+    work, keys = _GO_WORK[workload]
+    words = [go_programs.built("load"), *go_programs.client_flags(urls, pki), f"--work={work}"]
+    words += [f"--keys={keys}", f"--clients={clients}", f"--for={_SECONDS}s", "--values=bytes"]
+    figures = json.loads(subprocess.check_output(words))
+    if figures["failed"]:
+        raise RuntimeError(f"{figures['failed']} requests of the Go client have failed")
+    return {"per s": figures["per_s"], "p99, ms": figures["p99_ms"]}
 
 
 def _in_turns(make: Callable[[], Load[Any]], step: Step, name: str, theirs: Callable[[], float]) -> Figures:

@@ -155,6 +155,7 @@ DRIVERS = {  # name: module or module:function, and what it measures
         "the same with the userspace proxy",
     ),
     "agreement": ("bench.agreement:run", "`balsa bench` in turns with wrk and h2load, on the same loads"),
+    "agreement-go": ("bench.agreement:run_go_client", "`balsa bench` in turns with etcd's Go client"),
 }
 
 _WITH_BASELINE = {"BENCH_BASELINE": BASELINE_COMMIT}
