@@ -69,7 +69,7 @@ def path(workload: str, namespace: str) -> str:
     """Return the path of a workload in the API. Raises BadPlan."""
     if not is_workload(workload):
         raise BadPlan(
-            f"{workload!r} is no workload; name a deployment, statefulset, daemonset or namespace as KIND/NAME"
+            f"{workload!r} is not a workload; name a deployment, statefulset, daemonset or namespace as KIND/NAME"
         )
     kind, _, name = workload.partition("/")
     return _RESOURCES[kind.lower().removesuffix(".apps")].path(namespace, name)

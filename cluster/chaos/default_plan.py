@@ -95,7 +95,7 @@ class Target:
         if not any(each.kind in (COMMAND, PYTHON) for each in plan.checks):
             names = some([each.partition("/")[2] for each in self.workloads], _MAX_NAMED)
             found.append(
-                f"the work of {names}, beyond being ready and passing the checks; give a test after --"
+                f"the work of {names}, beyond being ready and passing the checks; pass a test command after --"
             )
             served = [each for name, each in self.workloads.items() if name not in self.stores]
             own = {
@@ -116,7 +116,7 @@ class Target:
             f"cronjob/{meta.name_of(it)}" for it in aim.listed(self._client, CRON_JOBS, self.namespace)
         }
         if others := others - self.workloads.keys():
-            found.append(f"{some(sorted(others), _MAX_NAMED)}, at which this run was not aimed")
+            found.append(f"{some(sorted(others), _MAX_NAMED)}, which this run did not target")
         return found
 
     def _settings_with_defaults(self, scene: Scene | None) -> Settings:

@@ -64,7 +64,7 @@ class Observation:
         except asyncio.CancelledError:
             self._outcome.interrupted = True
         except ClusterError as error:
-            self._outcome.doubts.append(f"The observation could not go on: {error}.")
+            self._outcome.doubts.append(f"The observation could not continue: {error}.")
         if self._rules is not None:
             self._outcome.add_findings(self._rules.findings)
         if not self._outcome.checked and not self._outcome.doubts:
@@ -100,7 +100,7 @@ class Observation:
 
     async def _record(self) -> None:
         await self._store.keep_recording()
-        self._say("Observing. Nothing is injected: break what you like, and end this with Ctrl-C.")
+        self._say("Observing. No faults are injected, so cause your own. Press Ctrl-C to stop.")
         await self._store.keep_bounded(_FULL_OPERATIONS)
 
     async def _follow_processes(self, rows: list[health.Row]) -> None:

@@ -380,7 +380,7 @@ class Outcome:
     def findings(self) -> list[str]:
         """Return the sentences that follow the summary: what failed, what was tolerated, and what is in doubt."""
         hints = [
-            f"If {name} must never be false, give it as --invariant."
+            f"If {name} must never be false, pass it as --invariant."
             for name in self._failed_functions()
             if self.status == EXIT_HELD
         ]
@@ -462,7 +462,7 @@ class Outcome:
             pod for each in self.rounds for fault in each.blows for pod in fault.stopped_pods
         )
         if not stopped:
-            return "It stopped none of your pods; `balsa chaos deployment/NAME` aims at them."
+            return "It stopped none of your pods; `balsa chaos deployment/NAME` targets them."
         if self.verdicts and len(stopped) > 1:  # the rounds have named them
             count = sum(len(fault.stopped_pods) for each in self.rounds for fault in each.blows)
             return f"It stopped a pod {count} times."

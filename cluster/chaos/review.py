@@ -33,7 +33,7 @@ from cluster.wording import counted
 from control_plane.api import meta
 from control_plane.client.gvr import PODS
 
-DIVERTED = "fell to a pod that the fault had stopped, and went to another"
+DIVERTED = "hit a pod that the fault had stopped, and went to another pod"
 _LONG_ABSENCE_S = 60.0  # a worker that is back sooner has only been restarted
 _IF_THEY_MATTER = "If they matter, keep them in a PersistentVolumeClaim; an --invariant can tell."
 

@@ -23,7 +23,9 @@ from cluster.wording import counted
 from control_plane.client.client import Client
 from node.proxy import strict
 
-_REPAIRED = "the broken pods were replaced, so that the run can go on; the failures above include that time"
+_REPAIRED = (
+    "the broken pods were replaced, so that the run can continue; the failures above include that time"
+)
 _LENIENT = "Balsa's service proxy avoided the lost node at once; kube-proxy would use it until it is NotReady"
 
 
@@ -115,7 +117,7 @@ class Rounds:
             has_recovered = await self._diagnose(why, round_, review)
         for name, restarts in (await self._recovery.restarts()).items():
             if name not in struck and restarts > before.get(name, restarts):
-                round_.remarks.append(f"{name} was not struck, but ended and was started again")
+                round_.remarks.append(f"{name} exited and was restarted, although no fault targeted it")
         return has_recovered
 
     async def _run_fault(self, strike: Strike, round_: Round, review: Review) -> None:

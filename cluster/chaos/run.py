@@ -72,7 +72,7 @@ class Run:
         except BadPlan:
             raise
         except (ClusterError, StoreError, *probes.FAILURES) as error:
-            self._outcome.doubts.append(f"The run could not go on: {error}.")
+            self._outcome.doubts.append(f"The run could not continue: {error}.")
         self._outcome.calls = self._observed_calls()
         self._outcome.finish(self._elapsed_s())
         return self._outcome
@@ -86,7 +86,7 @@ class Run:
             recovery = Recovery(self._cluster, self._plan, self._scene, watchers, self._say)
             if why := await recovery.until_well():
                 raise ClusterError(
-                    f"the cluster is not steady even without faults, so nothing was broken: {why}"
+                    f"the cluster is not steady even without faults, so no fault was injected: {why}"
                 )
             await self._observe()
             if self._target is not None and self._target.is_default:
@@ -124,7 +124,7 @@ class Run:
         if not any(each.blows for each in self._outcome.rounds):
             self._outcome.doubts.append("No fault could be injected.")
         elif results == {verdicts.UNPROVEN} and not self._outcome.doubts and self._target is not None:
-            self._outcome.doubts.append("No fault has shown anything.")
+            self._outcome.doubts.append("All faults were inconclusive.")
 
     async def _watch(self, opened: AsyncExitStack, watchers: Watchers) -> Client | None:
         """Begin the observation and the checks, and return the client of the API, if the cluster has one."""
@@ -175,7 +175,7 @@ class Run:
         await watchers.drop_checks_of(target.stores)
         for each in target.stores:
             self._say(
-                f"{'':>10}{each} keeps state in one replica, so its own outages do not count, only its return"
+                f"{'':>10}{each} keeps state in one replica, so its own outages are ignored, but it must recover"
             )
         return planned
 

@@ -88,5 +88,5 @@ def selector(text: str, of: str) -> str:
     try:
         selectors.parse_labels(text)
     except selectors.SelectorError as error:
-        raise BadPlan(f"{text!r} is no label selector: {error}") from error
+        raise BadPlan(f"{text!r} is not a label selector: {error}") from error
     return text

@@ -36,11 +36,11 @@ def schema() -> Schema:
         **{key: {"const": value} for key, value in reader.HEAD.items()},
         "name": {"description": "name of the cluster", **_TEXT, "pattern": f"^{NAME_PATTERN}$"},
         "kind-config": {
-            "description": "a configuration file of kind, over which the other keys win",
+            "description": "a kind configuration file; the other keys take precedence over it",
             **_TEXT,
         },
         **of_settings,
-        "flags": {"description": "further flags, by component", **flags},
+        "flags": {"description": "extra flags, by component", **flags},
         "images": {
             "description": "names of images to pull, paths of archives to load, and images to build",
             **_array_schema({"anyOf": [_TEXT, _build_schema()]}),

@@ -85,43 +85,41 @@ def _snapshot_command(name: str, text: str) -> Command:
 
 GROUPS = {
     "Daily use": (
-        Command("up", "start the cluster, with the data that it has"),
+        Command("up", "create a cluster, or start or update an existing one"),
         Command("down", "stop the cluster and keep its data"),
         Command("env", "print environment variables for kubectl and etcdctl"),
         Command("status", "show the cluster's processes"),
-        Command("why", "explain all that is wrong, or what one object waits for"),
+        Command("why", "diagnose problems in the cluster or in one object"),
         Command("logs", "print the logs of processes and pods"),
         Command("dashboard", "show the cluster in the browser"),
         Command("store", "use the store's keys, leases, locks and members, as with etcdctl"),
-        Command("image", "pull, load and remove container images, or choose a command instead"),
+        Command("image", "build, pull, load and remove container images, or replace one with a command"),
         Command("ls", "list all your clusters"),
         # `cluster.cli` runs this one itself.
-        Command("kind", "run a command of kind, for scripts that expect it: balsa kind create cluster"),
+        Command("kind", "run a kind command, for scripts that expect kind: balsa kind create cluster"),
     ),
-    "Reach and examine": (
+    "Connect and inspect": (
         Command(
-            "kubeconfig", "print the path of the kubeconfig file; create the file again if it is missing"
+            "kubeconfig", "print the path of the kubeconfig file, and recreate the file if it is missing"
         ),
         Command("net", "run a command inside the cluster's network"),
-        Command("export", "write logs, events and objects to a directory, as for a bug report"),
+        Command("export", "write logs, events and objects to a directory, for example for a bug report"),
         Command("doctor", "check what this machine supports; --fix enables what images need"),
     ),
     "Break and measure": (
-        _signal_command("kill", "kill processes (SIGKILL); they are started again automatically"),
+        _signal_command("kill", "kill processes (SIGKILL); they restart automatically"),
         _signal_command("pause", "suspend processes (SIGSTOP)"),
-        _signal_command("resume", "resume suspended processes (SIGCONT), and end their --for"),
-        Command("chaos", "inject faults, and report what the cluster's users saw"),
+        _signal_command("resume", "resume suspended processes (SIGCONT), or restart held-down ones"),
+        Command("chaos", "inject faults, and report their effect on clients"),
         Command("bench", "measure throughput and latency of the cluster, or of any Kubernetes or etcd"),
-        Command(
-            "cloud", "remove, stop and start the machines of nodes, as a cloud does, and make the cloud fail"
-        ),
+        Command("cloud", "remove, stop or start simulated cloud instances, or inject cloud failures"),
     ),
     "Add machines": (
-        Command("token", "print the command by which another machine joins this cluster"),
-        Command("join", "make this machine a node of a cluster elsewhere"),
+        Command("token", "print the command that joins another machine to this cluster"),
+        Command("join", "join this machine to an existing cluster"),
         Command(
             "leave",
-            "take this machine out of that cluster",
+            "remove this machine from the cluster that it joined",
             "commands.join:leave_arguments",
             "commands.join:leave",
         ),
@@ -138,15 +136,15 @@ GROUPS = {
             "commands.sweep:run",
         ),
     ),
-    "Look back and go back": (
+    "History and snapshots": (
         # `cluster.cli` runs this one itself, because argparse would take "-10m" for a flag.
-        Command("at", "run a command that reads the cluster as it was: balsa at -10m kubectl get pods"),
-        Command("history", "show every change of an object or a namespace"),
-        Command("revert", "make an object as it was: balsa revert deployment/web --to -10m"),
+        Command("at", "run a read-only command against a past state: balsa at -10m kubectl get pods"),
+        Command("history", "show every change to an object or a namespace"),
+        Command("revert", "return an object to a past state: balsa revert deployment/web --to -10m"),
         _snapshot_command("snapshot", "record all API objects, for balsa restore in this cluster"),
-        _snapshot_command("restore", "bring all objects back to the state of a snapshot"),
+        _snapshot_command("restore", "restore all API objects from a snapshot"),
         Command("save", "write the cluster with its volumes and images to a file, for up --from"),
-        Command("open", "read a snapshot, also of any Kubernetes cluster's etcd, with kubectl"),
+        Command("open", "browse a Balsa snapshot or a Kubernetes etcd backup with kubectl"),
     ),
     "Set up your shell": (Command("completion", "print the script for Tab completion in bash, zsh or fish"),),
 }

@@ -252,7 +252,7 @@ def check_ports(before: ClusterSpec | None, spec: ClusterSpec, progress: Progres
             allow = f"sudo sysctl net.ipv4.ip_unprivileged_port_start={each.port}"
             if each.port in DEFAULT_PORTS.values() and project.nearest_file():
                 allow = as_typed("balsa doctor --fix")
-            progress.warn(f"port {each.port} needs root, so {served} stands for it; `{allow}` allows it")
+            progress.warn(f"port {each.port} needs root, so {served} is used instead; `{allow}` allows it")
         is_open = each.place in held or each.is_node_port or ":" in each.address
         if not is_open and (number := refusal(each.address, served, each.protocol)):
             _refuse_port(each, served, number, progress)

@@ -16,9 +16,9 @@ EXAMPLE = "balsa at -10m kubectl get pods -A"
 USAGE = f"""\
 usage: balsa at TIME COMMAND...
 
-Run a command that reads the cluster as it was: kubectl, whatever else uses $KUBECONFIG, or
-balsa why, logs and history. Nothing can be changed there; `balsa revert` brings an object back.
-TIME is like {moment.FORMS}.
+Run a command against a past state of the cluster: kubectl, any other tool that uses $KUBECONFIG, or
+balsa why, logs and history. The past state is read-only. Use `balsa revert` to restore an object.
+TIME can be written as {moment.FORMS}.
 
 Examples:
   {EXAMPLE}

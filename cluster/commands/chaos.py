@@ -55,7 +55,7 @@ examples:
   balsa chaos --observe --history history.json
   balsa chaos inject partition store leader for=30s
 
-exit status: 0 everything held, 1 something did not, 2 the plan is wrong, 3 nothing was proven, 130 interrupted
+exit status: 0 passed, 1 failed, 2 invalid plan, 3 inconclusive, 130 interrupted
 """
 
 
@@ -79,28 +79,40 @@ def arguments(parser: ArgumentParser) -> None:
     parser.add_argument(
         "--report",
         metavar="FILE",
-        help="the report; a file of yours is never replaced (default: report.html)",
+        help="path of the HTML report; only overwrites files that Balsa wrote (default: report.html)",
     )
-    parser.add_argument("--junit", metavar="FILE", help="write the verdicts as JUnit's XML too, likewise")
-    parser.add_argument("--history", metavar="FILE", help="write the store's history as JSON too, likewise")
+    parser.add_argument(
+        "--junit",
+        metavar="FILE",
+        help="also write the verdicts as JUnit XML; only overwrites files that Balsa wrote",
+    )
+    parser.add_argument(
+        "--history",
+        metavar="FILE",
+        help="also write the store's history as JSON; only overwrites files that Balsa wrote",
+    )
     parser.add_argument(
         "--observe",
         action="store_true",
-        help="inject nothing: check the cluster until Ctrl-C, while you break it",
+        help="check the cluster until Ctrl-C, while you inject faults yourself",
     )
-    parser.add_argument("--dry-run", action="store_true", help="print the rounds, and break nothing")
+    parser.add_argument(
+        "--dry-run", action="store_true", help="print the planned rounds without injecting faults"
+    )
     output.add_flag(parser, "text")
     actions = parser.add_subparsers(
         dest="action", metavar="[ACTION]", title="single faults, instead of a run"
     )
-    inject = actions.add_parser("inject", help="begin one fault, which ends by itself after 1m or its for=")
+    inject = actions.add_parser("inject", help="inject one fault, which expires after 1m unless you set for=")
     inject.add_argument("words", nargs="+", metavar="WORD", help="the fault, such as: pause node-2 for=30s")
     inject.add_argument(
-        "--holder", type=int, default=0, metavar="PID", help="end it also when this process ends"
+        "--holder", type=int, default=0, metavar="PID", help="also remove the fault when this process exits"
     )
-    listing = actions.add_parser("ls", help="list the faults that are in force")
-    heal = actions.add_parser("heal", help="end faults now")
-    heal.add_argument("ids", nargs="*", type=int, metavar="ID", help="as ls shows it (default: all)")
+    listing = actions.add_parser("ls", help="list active faults")
+    heal = actions.add_parser("heal", help="remove active faults")
+    heal.add_argument(
+        "ids", nargs="*", type=int, metavar="ID", help="fault ID from `balsa chaos ls` (default: all)"
+    )
     for each in (inject, listing, heal):
         output.add_flag(each, "text", is_inherited=True)
 
@@ -273,7 +285,7 @@ def _inject(args: Namespace) -> int:
             "skip is an option of the faults of a run; inject this fault without it, and then time-skip"
         )
     if not entry.target:
-        raise BadPlan(f"name what {entry.kind} is to strike: a process, a component or all")
+        raise BadPlan(f"name what {entry.kind} should target: a process, a component or all")
     client, rng = ClusterClient(*spec_file.existing()), random.SystemRandom()
     entry = _by_name(entry, client)
     has_processes = not (KINDS[entry.kind].of_pods or kind.breaks_nothing)

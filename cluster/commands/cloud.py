@@ -31,10 +31,10 @@ from control_plane.cloud.names import ZONE
 
 EXAMPLES = """\
 examples:
-  balsa cloud rm node-3                           the machine vanishes: its Node goes, its pods are made elsewhere
+  balsa cloud rm node-3                           the Node is deleted, and its pods are recreated elsewhere
   balsa cloud stop node-2                         its power fails; `balsa cloud start node-2` turns it on again
   balsa cloud fault load-balancer --delay 60s     new load balancers take a minute
-  balsa cloud fault volume --error "no quota"     new volumes cannot be made
+  balsa cloud fault volume --error "no quota"     new volumes cannot be created
 
 `balsa up` brings back every instance that was stopped or removed.
 """
@@ -44,37 +44,35 @@ CLEAR = "clear"
 def arguments(parser: ArgumentParser) -> None:
     parser.epilog, parser.formatter_class = EXAMPLES, RawDescriptionHelpFormatter
     actions = parser.add_subparsers(required=True, metavar="ACTION")
-    listing = actions.add_parser(
-        "ls", help="list the instances, which are the machines of the nodes, and the faults"
-    )
+    listing = actions.add_parser("ls", help="list instances (the nodes' simulated machines) and cloud faults")
     output.add_flag(listing, "table")
     listing.set_defaults(act=_list)
     for name, act, text in (
         (
             "rm",
             _remove_instances,
-            "remove instances without a warning, as a cloud does with machines that it takes back",
+            "remove instances without warning, like a cloud that reclaims spot instances",
         ),
         ("stop", _stop_instances, "turn instances off, without a warning"),
         ("start", _start_instances, "turn instances on again"),
     ):
         one = actions.add_parser(name, help=text)
-        one.add_argument("nodes", nargs="+", metavar="NODE", help="name of a node that `balsa up` has made")
+        one.add_argument("nodes", nargs="+", metavar="NODE", help="name of a node created by `balsa up`")
         one.set_defaults(act=act)
-    _add_fault_arguments(actions.add_parser("fault", help="let a part of the cloud fail, or be slow"))
+    _add_fault_arguments(actions.add_parser("fault", help="make a cloud operation fail or slow it down"))
 
 
 def _add_fault_arguments(fault: ArgumentParser) -> None:
     fault.add_argument(
         "part",
         choices=[*states.PARTS, CLEAR],
-        help="what fails when a new one is made; clear: nothing fails any more",
+        help="the resource whose creation is affected, or clear to remove all cloud faults",
     )
     fault.add_argument("only", nargs="?", choices=states.PARTS, help=SUPPRESS)
     fault.add_argument(
-        "--delay", type=parse_duration, metavar="DURATION", help="time that it takes, such as 60s"
+        "--delay", type=parse_duration, metavar="DURATION", help="how long creation takes, such as 60s"
     )
-    fault.add_argument("--error", default="", metavar="TEXT", help="reason for which it then fails")
+    fault.add_argument("--error", default="", metavar="TEXT", help="fail creation with this error message")
     fault.set_defaults(act=_set_cloud_fault)
 
 

@@ -51,16 +51,20 @@ MAX_PORT = 65535
 
 def arguments(parser: ArgumentParser) -> None:
     parser.add_argument(
-        "--no-open", dest="open", action="store_false", help="only print the link, open no browser"
+        "--no-open", dest="open", action="store_false", help="print the link without opening a browser"
     )
-    parser.add_argument("--port", type=_parse_port, default=0, help="port of the page (default: a free port)")
+    parser.add_argument(
+        "--port", type=_parse_port, default=0, help="port to serve the dashboard on (default: a free port)"
+    )
     parser.add_argument(
         "--kubeconfig",
         default="",
         metavar="FILE",
-        help="show what the user of this file may see; then the page cannot kill or pause processes",
+        help="use this kubeconfig's permissions; disables killing and pausing processes",
     )
-    parser.add_argument("--http", action="store_true", help="serve without TLS, so that no browser warns")
+    parser.add_argument(
+        "--http", action="store_true", help="serve without TLS, to avoid the browser's certificate warning"
+    )
 
 
 def _parse_port(text: str) -> int:

@@ -34,13 +34,14 @@ def arguments(parser: ArgumentParser) -> None:
     parser.add_argument(
         "--force",
         action="store_true",
-        help="with --delete, on one of several control-plane machines: even if too few others answer",
+        help="with --delete: continue even if too few of the other control-plane machines respond",
     )
-    parser.add_argument("--all", action="store_true", help="every cluster that `balsa ls` shows")
+    parser.add_argument("--all", action="store_true", help="stop every cluster that `balsa ls` shows")
     parser.add_argument(
         "--now",
         action="store_true",
-        help="kill containers at once; otherwise they get preStop hook, stop signal and up to 5 seconds",
+        help="kill containers immediately, skipping the preStop hook, the stop signal and the grace "
+        "period of up to 5 seconds",
     )
 
 
@@ -62,7 +63,7 @@ def run(args: Namespace) -> int:
 def _all(args: Namespace) -> int:
     """Stop or delete every cluster. A failure with one does not keep the others running."""
     if selection.typed_name:
-        raise ClusterError("--all and --name exclude each other")
+        raise ClusterError("--all and --name cannot be used together")
     homes = [each for each in catalog.homes(Home.find()) if args.delete or each.is_running()]
     if not homes:
         print("there are no clusters" if args.delete else "no cluster is running")

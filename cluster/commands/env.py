@@ -25,7 +25,7 @@ def arguments(parser: ArgumentParser) -> None:
     parser.add_argument(
         "--kind",
         action="store_true",
-        help="instead, put a `kind` that runs `balsa kind` first on this shell's PATH; this needs no cluster",
+        help="print a PATH setting instead, which makes `kind` run `balsa kind`; works without a cluster",
     )
 
 

@@ -40,7 +40,9 @@ LEFT_OUT = ("events.k8s.io",)  # this group serves the core group's events again
 
 
 def arguments(parser: ArgumentParser) -> None:
-    parser.add_argument("directory", type=Path, metavar="DIR", help="where to write; it may exist")
+    parser.add_argument(
+        "directory", type=Path, metavar="DIR", help="output directory, which may already exist"
+    )
 
 
 def run(args: Namespace) -> int:

@@ -28,19 +28,19 @@ def arguments(parser: ArgumentParser) -> None:
         metavar="KIND/NAME",
         help="an object, such as deployment/web, or a kind (default: all kinds but Events and Leases)",
     )
-    parser.add_argument("-n", "--namespace", help="the namespace (default: that of your kubeconfig)")
+    parser.add_argument("-n", "--namespace", help="the namespace (default: from your kubeconfig)")
     parser.add_argument(
-        "-A", "--all-namespaces", action="store_true", help="all namespaces, and objects outside of them"
+        "-A", "--all-namespaces", action="store_true", help="all namespaces, and cluster-scoped objects"
     )
     parser.add_argument(
         "--since",
         "--since-time",
         metavar="TIME",
-        help=f"only later changes; TIME is like {moment.FORMS.lstrip('-')}",
+        help=f"only changes after TIME, such as {moment.FORMS.lstrip('-')}",
     )
     parser.add_argument("--no-status", action="store_true", help="hide all changes to the status")
     output.add_flag(parser, "text")
-    parser.add_argument("-f", "--follow", action="store_true", help="go on with changes as they happen")
+    parser.add_argument("-f", "--follow", action="store_true", help="continue to print new changes")
 
 
 def run(args: Namespace) -> int:

@@ -32,7 +32,12 @@ LABEL = r"[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?"
 def arguments(parser: ArgumentParser) -> None:
     parser.epilog = "`balsa token` on a control-plane machine prints this command."
     add = parser.add_argument
-    add("server", type=_parse_server_address, metavar="ADDRESS[:PORT]", help="where the cluster listens")
+    add(
+        "server",
+        type=_parse_server_address,
+        metavar="ADDRESS[:PORT]",
+        help="address of the cluster's API server",
+    )
     add(
         "--token",
         required=True,
@@ -56,31 +61,31 @@ def arguments(parser: ArgumentParser) -> None:
         "--certificate-key",
         type=_pattern_parser("[0-9a-f]{64}", "64 hexadecimal digits"),
         metavar="KEY",
-        help="with --control-plane: the key that opens the cluster's keys",
+        help="with --control-plane: the key that decrypts the cluster's private keys",
     )
     add(
         "--node-name",
         type=_pattern_parser(LABEL, "worker-1"),
         metavar="NAME",
-        help="name of the node (default: the host's)",
+        help="name of the node (default: the hostname)",
     )
     add(
         "--node-flag",
         action="append",
         default=[],
         metavar="FLAG",
-        help="as in --node-flag=--max-pods=20; can be repeated",
+        help="extra flag for the node's agent, as in --node-flag=--max-pods=20; can be repeated",
     )
     add(
         "--rejoin",
         action="store_true",
-        help="on a machine that has joined: follow the cluster to this address, or join the one that has "
-        "replaced it, and keep this node's name and volumes",
+        help="join again after the cluster has changed its address or been replaced, keeping this "
+        "node's name and volumes",
     )
     add(
         "--no-autostart",
         action="store_true",
-        help="install no systemd unit that starts the node after a reboot",
+        help="do not install the systemd unit that starts the node after a reboot",
     )
 
 
@@ -135,7 +140,7 @@ def _choose_own_node_name(home: Home, args: Namespace) -> str:
 
 def leave_arguments(parser: ArgumentParser) -> None:
     parser.epilog = (
-        "Pods are stopped at once. To move them gently first: kubectl drain NAME --ignore-daemonsets"
+        "Pods are stopped at once. To evict them gracefully first: kubectl drain NAME --ignore-daemonsets"
     )
     parser.add_argument(
         "machine", nargs="?", help="remove this lost control-plane machine instead; a name or an address"
@@ -146,7 +151,8 @@ def leave_arguments(parser: ArgumentParser) -> None:
     parser.add_argument(
         "--force",
         action="store_true",
-        help="on a control-plane machine: even if too few others answer; data and keys stay in set-aside/",
+        help="on a control-plane machine: leave even if too few of the others respond; data and "
+        "keys stay in set-aside/",
     )
 
 
@@ -242,7 +248,7 @@ def up(home: Home) -> int:
         stop.stop(home)
         raise ClusterError(why)
     if why:
-        progress.warn(as_typed(f"{why}; the node goes on trying"))
+        progress.warn(as_typed(f"{why}; the node keeps trying"))
     return 0
 
 

@@ -64,7 +64,7 @@ class _Call:
 
 def arguments(parser: ArgumentParser) -> None:
     parser.epilog = "`balsa kind --help` lists the commands."
-    parser.add_argument("words", nargs=REMAINDER, metavar="COMMAND", help="what you would type after `kind`")
+    parser.add_argument("words", nargs=REMAINDER, metavar="COMMAND", help="arguments for `kind`")
 
 
 def run(args: Namespace) -> int:

@@ -39,13 +39,13 @@ def arguments(parser: ArgumentParser) -> None:
     )
     what.add_argument("--user", metavar="NAME", help="print a new kubeconfig for another person")
     add = parser.add_argument_group("with --user").add_argument
-    add("--role", help="ClusterRole of that person, such as edit or cluster-admin (default: view)")
-    add("-n", "--namespace", help="give the role in this namespace only")
+    add("--role", help="ClusterRole to grant, such as edit or cluster-admin (default: view)")
+    add("-n", "--namespace", help="grant the role in this namespace only")
     add(
         "--valid-for",
         type=lifetime,
         metavar="DURATION",
-        help="time until it ends (default: 720h, which is 30 days)",
+        help="time until the credentials expire (default: 720h, which is 30 days)",
     )
 
 

@@ -27,9 +27,9 @@ def arguments(parser: ArgumentParser) -> None:
     moment.allow_minus(parser)
     parser.set_defaults(wrong_usage=parser.error)
     parser.epilog = (
-        "With the name of one process, its log as it is. Otherwise the lines of all logs that are asked for, in "
-        "the order of time and with their source before them; without a name or selection, everything. Pods that "
-        "have ended are included, for as long as the journal is kept."
+        "A single process's log is printed unchanged. Other logs are merged in time order, and each line "
+        "is prefixed with its source. Without a name or selector, all logs are shown. Terminated pods are "
+        "included for as long as the journal is kept."
     )
     add = parser.add_argument
     add(
@@ -47,24 +47,24 @@ def arguments(parser: ArgumentParser) -> None:
         default=[],
         type=_lines_or_namespace,
         metavar="NAMESPACE",
-        help="short for --namespace; a number that is no namespace means so many lines of all logs together",
+        help="short for --namespace; a number limits the total lines instead, unless a namespace has that name",
     )
-    add("--namespace", default="", help="pods of this namespace (default: that of your kubeconfig)")
+    add("--namespace", default="", help="pods of this namespace (default: from your kubeconfig)")
     add("-A", "--all-namespaces", action="store_true", help="pods of all namespaces")
     add("-c", "--container", default="", metavar="NAME", help="only containers of this name")
     add(
-        "-p", "--previous", action="store_true", help="only the run of each container before its last restart"
+        "-p", "--previous", action="store_true", help="show each container's log from before its last restart"
     )
     add("--components", action="store_true", help="add the logs of all processes of the cluster")
     add("-f", "--follow", action="store_true", help="continue to print new lines")
-    add("--since", "--since-time", metavar="TIME", help="only later lines; TIME is like 5m or 14:05:30")
+    add("--since", "--since-time", metavar="TIME", help="only lines after TIME, such as 5m or 14:05:30")
     add(
         "--tail",
         type=_parse_line_count,
         metavar="LINES",
-        help=f"lines from the end of each log; -1 for all (default: {TAIL} of all together; with --since, all)",
+        help=f"lines from the end of each log; -1 for all (default: {TAIL} in total; with --since, all)",
     )
-    add("--grep", type=_parse_regex, default="", metavar="PATTERN", help="only lines that match it")
+    add("--grep", type=_parse_regex, default="", metavar="PATTERN", help="only lines that match this pattern")
     add("--timestamps", action="store_true", help="show when each line was written")
     for flag in ("--all-containers", "--all-pods", "--prefix"):  # kubectl's flags, which are always on here
         add(flag, f"{flag}=true", action="store_true", help=SUPPRESS)

@@ -40,12 +40,12 @@ def arguments(parser: ArgumentParser) -> None:
     parser.add_argument(
         "--skip-hash-check",
         action="store_true",
-        help="read a snapshot that is cut off or does not match its checksum; objects may be wrong",
+        help="read a snapshot that is truncated or does not match its checksum; objects may be wrong",
     )
     parser.add_argument(
         "snapshot",
         type=Path,
-        help="file of `etcdctl snapshot save` or `balsa snapshot`, or the name of one of the latter",
+        help="a file written by `etcdctl snapshot save` or `balsa snapshot`, or the name of a Balsa snapshot",
     )
     parser.add_argument(
         "command", nargs=REMAINDER, metavar="COMMAND", help="the command to run, with its flags"

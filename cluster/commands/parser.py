@@ -209,7 +209,7 @@ def _parsers(
         prog="balsa",
         usage="balsa [--name NAME] COMMAND [flags]",
         description=_command_overview(),
-        epilog="`balsa COMMAND --help` shows the flags of a command, and `balsa COMPONENT --help` those of a\n"
+        epilog="`balsa COMMAND --help` shows a command's flags. Run `balsa COMPONENT --help` for the flags of a\n"
         f"component:\n{textwrap.indent(textwrap.fill(', '.join(COMPONENT_NAMES)), '  ')}",
         formatter_class=argparse.RawDescriptionHelpFormatter,
         allow_abbrev=False,
@@ -237,7 +237,7 @@ def _parsers(
 
 
 def _command_overview() -> str:
-    lines = ["Run a Kubernetes-compatible cluster as processes of this machine."]
+    lines = ["Run a Kubernetes-compatible cluster as processes on this machine."]
     width = max(len(each.name) for group in commands.GROUPS.values() for each in group)
     for title, group in commands.GROUPS.items():
         lines += ["", f"{title}:", *(f"  {each.name:<{width}}  {each.help}" for each in group)]

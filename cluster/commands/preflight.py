@@ -28,7 +28,7 @@ _WITHOUT_NAMESPACES = (
 )
 _MADE_WITHOUT = (
     "this cluster was made without network namespaces, so its pods resolve no Service names.",
-    "This makes it again, with its objects and volumes:",
+    "To recreate the cluster with its objects and volumes:",
     "  balsa save cluster.balsa && balsa down --delete && balsa up --from cluster.balsa",
 )
 _STILL_RUNS = "The running cluster keeps its namespaces until it stops."
@@ -58,7 +58,7 @@ def check(
     if host.without_namespaces:
         if unmet := list(needs.unmet(awaited, partial(_has_stand_in, home))):
             raise ClusterError(
-                f"nothing was changed, since {some(unmet)}; --wait=0s starts the cluster all the same"
+                f"nothing was changed, since {some(unmet)}; --wait=0s starts the cluster anyway"
             )
     elif stored is None:  # only a new cluster can have other ranges
         ranges = {key: chosen[key] for key in ("cluster_cidr", "service_cidr") if key in chosen}

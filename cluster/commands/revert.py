@@ -33,14 +33,14 @@ IMMUTABLE = ("immutable", "may not change", "Forbidden: updates to", "cannot cha
 def arguments(parser: ArgumentParser) -> None:
     moment.allow_minus(parser)
     parser.epilog = (
-        "Example: balsa revert deployment/web --to -10m. An object that was deleted is created again. "
-        "A namespace brings its objects."
+        "Example: balsa revert deployment/web --to -10m. A deleted object is recreated. Reverting a "
+        "namespace also reverts the objects in it."
     )
     parser.add_argument("target", nargs="+", metavar="KIND/NAME", help="the object, such as deployment/web")
-    parser.add_argument("--to", required=True, metavar="TIME", help=f"the moment, like {moment.FORMS}")
     parser.add_argument(
-        "-n", "--namespace", help="namespace of the object (default: that of your kubeconfig)"
+        "--to", required=True, metavar="TIME", help=f"the time to revert to, such as {moment.FORMS}"
     )
+    parser.add_argument("-n", "--namespace", help="namespace of the object (default: from your kubeconfig)")
     parser.add_argument("--dry-run", action="store_true", help="show the difference, and change nothing")
     parser.add_argument(
         "--dry-run=server", "--dry-run=client", dest="dry_run", action="store_true", help=SUPPRESS

@@ -44,7 +44,7 @@ ENVTEST = "USE_EXISTING_CLUSTER"  # controller-runtime's test suites then start 
 
 def arguments(parser: ArgumentParser) -> None:
     parser.usage = "balsa run [settings of balsa up] [--artifacts DIR] -- COMMAND ..."
-    parser.epilog = f"Exit status: that of the command. Example: {EXAMPLE}"
+    parser.epilog = f"Exits with the command's exit status. Example: {EXAMPLE}"
     up_command.settings_arguments(parser)
     parser.add_argument(
         "--artifacts",

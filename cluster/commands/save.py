@@ -18,7 +18,10 @@ from cluster.wording import counted, mib
 
 
 def arguments(parser: ArgumentParser) -> None:
-    parser.epilog = "Pods are paused while their volumes are copied. The file holds Secrets, but no keys."
+    parser.epilog = (
+        "Pods are paused while their volumes are copied. The file contains Secrets, but not the "
+        "cluster's private keys."
+    )
     parser.add_argument("file", type=Path, metavar="FILE", help="the file to write, such as shop.balsa")
 
 

@@ -34,8 +34,8 @@ def arguments(parser: ArgumentParser) -> None:
     parser.add_argument(
         "target",
         nargs="+",
-        help="processes (store-1, or m2/store-1 on another machine), components (store), supervisor or all; "
-        "`leader` alone is the store's",
+        help="processes (store-1, or m2/store-1 on another machine), components (store), supervisor or "
+        "all; `leader` means the store's leader",
     )
     parser.add_argument("--leader", action="store_true", help="only the leader of each component")
     if parser.prog.endswith("kill"):
@@ -43,7 +43,7 @@ def arguments(parser: ArgumentParser) -> None:
             "--signal",
             type=lambda text: text.upper().removeprefix("SIG"),
             choices=("KILL", "TERM"),
-            help="KILL imitates a crash, and TERM lets the process stop gracefully (default: KILL)",
+            help="KILL simulates a crash, and TERM lets the process stop gracefully (default: KILL)",
         )
     if not parser.prog.endswith("resume"):
         parser.add_argument(
@@ -51,19 +51,20 @@ def arguments(parser: ArgumentParser) -> None:
             dest="for_s",
             type=_duration_s,
             metavar="DURATION",
-            help="keep it away for so long, such as 30s, or until `balsa resume`",
+            help="keep the process down or paused for this long, such as 30s, or until `balsa resume`",
         )
-        default = " (default: on a terminal)" if parser.prog.endswith("kill") else ""
+        default = " (default: wait when run in a terminal)" if parser.prog.endswith("kill") else ""
         parser.add_argument(
             "--wait",
             action=BooleanOptionalAction,
-            help=f"wait up to {_WAIT_S:g} s, and tell who took over and what that cost{default}",
+            help=f"wait up to {_WAIT_S:g} s, and report which process took over and how long the "
+            f"outage lasted{default}",
         )
 
 
 def _duration_s(text: str) -> float:
     if not 0 < (seconds := parse_duration(text)) <= MAX_LEASE_S:
-        raise ArgumentTypeError(f"{text!r} is not above 0s and at most {MAX_LEASE_S / 3600:.0f}h")
+        raise ArgumentTypeError(f"{text!r} must be above 0s and at most {MAX_LEASE_S / 3600:.0f}h")
     return seconds
 
 
@@ -75,7 +76,9 @@ def _make_signal_command(default_signal: str) -> Callable[[Namespace], int]:
         wanted = [args.target] if isinstance(args.target, str) else list(args.target)
         with_supervisor = control.SUPERVISOR in wanted and not args.leader
         if with_supervisor and for_s:
-            raise ClusterError("--for: the supervisor holds the faults of all others, and takes none itself")
+            raise ClusterError(
+                "--for: not supported for the supervisor, which manages the other processes' faults"
+            )
         if with_supervisor and signal_name == "SIGTERM":
             raise ClusterError("SIGTERM to the supervisor stops the whole cluster; use `balsa down` for that")
         if with_supervisor and signal_name == "SIGCONT":  # a paused supervisor cannot answer
@@ -103,7 +106,7 @@ def _make_signal_command(default_signal: str) -> Callable[[Namespace], int]:
 
         wait = getattr(args, "wait", False)
         if wait and with_supervisor and signal_name == "SIGSTOP":
-            raise ClusterError("--wait: a paused supervisor cannot tell what follows")
+            raise ClusterError("--wait: a paused supervisor cannot report the outcome")
         if wait or (wait is None and is_kill and sys.stdout.isatty()):
             return _strike_and_tell(client, names, strike, is_kill, for_s, bool(wait))
         strike()
@@ -166,7 +169,7 @@ def _strike_and_tell(
         aftermath = Aftermath(client, names, is_kill, awaits_return)
     except ClusterError as error:  # a supervisor that hangs can still be killed
         strike()
-        lines = [f"what followed is not known: {error}"]
+        lines = [f"the outcome is unknown: {error}"]
     else:
         lines, is_over = asyncio.run(aftermath.follow(strike, _WAIT_S))
     for line in lines:
@@ -223,7 +226,7 @@ def _obstacle(row: health.Row, fault: str) -> str:
     if not row["pid"]:
         return f"{name} is not running ({absences.HELD_DOWN if 'kill' in faults else row['state']})"
     is_paused = fault in faults and row["state"] == absences.PAUSED
-    return f"{name} is paused already; `balsa resume {name}` ends that" if is_paused else ""
+    return f"{name} is paused already; run `balsa resume {name}` to resume it" if is_paused else ""
 
 
 def _send(client: ClusterClient, name: str, signal_name: str) -> int:

@@ -51,14 +51,15 @@ def snapshot_arguments(parser: ArgumentParser) -> None:
     parser.add_argument(
         "--listen",
         action="store_true",
-        help="for test suites: take `snapshot NAME` and `restore NAME SECONDS` from standard input, a line each",
+        help="for test suites: read `snapshot NAME` and `restore NAME SECONDS` from standard input, one per line",
     )
 
 
 def restore_arguments(parser: ArgumentParser) -> None:
     parser.epilog = (
-        "Objects get their previous content and UID back; what was made since is deleted, and its pods end at "
-        "once. Nodes, Leases, Events and the contents of volumes stay as they are."
+        "Objects get their previous content and UID back. Objects created after the snapshot are deleted, "
+        "and their pods stop immediately. Nodes, Leases, Events and the contents of volumes stay as they "
+        "are."
     )
     _add_name_argument(parser)
     parser.add_argument(
@@ -66,13 +67,17 @@ def restore_arguments(parser: ArgumentParser) -> None:
         type=parse_duration,
         default="60s",
         metavar="DURATION",
-        help="how long to wait for pods that start again; 0: not at all (default: 60s)",
+        help="how long to wait for pods to restart; 0 does not wait (default: 60s)",
     )
 
 
 def _add_name_argument(parser: ArgumentParser) -> None:
     parser.add_argument(
-        "name", nargs="?", default=DEFAULT_NAME, metavar="NAME", help=f"(default: {DEFAULT_NAME})"
+        "name",
+        nargs="?",
+        default=DEFAULT_NAME,
+        metavar="NAME",
+        help=f"name of the snapshot (default: {DEFAULT_NAME})",
     )
 
 

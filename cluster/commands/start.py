@@ -40,11 +40,11 @@ WAIT_S = 300.0
 
 def arguments(parser: _ActionsContainer) -> None:
     add = partial(parser.add_argument, type=Path, metavar="FILE")
-    text = "a cluster file with settings, nodes, images and manifests, or a configuration file of kind"
+    text = "a cluster file with settings, nodes, images and manifests, or a kind configuration file"
     add("-f", "--file", "--config", help=text)
-    text = "start a new cluster with the objects, volumes and images of a file of `balsa save`"
+    text = "create a cluster from a file written by `balsa save`"
     add("--from", dest="saved", help=text)
-    text = "how long to wait for the workloads of the file's manifests; 0s does not wait (default: 5m)"
+    text = "how long to wait for the file's workloads to become ready; 0s does not wait (default: 5m)"
     parser.add_argument("--wait", type=parse_duration, default=WAIT_S, metavar="DURATION", help=text)
 
 

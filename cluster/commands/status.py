@@ -334,17 +334,17 @@ def _print_summary(
         and spec.network == NetworkMode.AUTO
         and not spec.is_store_only
     ):
-        print(as_typed("pods have no namespaces of their own; `balsa doctor` says what changes that"))
+        print(as_typed("pods have no namespaces of their own; `balsa doctor` shows how to enable them"))
     for each in status.get("by_load", ()):
         used = each["processors_used"]
         print(
-            f"{each['component']}: {each['number']} of {each['fewest']}..{each['most']}, as the load needs"
+            f"{each['component']}: {each['number']} of {each['fewest']}..{each['most']}, scaled with the load"
             + (f"; they use {used:.2f} CPUs" if used is not None else "")
         )
     for row in status["processes"]:
         for fault in row.get("faults", ()):
             if fault not in ("kill", "pause"):  # the remark on its absence says all
-                print(as_typed(f"{row['name']} has the fault {fault}; `balsa chaos heal` ends it"))
+                print(as_typed(f"{row['name']} has the fault {fault}; `balsa chaos heal` removes it"))
     for remark in filter(None, remarks):
         print(as_typed(remark))
     if outdated := [row["name"] for row in status["processes"] if row.get("outdated")]:

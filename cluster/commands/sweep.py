@@ -58,13 +58,13 @@ examples:
   balsa test-operator --operator ./manager --setup config/crd/bases --scenario v1.yaml v2.yaml delete:v2.yaml
   balsa test-operator --operator deployment/shop --setup deploy.yaml --scenario shop.yaml --only kill@7
 
-exit status: 0 no run differs, 1 there are findings, 2 the flags are wrong, 3 too little was proven, 130 interrupted
+exit status: 0 no run differs, 1 there are findings, 2 invalid flags, 3 inconclusive, 130 interrupted
 """
 DURATIONS = {
-    "settle": "time without a write after which a step has settled; less if the state equals the baseline",
-    "patience": "how long the repetition of a run that differs waits for a late retry",
-    "timeout": "longest time of a command of the scenario; half of it is the longest time to settle",
-    "budget": "time after the baseline runs in which runs begin; the next sweep goes on from there",
+    "settle": "a step is complete after this long without a write, or sooner if the state matches the baseline",
+    "patience": "how long to wait for a late retry when repeating a run that differs from the baseline",
+    "timeout": "timeout for each scenario command; a step must settle within half this time",
+    "budget": "stop starting runs this long after the baseline; the next sweep continues with the remaining runs",
 }
 _NOT_REPLAYED = (
     "--only",
@@ -90,7 +90,7 @@ def arguments(parser: ArgumentParser) -> None:
         "--operator",
         required=True,
         metavar="COMMAND",
-        help="a command that gets KUBECONFIG, or deployment/NAME",
+        help="the operator to test: a command, which runs with KUBECONFIG set, or deployment/NAME",
     )
     add(
         "--scenario",
@@ -98,8 +98,8 @@ def arguments(parser: ArgumentParser) -> None:
         nargs="+",
         action="extend",
         metavar="STEP",
-        help="steps, in turn: a command, a file or directory of manifests to apply, delete:FILE, skip:DURATION, "
-        "or operator:COMMAND or operator:FILE for the operator's next version",
+        help="steps to run in order: a command, a file or directory of manifests to apply, delete:FILE, "
+        "skip:DURATION, or operator:COMMAND or operator:FILE for the operator's next version",
     )
     add(
         "--setup",
@@ -108,57 +108,66 @@ def arguments(parser: ArgumentParser) -> None:
         action="extend",
         default=[],
         metavar="FILE",
-        help="manifests that all runs begin with",
+        help="manifests that set up the initial state for all runs",
     )
     add(
         "--check",
         action="append",
         default=[],
         metavar="COMMAND",
-        help="has to succeed at the end of each run; repeatable",
+        help="a check that must pass at the end of each run; repeatable",
     )
     add(
         "--ignore",
         action="append",
         default=[],
         metavar="KIND[/NAME][:PATH]",
-        help="what may differ; repeatable",
+        help="objects or fields that may differ from the baseline; repeatable",
     )
     add(
         "--invariant",
         action="append",
         default=[],
         metavar="[KIND[/NAME]:]CEL",
-        help="has to hold at every revision; repeatable",
+        help="a condition that must hold at every revision; repeatable",
     )
-    add("--accept", type=Path, metavar="FILE", help="findings that do not fail the sweep, one on each line")
+    add(
+        "--accept",
+        type=Path,
+        metavar="FILE",
+        help="file of accepted findings, one per line, which do not fail the sweep",
+    )
     add(
         "--jobs",
         type=_parse_jobs,
         default=1,
         metavar="N",
-        help="runs at a time, each on its own cluster (default: 1)",
+        help="number of parallel runs, each on its own cluster (default: 1)",
     )
     add(
         "--shard",
         type=_parse_shard,
         default=(1, 1),
         metavar="I/N",
-        help="make only this part of the runs, such as 2/8",
+        help="run only this shard of the sweep, such as 2/8",
     )
     add(
         "--exhaustive",
         action="store_true",
-        help="try writes of the same sort too, and take every run to its end",
+        help="do not skip similar writes or stop runs early",
     )
-    add("--allow-incomplete", action="store_true", help="exit with 0 although the budget has left runs out")
+    add(
+        "--allow-incomplete",
+        action="store_true",
+        help="exit with 0 even if --budget caused runs to be skipped",
+    )
     add(
         "--state",
         type=Path,
         metavar="FILE",
-        help="where --budget notes the runs that were made (default: in ~/.cache)",
+        help="where --budget records completed runs (default: in ~/.cache)",
     )
-    add("--only", default="", metavar="FAULT,…", help="try only these, such as kill@7 or stale")
+    add("--only", default="", metavar="FAULT,…", help="try only these faults, such as kill@7 or stale")
     usual = Settings("", ())
     for name, meaning in DURATIONS.items():
         default_s = getattr(usual, f"{name}_s")
@@ -171,8 +180,13 @@ def arguments(parser: ArgumentParser) -> None:
             help=f"{meaning} (default: {default_s:g}s)" if math.isfinite(default_s) else meaning,
         )
     output.add_flag(parser, "text")
-    add("--report", type=Path, metavar="FILE", help="write an HTML report; a file of yours is never replaced")
-    add("--junit", type=Path, metavar="FILE", help="write JUnit's XML, likewise")
+    add(
+        "--report",
+        type=Path,
+        metavar="FILE",
+        help="write an HTML report; only overwrites files that Balsa wrote",
+    )
+    add("--junit", type=Path, metavar="FILE", help="write JUnit XML; only overwrites files that Balsa wrote")
     up_command.settings_arguments(parser)
 
 

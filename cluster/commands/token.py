@@ -29,13 +29,14 @@ def arguments(parser: ArgumentParser) -> None:
         "--ttl",
         type=lifetime,
         metavar="DURATION",
-        help="how long machines can join with it (default: 24h, and 2h with --control-plane)",
+        help="how long the token is valid (default: 24h, and 2h with --control-plane)",
     )
     kind = parser.add_mutually_exclusive_group()
     kind.add_argument(
         "--control-plane",
         action="store_true",
-        help="for a machine that also runs the control plane; the line gives all of the cluster's keys",
+        help="join a control-plane machine; the printed command grants access to all of the "
+        "cluster's private keys",
     )
     kind.add_argument(
         "--kubeconfig",

@@ -35,9 +35,9 @@ from cluster.wording import counted
 from node.proxy import host_ports
 
 PLACE = (
-    "A cluster without a name is reached through .balsa in the working directory, or is in the directory that "
-    f"${HOME_VARIABLE} names. Settings that are not given keep their values. Without -f, a balsa.yaml "
-    "in the working directory or above it is used."
+    f"Without --name, Balsa finds the cluster through ${HOME_VARIABLE} or the .balsa link in the working "
+    "directory. Settings that you omit keep their current values. Without -f, Balsa looks for balsa.yaml "
+    "in the working directory and its parents."
 )
 
 USUAL_FILE = Path(project.FILE_NAME)
@@ -61,14 +61,16 @@ def arguments(parser: ArgumentParser) -> None:
     parser.usage, parser.epilog = "balsa up [--name NAME] [-f FILE] [flags]", PLACE
     settings_arguments(parser)
     switch = partial(parser.add_argument, action="store_true")
-    switch("--dry-run", help="only print what would change; into a pipe, also the processes with their flags")
-    switch("--watch", help="build and apply again after each edit, and show the pods' logs, until Ctrl-C")
+    switch(
+        "--dry-run", help="only print what would change; piped output also lists each process and its flags"
+    )
+    switch("--watch", help="rebuild and reapply after each edit, and show the pods' logs, until Ctrl-C")
     switch("--schema", help="print the JSON schema of cluster files, and exit")
     parser.add_argument(
         "--delete-after",
         type=int,
         metavar="PID",
-        help="stop and delete this new cluster when the process PID has ended, such as $$ in a script",
+        help="stop and delete this new cluster when process PID exits; in a script, pass $$",
     )
     parser.add_argument(
         "--autostart",
@@ -87,15 +89,17 @@ def arguments(parser: ArgumentParser) -> None:
     switch("--delete-volumes", help="when nodes are removed, delete their local volumes with all data")
     switch(
         "--delete-data",
-        help="delete the claims, namespaces, definitions and generated Secrets that the cluster file no longer has",
+        help="delete PersistentVolumeClaims, namespaces, CRDs and generated Secrets that were removed "
+        "from the cluster file",
     )
     switch(
         "--move-data",
-        help="with other --etcd-servers, or with --reset etcd-servers: stop the cluster and copy its objects there",
+        help="when you change or reset --etcd-servers, stop the cluster and copy its objects to the new store",
     )
     switch(
         "--cluster-reset",
-        help="after most store members or control-plane machines are lost for good: go on with this machine's data",
+        help="recover from this machine's data after permanently losing a majority of store members or "
+        "control-plane machines",
     )
 
 
@@ -121,7 +125,8 @@ def settings_arguments(parser: ArgumentParser) -> None:
         action="append",
         type=_parse_component_flag,
         metavar="COMPONENT=--FLAG[=VALUE]",
-        help="add a flag to a component's own, as in apiserver=--audit-log-path=/tmp/audit.log; can be repeated",
+        help="pass an extra flag to a component, as in "
+        "apiserver=--audit-log-path=/tmp/audit.log; can be repeated",
     )
     text = "start each process as a separate program, which takes longer and uses more memory"
     add("--exec", action="store_true", help=text)
@@ -149,10 +154,10 @@ def run(args: Namespace) -> int:
         print(schema.text(), end="")
         return 0
     if args.autostart and args.delete_after:
-        raise ClusterError("--autostart and --delete-after exclude each other")
+        raise ClusterError("--autostart and --delete-after cannot be used together")
     args.watch = getattr(args, "watch", False)  # a calling program may omit it
     if args.watch and (once := [flag for flag, key in _ONCE.items() if getattr(args, key)]):
-        raise ClusterError(f"--watch and --{once[0]} exclude each other")
+        raise ClusterError(f"--watch and --{once[0]} cannot be used together")
     began, is_home_chosen = time.monotonic(), bool(os.environ.get(HOME_VARIABLE))
     # A test's cluster, a saved one and a lone store are independent of the project in this directory.
     is_apart = args.file or args.saved or args.delete_after or args.store_only == ON
@@ -243,7 +248,7 @@ def _start(
                 f"{error} Type this command again then; the others do not know of it, so it will not last."
             ) from error
         Progress(sys.stdout, began).warn(
-            as_typed(f"this machine runs, and goes on waiting for the others. {error}")
+            as_typed(f"this machine is running, and is still waiting for the others. {error}")
         )
         return 0
     except ClusterError:
@@ -257,10 +262,10 @@ def _start(
         _await_own_node(home, Progress(sys.stdout, began))
     _set_autostart(home, args.autostart, "cluster")
     if spec_file.is_store_only(home):
-        print(f"the store is ready after {time.monotonic() - began:.1f} s. Now type:")
+        print(f"the store is ready after {time.monotonic() - began:.1f} s. Now run:")
         print(*(f"  {as_typed(each)}" for each in _STORE_ADVICE), sep="\n")
         return 0
-    print(f"the cluster is ready after {time.monotonic() - began:.1f} s. Now type:")
+    print(f"the cluster is ready after {time.monotonic() - began:.1f} s. Now run:")
     for line in advice(home):
         print(f"  {line}")
     if (spec := spec_file.load(home)) is not None and spec.listen:
@@ -327,7 +332,7 @@ def _await_own_node(home: Home, progress: Progress) -> None:
     from cluster.machines import member
 
     if why := member.start(home, progress):
-        progress.warn(as_typed(f"{why}; the node goes on trying"))
+        progress.warn(as_typed(f"{why}; the node keeps trying"))
 
 
 def _taken_ports(home: Home, spec: ClusterSpec | None, *, is_copy: bool) -> list[host_ports.TakenPort]:
@@ -378,7 +383,7 @@ def _dry_run(home: Home, request: ChangeRequest, of_file: list[str]) -> int:
     for line in of_file:
         print(f"# {line}")
     for name in (name for name, most in spec.at_most.items() if most > spec.counts[name]):
-        print(f"# {name.replace('_', ' ')}: {spec.bounds(name)}, as the load needs; the fewest are shown")
+        print(f"# {name.replace('_', ' ')}: {spec.bounds(name)}, scaled with the load; the minimum is shown")
     print(f"# in short: {_summarize_spec(spec)}")
     if sys.stdout.isatty():  # the flags would push all this off the screen
         print("# add `| less` to see each process with its flags")

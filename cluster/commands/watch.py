@@ -53,9 +53,7 @@ def follow(args: Namespace, file: Path, up: _Up, *, must_ask: bool) -> int:
         try:
             watch.run()
         except (KeyboardInterrupt, Interrupted):
-            print(
-                "\nno longer watching" + ("; the cluster goes on running" if watch.home.is_running() else "")
-            )
+            print("\nno longer watching" + ("; the cluster keeps running" if watch.home.is_running() else ""))
     return 0
 
 
@@ -145,7 +143,7 @@ class _Watch:
             except ClusterError as error:
                 _complain(changed, error)
             if not changed:
-                print("watching for edits; Ctrl-C ends that, and leaves the cluster running")
+                print("watching for edits; Ctrl-C stops watching, and leaves the cluster running")
             sys.stdout.flush()
             self._has_run |= self.home.is_running()
             changed, saved_s = self._next_edit()

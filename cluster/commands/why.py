@@ -49,15 +49,13 @@ def arguments(parser: ArgumentParser) -> None:
         "target",
         nargs="*",
         metavar="KIND/NAME",
-        help="the object to explain, of any kind, such as deployment/web; without one, all that is wrong",
+        help="the object to explain, of any kind, such as deployment/web (default: the whole cluster)",
     )
-    parser.add_argument(
-        "-n", "--namespace", help="namespace of the object (default: that of your kubeconfig)"
-    )
+    parser.add_argument("-n", "--namespace", help="namespace of the object (default: from your kubeconfig)")
     parser.add_argument(
         "--fail-on-logs",
         action="store_true",
-        help="exit with 1 also if a ready pod keeps logging a line that may report a failure",
+        help="also exit with 1 if a ready pod keeps logging a line that may report a failure",
     )
     output.add_flag(parser, "text")
 

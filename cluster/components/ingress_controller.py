@@ -67,7 +67,8 @@ COMPONENT = Component(
         "ingress_controllers",
         default=1,
         most=1,
-        help="0 leaves Ingresses and Gateways to others; the process starts with the first of them",
+        help="0 disables the built-in ingress controller, which otherwise starts with the "
+        "first Ingress or Gateway",
     ),
     flags=_command_line_flags,
     ports=_port_names,

@@ -97,7 +97,7 @@ _OF_PODS = Kind(options=("namespace",), usual=(), of_pods=True, is_leased=False)
 _OF_LINK = replace(_OF_PODS, component="node", is_leased=True, of_link=True, takes_bare_pods=True)
 KINDS = {
     "kill": Kind(
-        help="the process is killed, and stays away; the supervisor is replaced at once",
+        help="the process is killed and held down; the supervisor is replaced at once",
         kills=True,
         usual=(
             "store leader",
@@ -110,13 +110,13 @@ KINDS = {
     ),
     "pause": Kind(help="the process is frozen", pauses=True, usual=("store leader", "apiserver")),
     "partition": Kind(
-        help="the process is cut off; a node with its pods",
+        help="the process is cut off; for a node, so are its pods",
         options=("direction",),
         hooks=lambda fault: {"deaf": fault.direction != "out", "mute": fault.direction != "in"},
         usual=("store leader", "node", ""),
     ),
     "slow-network": Kind(
-        help="what it receives is late; a node with its pods",
+        help="incoming traffic is delayed; for a node, so is its pods' traffic",
         options=("delay",),
         hooks=lambda fault: {"delay_s": fault.delay_s},
         usual=("store", "node"),
@@ -128,7 +128,7 @@ KINDS = {
         hooks=lambda fault: {"sync_delay_s": fault.delay_s},
     ),
     "full-disk": Kind(
-        help="the kernel refuses every write of a store member, to its log too",
+        help="all disk writes by a store member fail, including writes to its log",
         component="store",
         hooks=lambda _: {"full_disk": True},
     ),
@@ -140,7 +140,7 @@ KINDS = {
         usual=("store leader", "all for=0s..1s"),
     ),
     "clock": Kind(
-        help="its wall clock jumps",
+        help="the process's wall clock jumps",
         options=("offset",),
         hooks=lambda fault: {"clock_ahead_s": fault.offset_s},
     ),
@@ -219,7 +219,7 @@ KINDS = {
     ),
     ROLLOUT: replace(_OF_PODS, help="a workload replaces all its pods", is_graceful=True),
     TIME_SKIP: Kind(
-        help="the cluster's waits end as if so much time had passed",
+        help="the cluster's timers fire as if this much time had passed",
         options=("wait",),
         usual=(),
         is_leased=False,

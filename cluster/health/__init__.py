@@ -239,7 +239,7 @@ def diagnose(rows: Sequence[Row], *, api: bool = True) -> str:
         return f"The store has no majority: {running} of {len(members)} members run. {_absent(members, rows)}"
     servers = [row for row in rows if row["component"] == "apiserver"]
     if api and servers and all(map(absence, servers)):
-        return f"No API server runs. {_absent(servers)}"
+        return f"No API server is running. {_absent(servers)}"
     return ""
 
 

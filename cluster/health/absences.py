@@ -101,9 +101,9 @@ def remedy(row: Row, others: Sequence[Row] = ()) -> str:
         # `balsa resume COMPONENT` fails at a process that it cannot start.
         alike = (each for each in others if each["component"] == row["component"])
         takes_all = all(each["pid"] or is_resumable(each) for each in alike)
-        return f"`balsa resume {row['component'] if takes_all else row['name']}` ends that"
+        return f"run `balsa resume {row['component'] if takes_all else row['name']}`"
     if row.get("faults"):
-        return "`balsa chaos heal` ends that"
+        return "run `balsa chaos heal`"
     if row.get("shortage") in tuple(Shortage):
         return shortages.describe(Shortage(row["shortage"]))
     return f"`balsa logs {row['component']}` may say why"

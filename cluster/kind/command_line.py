@@ -91,7 +91,7 @@ _INTERNAL = Flag("internal", "", "bool", "use the address at which pods reach th
 _NODES = Flag("nodes", "", "strings", "nodes that need the images; all nodes get them")
 _OF_CREATE = (
     _NAME,
-    Flag("config", "", "string", "configuration file of kind, or - for standard input"),
+    Flag("config", "", "string", "kind configuration file, or - for standard input"),
     Flag("image", "", "string", "node image, whose tag chooses the version of Kubernetes"),
     Flag("retain", "", "bool", "has no effect; a start that fails always leaves its logs"),
     Flag("wait", "", "duration", "has no effect; the command always waits until the nodes are Ready"),
@@ -105,23 +105,23 @@ _DELETE = (
     Command(
         "clusters",
         "delete several clusters",
-        (Flag("all", "A", "bool", "all that `balsa kind` has made"), _KUBECONFIG),
+        (Flag("all", "A", "bool", "delete all clusters created by `balsa kind`"), _KUBECONFIG),
         arguments="[NAME...]",
     ),
 )
 _EXPORT = (
     Command(
-        "kubeconfig", "make a cluster kubectl's context", (_NAME, _KUBECONFIG, _INTERNAL), check=_no_args
+        "kubeconfig", "switch kubectl's context to a cluster", (_NAME, _KUBECONFIG, _INTERNAL), check=_no_args
     ),
     Command("logs", "write logs and objects to a directory", (_NAME,), arguments="[DIR]", check=_max_one_arg),
 )
 _GET = (
-    Command("clusters", "list the clusters that `balsa kind` has made", check=_no_args),
+    Command("clusters", "list the clusters created by `balsa kind`", check=_no_args),
     Command("kubeconfig", "print a cluster's kubeconfig", (_NAME, _INTERNAL), check=_no_args),
     Command(
         "nodes",
         "list a cluster's nodes",
-        (_NAME, Flag("all-clusters", "A", "bool", "those of all clusters")),
+        (_NAME, Flag("all-clusters", "A", "bool", "list the nodes of all clusters")),
         check=_no_args,
     ),
 )
@@ -135,7 +135,7 @@ _LOAD = (
     ),
     Command(
         "image-archive",
-        "load images from files of `docker save`",
+        "load images from `docker save` archives",
         (_NAME, _NODES),
         arguments="FILE...",
         check=_require_arguments("name of image archive is required"),
@@ -153,7 +153,9 @@ ROOT = Command(
             "create",
             "create a cluster",
             commands=(
-                Command("cluster", "create a cluster, and make it the context", _OF_CREATE, check=_no_args),
+                Command(
+                    "cluster", "create a cluster, and make it the current context", _OF_CREATE, check=_no_args
+                ),
             ),
         ),
         Command("delete", "delete clusters", commands=_DELETE),
@@ -161,7 +163,7 @@ ROOT = Command(
         Command("get", "print clusters, nodes or a kubeconfig", commands=_GET),
         Command("help", "show the help of a command", arguments="[COMMAND]"),
         Command("load", "load images", commands=_LOAD),
-        Command("version", "print the version of kind whose commands these are"),
+        Command("version", "print the kind version that Balsa emulates"),
     ),
 )
 

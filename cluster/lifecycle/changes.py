@@ -59,8 +59,8 @@ def _refusal_of_kind(spec: ClusterSpec, changed: ClusterSpec) -> str:
     if spec.is_store_only == changed.is_store_only:
         return ""
     if spec.is_store_only:
-        return "this cluster was made with --store-only, and cannot become a whole one"
-    return "--store-only: this is a whole cluster, whose store `balsa env` leads to"
+        return "this cluster was made with --store-only, and cannot become a full cluster"
+    return "--store-only: this is a full cluster; use `balsa env` to connect to its store"
 
 
 def _why_server_refuses_setting(spec: ClusterSpec, changed: ClusterSpec, setting: Setting) -> str:

@@ -45,7 +45,8 @@ def upgrade(home: Home, began: float, progress: Progress, check: Callable[[], ob
     check()
     if shortages.is_disk_short(home):  # a process that runs on such a disk may not be able to start on it
         raise ClusterError(
-            "the cluster runs other code, and is not upgraded on this disk; nothing was changed"
+            "the cluster is running a different Balsa version, and cannot be upgraded on this "
+            "disk; nothing was changed"
         )
     spec = None if home.role() is Role.WORKER else spec_file.load(home)
     if "code" not in status:
@@ -58,7 +59,9 @@ def upgrade(home: Home, began: float, progress: Progress, check: Callable[[], ob
         with progress.during("stopping"):
             stop.stop(home)
         return
-    progress.say("the cluster runs other code than this command; restarting its processes, while pods run on")
+    progress.say(
+        "the cluster is running a different Balsa version; restarting its processes while pods keep running"
+    )
     if spec is not None:
         pki.ensure(home, spec)  # new code may need more certificates
     with rolling.turn(home, progress.waiting):
@@ -101,6 +104,6 @@ def _replace_supervisor(home: Home) -> None:
         if kind := shortage.of_message(why):
             why = f"{why}: {shortages.describe(kind)}"
         raise StartFailed(
-            "the new supervisor cannot start, and the cluster runs on as before: "
-            f"{why}; `balsa down` and `balsa up` restart it all"
+            f"the new supervisor cannot start, and the cluster keeps running unchanged: {why}; `balsa down` "
+            "and `balsa up` restart it all"
         )

@@ -78,9 +78,9 @@ OF_ETCD: list[Setting] = [
         default="Balsa's own store",
         help="keep the objects in this existing etcd, 3.4 or newer",
     ),
-    _etcd_file_setting("cafile", "CA of that etcd's certificates"),
+    _etcd_file_setting("cafile", "CA certificate for verifying etcd"),
     _etcd_file_setting("certfile", "client certificate for that etcd"),
-    _etcd_file_setting("keyfile", "private key of that certificate"),
+    _etcd_file_setting("keyfile", "private key for --etcd-certfile"),
     Field(
         name="etcd-user",
         is_saved=False,
@@ -89,9 +89,9 @@ OF_ETCD: list[Setting] = [
         group=Group.ETCD,
         metavar="NAME",
         default="none",
-        help="user of that etcd",
+        help="etcd user name",
     ),
-    _etcd_file_setting("password-file", "file with the password of that user"),
+    _etcd_file_setting("password-file", "file with the etcd user's password"),
     Parsed(
         name="etcd-prefix",
         is_saved=False,
@@ -100,7 +100,7 @@ OF_ETCD: list[Setting] = [
         group=Group.ETCD,
         metavar="PREFIX",
         default=prefix.USUAL,
-        help="what this cluster's keys in that etcd begin with",
+        help="prefix for this cluster's keys in etcd",
         convert=prefix.checked,
     ),
 ]

@@ -142,7 +142,7 @@ PORTS = Ports(
     flag="--published-ports",
     metavar="[NODE=][ADDRESS:]PORT:NODE_PORT[/udp],...",
     default="none",
-    help="ports of this machine that lead to a NodePort or hostPort, or with 80 and 443 to the ingress",
+    help="forward ports on this machine to a NodePort or hostPort; NODE_PORT 80 or 443 forwards to the ingress",
 )
 MOUNTS = Mounts(
     name="mounts",
@@ -154,7 +154,7 @@ MOUNTS = Mounts(
     flag="--host-mounts",
     metavar="[NODE=]PATH:NODE_PATH[:ro],...",
     default="none",
-    help="paths of this machine that hostPath volumes find under another name",
+    help="make PATH on this machine available to hostPath volumes as NODE_PATH",
 )
 STORE_ONLY = _StoreOnly(
     name="store-only",
@@ -164,7 +164,7 @@ STORE_ONLY = _StoreOnly(
     choices=(ON, OFF),
     bare=ON,
     default=OFF,
-    help="start the members of the store and nothing else, for use as an etcd",
+    help="start only the store, for use in place of etcd",
 )
 KUBERNETES_VERSION = KubernetesVersion(
     name="kubernetes-version",
@@ -175,8 +175,8 @@ KUBERNETES_VERSION = KubernetesVersion(
     flag=releases.FLAG,
     metavar="1.N",
     default=version.RELEASE,
-    help=f"release that /version, discovery and the nodes show, 1.{releases.OLDEST} or newer; a cluster keeps it "
-    "until you give another",
+    help=f"Kubernetes version that the API and the nodes report, 1.{releases.OLDEST} or newer; upgrading "
+    "Balsa does not change it",
 )
 NODE_CPU, NODE_MEMORY = (
     NodeAmounts(
@@ -188,7 +188,7 @@ NODE_CPU, NODE_MEMORY = (
         components=("node",),
         metavar=node_size.METAVAR,
         default="the machine's",
-        help=f"{resource} of each node, such as {example}, which its pods share",
+        help=f"{resource} capacity of each node, such as {example}",
         convert=convert,
     )
     for resource, example, convert in (
@@ -210,7 +210,7 @@ SETTINGS: list[Setting] = [
         group=Group.NODES,
         metavar="NAME,...",
         default="node-1, node-2 and so on",
-        help="names of the first Nodes of a new cluster; their processes are still called node-1 and so on",
+        help="Node names for a new cluster, in order; process names do not change",
         convert=_hostnames,
         refusal=_hostnames_refusal,
     ),
@@ -231,8 +231,8 @@ SETTINGS: list[Setting] = [
         group=Group.NETWORKING,
         choices=NetworkMode,
         default=NetworkMode.AUTO,
-        help="how pods get addresses: in network namespaces (netns), on the loopback interface, or netns "
-        "where the machine allows it (auto)",
+        help="pod networking: netns uses network namespaces, loopback uses the loopback interface, and "
+        "auto picks netns if the machine supports it",
         refusal=_network_refusal,
     ),
     Field(
@@ -243,7 +243,7 @@ SETTINGS: list[Setting] = [
         group=Group.NETWORKING,
         choices=IpFamily,
         default=IpFamily.IPV4,
-        help="addresses of nodes, pods and services: IPv4 only, or dual-stack, which a cluster can also get later",
+        help="IP family for nodes, pods and Services; an IPv4 cluster can switch to dual-stack later",
         refusal=_ip_family_refusal,
     ),
     AddressRange(
@@ -255,7 +255,7 @@ SETTINGS: list[Setting] = [
         metavar="CIDR",
         prefixes=range(8, 23),
         default=ClusterSpec().cluster_cidr,
-        help="address range of pods, of which each node gets a /24",
+        help="pod address range; each node gets a /24",
         refusal=_range_refusal,
     ),
     AddressRange(
@@ -267,7 +267,7 @@ SETTINGS: list[Setting] = [
         metavar="CIDR",
         prefixes=range(12, 28),
         default=ClusterSpec().service_cidr,
-        help="address range of services",
+        help="Service address range",
         refusal=_range_refusal,
     ),
     RegistryPort(
@@ -279,7 +279,7 @@ SETTINGS: list[Setting] = [
         metavar="PORT",
         bare=str(registry.DEFAULT_PORT),
         default=OFF,
-        help=f"serve a registry at localhost:PORT, or at port {registry.DEFAULT_PORT}, for tools that push images",
+        help=f"serve an image registry at localhost:PORT; if you omit PORT, it is {registry.DEFAULT_PORT}",
     ),
     ComponentFlag(
         name="runtime",
@@ -315,8 +315,8 @@ SETTINGS: list[Setting] = [
         components=("node",),
         choices=Egress,
         default=Egress.ON,
-        help="what pods reach outside the cluster: what this machine reaches (on), nothing (off), or also the "
-        "metadata services of cloud machines at 169.254.0.0/16 (all)",
+        help="outbound connections from pods: on allows everything except cloud metadata services "
+        "(169.254.0.0/16), all allows everything, and off allows nothing",
     ),
     ComponentFlag(
         name="proxy-mode",
@@ -326,7 +326,7 @@ SETTINGS: list[Setting] = [
         group=Group.NETWORKING,
         components=("node",),
         choices=("nftables", "userspace"),
-        default="nftables, where the kernel has it",
+        default="nftables, if the kernel supports it",
         help="how the service proxy forwards connections: by DNAT in the kernel, which keeps the client's "
         "address, or through each node's agent",
     ),
@@ -340,7 +340,8 @@ SETTINGS: list[Setting] = [
         choices=(ON, OFF),
         bare=ON,
         default=ON,
-        help="serve Ingresses of the class nginx, with its commonest annotations, until ingress-nginx is installed",
+        help="serve Ingresses of class nginx, with the most common nginx annotations, until "
+        "ingress-nginx is installed",
     ),
     ComponentFlag(
         name="zones",
@@ -351,7 +352,7 @@ SETTINGS: list[Setting] = [
         components=("cloud-controller-manager",),
         metavar="ZONE,...",
         default=",".join(ZONES),
-        help="zones of the nodes, which get them in turn",
+        help="zones to assign to the nodes, round-robin",
     ),
     ComponentFlag(
         name="handover",
@@ -362,8 +363,8 @@ SETTINGS: list[Setting] = [
         flag="--leader-elect-handover",
         choices=("quick", "expiry"),
         default="quick",
-        help="when a standby follows a dead scheduler or controller manager: at once (quick), or when its Lease "
-        "expires, as in Kubernetes (expiry)",
+        help="when a standby takes over from a dead scheduler or controller manager: immediately (quick), "
+        "or when its Lease expires, as in Kubernetes (expiry)",
     ),
     Retention(
         name="auto-compaction-retention",
@@ -384,8 +385,8 @@ SETTINGS: list[Setting] = [
         reach=stays_inside,
         components=("apiserver",),
         metavar="NAME=BOOL,...",
-        default="those of Kubernetes",
-        help="feature gates; those that Balsa does not know or cannot switch are named, and nothing is changed",
+        default="as in Kubernetes",
+        help="feature gates to set; unknown or unsupported settings are rejected",
     ),
     Listen(
         name="listen",
@@ -394,8 +395,9 @@ SETTINGS: list[Setting] = [
         reach=reaches_out,
         group=Group.MACHINES,
         metavar="ADDRESS[:PORT]",
-        default="127.0.0.1 alone",
-        help=f"serve the API (port {USUAL_API_PORT}), NodePorts and ingress there too, and let machines join",
+        default="127.0.0.1 only",
+        help=f"also serve the API (port {USUAL_API_PORT}), NodePorts and ingress at this address, so that "
+        "other machines can join",
     ),
     Parsed(
         name="tls-san",
@@ -405,7 +407,7 @@ SETTINGS: list[Setting] = [
         group=Group.MACHINES,
         metavar="NAME,...",
         default="none",
-        help="further DNS names or addresses in the API servers' certificates, such as that of a load balancer",
+        help="extra DNS names or addresses for the API servers' certificates, such as a load balancer's",
         convert=_server_names,
     ),
     Parsed(
@@ -416,7 +418,7 @@ SETTINGS: list[Setting] = [
         group=Group.MACHINES,
         metavar="BYTES",
         default=str(ClusterSpec().mtu),
-        help="largest packet between pods of two machines: 50 bytes less than the network between them takes",
+        help="MTU for pod traffic between machines; use your network's MTU minus 50",
         convert=lambda text: parse_number(text, MTUS[0], MTUS[-1]),
     ),
     *OF_ETCD,
@@ -432,8 +434,8 @@ def by_key() -> dict[str, Setting]:
 def _process_count_setting(count: Count) -> Processes:
     text = count.help or f"number of {count.setting.replace('_', ' ')}"
     if count.by_load:
-        text += ", or two bounds such as 2..4 between which it follows the load"
-        text += "; if it is not set, it may grow to half the cores"
+        text += ", or a range such as 2..4 to scale with the load"
+        text += "; if unset, Balsa may scale up to one for every two cores"
     name = count.setting.replace("_", "-")
     group = _COUNT_GROUPS.get(name, Group.CONTROL_PLANE)
     return Processes(

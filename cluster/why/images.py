@@ -110,6 +110,6 @@ def pulling(world: World, pod: Object) -> Cause | None:
     if not events or events[0].get("reason") != "Pulling":
         return None
     since = age(world, events[0].get("lastTimestamp") or events[0].get("eventTime"))
-    says = f"waits for an image, which has been pulled for {since}"
+    says = f"waits for an image pull, which has been running for {since}"
     fact = str(events[0].get("message") or "")
     return Cause(f"pod/{meta.name_of(pod)}", says, (fact,), do=("try again in a moment",))

@@ -10,7 +10,7 @@ from cluster.why.cause import Cause
 from cluster.why.world import of_absence
 
 _EFFECTS = {
-    "scheduler": "new pods get no node",
+    "scheduler": "new pods are not scheduled",
     "controller-manager": "no workload is reconciled",
     "cloud-controller-manager": "new load balancers get no address",
     "ingress-controller": "no Ingress is served",
@@ -30,7 +30,7 @@ def explain(
         if each in missed:
             fact = _EFFECTS.get(each.component, "no other process does its work")
         elif each.name in holders:
-            fact = "it still holds the Lease, and a standby takes over when that ends"
+            fact = "it still holds the Lease, and a standby takes over when the Lease expires"
         else:
             remarks.append(absences.describe([each]))
             continue

@@ -123,7 +123,7 @@ def _explain_unschedulable(world: World, pod: Object, message: str) -> Cause:
         facts.append(f"waits until other pods on {nominated} have stopped to make room for it")
     return Cause(
         about,
-        f"fits on no node{_of_total(message)}",
+        f"does not fit on any node{_of_total(message)}",
         tuple(facts),
         tuple(because),
         tuple(dict.fromkeys(steps)),
@@ -132,7 +132,7 @@ def _explain_unschedulable(world: World, pod: Object, message: str) -> Cause:
 
 def _of_total(message: str) -> str:
     match = re.match(r"(\d+)/(\d+) nodes are available", message)
-    return f" of {match[2]}" if match else ""
+    return f" ({match[2]} checked)" if match else ""
 
 
 def reasons(message: str) -> list[str]:

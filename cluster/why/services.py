@@ -81,7 +81,7 @@ def _explain_taken_ports(world: World, service: Object) -> Cause | None:
     taken = [each for each in world.taken_ports if (each.namespace, each.service) == (world.namespace, name)]
     if not taken:
         return None
-    step = f"choose another port, or end what has it: ss -tulpn 'sport = :{taken[0].port}'"
+    step = f"choose another port, or stop the program that uses it: ss -tulpn 'sport = :{taken[0].port}'"
     return Cause(f"service/{name}", "cannot be reached from this machine", tuple(map(str, taken)), do=(step,))
 
 
@@ -141,7 +141,7 @@ def _explain_no_matching_pod(world: World, about: str, selector: dict[str, str])
     best = sorted(similar, key=lambda each: -similar[each][0])[:_MAX_SIMILAR]
     facts = [f"the labels of pod/{similar[each][1]} are similar: {each}" for each in best]
     step = f"give the pods the labels {wanted}, or correct the selector"
-    return Cause(about, f"selects {wanted}: no pod has that", tuple(facts), do=(step,))
+    return Cause(about, f"selects {wanted}: no pod has these labels", tuple(facts), do=(step,))
 
 
 def _wrong_port(service: Object, matching: list[Object]) -> tuple[str, ...]:

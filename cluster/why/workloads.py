@@ -166,7 +166,7 @@ def _explain_deployment(world: World, obj: Object, about: str) -> Cause:
     if done:
         text = f"has {_all_of(wanted)} available" if wanted else "has 0 replicas"
         return Cause(about, text, healthy=True)
-    facts = [f"{updated} of them of the latest revision"] if updated < wanted else []
+    facts = [f"{plural(updated, 'pod')} updated to the latest revision"] if updated < wanted else []
     progress = meta.condition(obj, "Progressing") or {}
     stalled = []
     if progress.get("reason") == "ProgressDeadlineExceeded":

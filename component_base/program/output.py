@@ -15,7 +15,7 @@ def add_flag(parser: _ActionsContainer, usual: str, *others: str, is_inherited: 
     """Add the `-o`/`--output` flag, whose default is `usual`. With `is_inherited`, a subcommand's parser
     keeps the value given to its parent command."""
     choices, default = [usual, *FOR_PROGRAMS, *others], SUPPRESS if is_inherited else usual
-    parser.add_argument("-o", "--output", choices=choices, default=default, help="form of the output")
+    parser.add_argument("-o", "--output", choices=choices, default=default, help="output format")
 
 
 def print_document(document: object, form: str, *, is_record: bool = False) -> None:

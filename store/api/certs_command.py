@@ -18,18 +18,21 @@ USUAL_DAYS, MOST_DAYS = 365, 3650
 _CLIENT_FILES = {"ca": "ca.crt", "cert": "tls.crt", "key": "tls.key"}
 
 _TEXT = """\
-Make a directory of certificates for each member and one for clients, and print how the members are started. A CA
-that is there already is kept, so the same command renews them; running members read new ones by themselves."""
+Create a directory of certificates for each member and one for clients, and print how to start the members.
+An existing CA is kept, so you can repeat the command to renew the certificates. Running members reload them."""
 
 
 def main(argv: list[str]) -> int:
     parser = argparse.ArgumentParser(prog="balsa store certs", description=_TEXT)
     parser.add_argument("members", nargs="+", type=_member, metavar="NAME=HOST", help="such as m1=192.0.2.11")
     parser.add_argument(
-        "--dir", type=Path, default=Path("store-certs"), help="where they go (default: store-certs)"
+        "--dir", type=Path, default=Path("store-certs"), help="output directory (default: store-certs)"
     )
     parser.add_argument(
-        "--days", type=int, default=USUAL_DAYS, help=f"how long they last (default: {USUAL_DAYS})"
+        "--days",
+        type=int,
+        default=USUAL_DAYS,
+        help=f"days until the certificates expire (default: {USUAL_DAYS})",
     )
     args = parser.parse_args(argv)
     members = dict(args.members)

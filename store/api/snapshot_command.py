@@ -43,7 +43,7 @@ _MAX_BUMP = 2**53  # leaves room below the 63 bits of a revision
 
 _TEXT = """\
 Save, check and restore snapshots of a store. They have etcd's format: `etcdctl snapshot restore` reads them, and
-`balsa store snapshot restore` reads those of an etcd. Run it once for each member of the new cluster, with the
+`balsa store snapshot restore` reads etcd's snapshots. Run restore once for each member of the new cluster, with the
 same file and the same --initial-cluster."""
 
 

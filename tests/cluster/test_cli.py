@@ -64,7 +64,7 @@ def test_help_and_version(capsys: pytest.CaptureFixture[str]) -> None:
     assert re.search(
         rf"^balsa {re.escape(parser.version())}( \([0-9a-f]+(-dirty)?\))?$", output, re.MULTILINE
     )
-    assert output.count("start the cluster, with the data that it has") == 2
+    assert output.count("create a cluster, or start or update an existing one") == 2
     assert "number of nodes (default: 3)" in output
     assert "  test-operator  " in output, "the longest name stands apart from its text"
     assert "$BALSA_HOME" in output

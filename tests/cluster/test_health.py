@@ -53,16 +53,16 @@ def rows(**changes: dict[str, Any]) -> list[dict[str, Any]]:
         (
             {"store1": PAUSED, "store2": PAUSED},
             "The store has no majority: 1 of 3 members run. "
-            "store-1 and store-2 are paused; `balsa resume store` ends that.",
+            "store-1 and store-2 are paused; run `balsa resume store`.",
         ),
         (
             {"store1": DOWN, "store3": CUT_OFF},
             "The store has no majority: 1 of 3 members run. store-1 is down; `balsa logs store` may say why. "
-            "store-3 is cut off; `balsa chaos heal` ends that.",
+            "store-3 is cut off; run `balsa chaos heal`.",
         ),
         (
             {"apiserver1": PAUSED, "apiserver2": PAUSED},
-            "No API server runs. apiserver-1 and apiserver-2 are paused; `balsa resume apiserver` ends that.",
+            "No API server is running. apiserver-1 and apiserver-2 are paused; run `balsa resume apiserver`.",
         ),
     ],
 )

@@ -212,7 +212,7 @@ def test_killed_reset(lan: Lan) -> None:
     def trial(step: Step) -> None:
         survivor.run(*step.command("up", "--cluster-reset"), check=False)
         if "the cluster is ready" not in (output := survivor.balsa("up", check=False)):
-            assert "goes on waiting" in output or "--cluster-reset` finishes it" in output, output
+            assert "is still waiting" in output or "--cluster-reset` finishes it" in output, output
             survivor.balsa("up", "--cluster-reset")
         assert (survivor.get("configmap", "early")["kind"], machines(survivor)) == (
             "ConfigMap",

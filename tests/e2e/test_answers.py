@@ -23,7 +23,9 @@ def test_without_an_api_server_commands_name_the_cause(cluster: Cluster, tmp_pat
             )
             for each in commands
         ]
-        answers = [("No API server runs." in each.communicate()[1], each.returncode) for each in running]
+        answers = [
+            ("No API server is running." in each.communicate()[1], each.returncode) for each in running
+        ]
     finally:
         cluster.balsa("resume", "apiserver")
     assert answers == [(True, 1)] * len(commands)

@@ -97,7 +97,7 @@ def test_nobody_notices_when_apiservers_come_and_go(tmp_path: Path) -> None:
             for thread in threads:
                 thread.join()
         assert client.answers.keys() == {200}, client.answers
-        assert "apiserver: 1 of 1..2, as the load needs" in cluster.balsa("status")
+        assert "apiserver: 1 of 1..2, scaled with the load" in cluster.balsa("status")
     finally:
         cluster.balsa("down", "--delete", check=False)
 

@@ -286,7 +286,7 @@ def test_after_a_power_failure_all_come_back_one_with_another_address(lan: Lan) 
     first, _, third, _, blank = lan.hosts
     for each in (first, third, blank):
         lan.switch_off(each)
-    assert "goes on waiting for the others" in lan.switch_on(third)
+    assert "is still waiting for the others" in lan.switch_on(third)
     blank.sh("ip address flush dev eth0; ip address add 192.0.2.99/24 dev eth0")
     blank.address = "192.0.2.99"
     assert "the cluster is ready" in lan.switch_on(blank, f"--listen={blank.address}")

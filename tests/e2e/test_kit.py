@@ -120,7 +120,7 @@ def test_a_suite_of_its_own(tmp_path: Path) -> None:
     assert (kept / "events.txt").read_text()
     assert {"components", "objects", "pods"} <= {each.name for each in kept.iterdir()}
     try:  # the report's advice, now that the cluster is gone
-        assert "fits on no node" in Balsa(kept).run("why", "pod/lost", "-n", "default")[1]
+        assert "does not fit on any node" in Balsa(kept).run("why", "pod/lost", "-n", "default")[1]
         assert "[default/web/main] hello" in Balsa(kept)("logs", "-A", "--grep", "hello")
     finally:
         server.end(kept / "past")

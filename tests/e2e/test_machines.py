@@ -229,7 +229,7 @@ def test_a_machine_comes_back_after_a_long_time_off_with_another_address(lan: La
     )
     member.sh("ip address flush dev eth0; ip address add 192.0.2.99/24 dev eth0")
     lan.plug(member, False)
-    assert "goes on trying" in member.balsa("up")
+    assert "keeps trying" in member.balsa("up")
     lan.plug(member, True)
     tomorrow = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=1)
     until(lambda: tomorrow in Validity.of((pki / "node.crt").read_bytes()), "a new certificate", TIMEOUT_S)

@@ -118,7 +118,7 @@ def test_an_upgrade_fails_no_request_and_restarts_no_container(own: Checkout) ->
         output.append(own.balsa("up", timeout_s=450))  # it shares the CPUs with 30 clients
 
     assert own.felt(upgrade) == {}
-    assert "runs other code than this command" in output[0]
+    assert "is running a different Balsa version" in output[0]
     assert not before & own.pids()
     assert own.containers() == containers != []
     assert "another version" not in own.balsa("status")

@@ -44,11 +44,11 @@ def test_the_chain_of_causes(cluster: Cluster, newest: Kubectl) -> None:
         "the scheduler's answer",
     )
     assert "deployment/large has 0 of 1 pod available" in text
-    assert "fits on no node of 3" in text
+    assert "does not fit on any node (3 checked)" in text
     assert "it requests 999 cpu" in text
     assert "no node is large enough" in text.partition("next:")[2]
     assert "names the storage class 'fast', which does not exist" in why("pvc/data")
-    assert "selects app=nobody: no pod has that" in why("svc/web")
+    assert "selects app=nobody: no pod has these labels" in why("svc/web")
     whole = json.loads(cluster.balsa("why", f"namespace/{newest.namespace}", "-o", "json", check=False))
     assert {each["about"] for each in whole["because"]} >= {"deployment/large", "persistentvolumeclaim/data"}
 

@@ -18,14 +18,16 @@ _HEAD = """\
 
 <!-- Do not edit: `python -m tests.packaging.flag_tables` writes this page from the parsers. -->
 
-This page lists all commands, and the flags of the larger ones. `balsa COMMAND --help` shows the flags of any
-command or [component](configuration.md#flags-of-components), such as `balsa store`.
-The exit status is 0 after success, 1 after an error, 2 after wrong usage and 130 after an interruption."""
+This page lists all commands, and the flags of the commands that have many. Run `balsa COMMAND --help` to see the
+flags of any command or [component](configuration.md#component-flags), such as `balsa store`.
+
+Commands exit with 0 on success, 1 on an error, 2 on invalid usage and 130 when interrupted. If a command uses
+other exit statuses, its `--help` describes them."""
 
 
 def render() -> str:
     """Return the text that the page should have."""
-    blocks = [_HEAD, _table("command", ((f"`balsa {each.name}`", each.help) for each in COMMANDS))]
+    blocks = [_HEAD, _table("Command", ((f"`balsa {each.name}`", each.help) for each in COMMANDS))]
     for command in _WITH_TABLES:
         blocks += [f"## balsa {command}", *_sections(command)]
     return "\n\n".join(blocks) + "\n"
@@ -36,7 +38,7 @@ def _sections(command: str) -> Iterator[str]:
     parser = _parser(command)
     shown = set() if command == "up" else set(_flags(_parser("up")._actions))
     if len(shown.intersection(_flags(parser._actions))) > 1:  # nearly every command has `--name`
-        yield "It also takes the settings of [`balsa up`](#balsa-up) that describe a cluster on one machine."
+        yield "This command also accepts the [`balsa up`](#balsa-up) settings for a single-machine cluster."
     for group in parser._action_groups:
         flags = [row for row in _flags(group._group_actions) if row not in shown]
         subcommands = [
@@ -50,9 +52,9 @@ def _sections(command: str) -> Iterator[str]:
             if remark:
                 yield f"{_capitalized(remark)}."
         if flags:
-            yield _table("flag", flags)
+            yield _table("Flag", flags)
         if subcommands:
-            yield _table("command", subcommands)
+            yield _table("Command", subcommands)
 
 
 def _parser(command: str) -> argparse.ArgumentParser:
@@ -77,7 +79,7 @@ def _flags(actions: Iterable[argparse.Action]) -> Iterator[tuple[str, str]]:
 
 def _table(subject: str, rows: Iterable[tuple[str, str]]) -> str:
     lines = (f"| {_cell(name)} | {_cell(meaning)} |" for name, meaning in rows)
-    return "\n".join([f"| {subject} | meaning |", "|---|---|", *lines])
+    return "\n".join([f"| {subject} | Description |", "|---|---|", *lines])
 
 
 def _cell(text: str) -> str:

@@ -21,7 +21,7 @@ from cluster.evidence.gather import Witness
 from control_plane.api import meta
 
 RECONNECT_S = 35.0  # longer than the usual backoff, circuit breaker and DNS cache, which take 30 s
-GIVE_A_TEST = "Give a test that needs it, after --."
+GIVE_A_TEST = "Pass a test command that uses it after --."
 _QUIET_S, _QUIET_POLL_S = 15.0, 1.0  # for a worker to log again what it used to
 _IDLE_RECONNECT_S = (
     8.0  # for a worker that had only kept a connection, and for a server's calls to be regular

@@ -88,7 +88,7 @@ def not_exercised(found: list[Checked]) -> list[str]:
 
 
 def sentence(violation: Violation) -> str:
-    return f"{_RULES[violation.rule][0]} has broken a promise: {violation.text}."
+    return f"{_RULES[violation.rule][0]} violated a guarantee: {violation.text}."
 
 
 def activity(history: History) -> list[Activity]:

@@ -15,8 +15,12 @@ from cluster.home import Home
 
 def arguments(parser: ArgumentParser) -> None:
     either = parser.add_mutually_exclusive_group().add_argument
-    either("--fix", action="store_true", help="show what has to change for images to run, ask, and call sudo")
-    either("--undo", action="store_true", help="take back what --fix has changed")
+    either(
+        "--fix",
+        action="store_true",
+        help="show the changes needed to run images, and apply them with sudo after you confirm",
+    )
+    either("--undo", action="store_true", help="undo the changes made by --fix")
     parser.add_argument("--yes", action="store_true", help="do not ask before --fix or --undo")
 
 

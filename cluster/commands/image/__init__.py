@@ -52,19 +52,17 @@ def arguments(parser: ArgumentParser) -> None:
         nargs="?",
         default="-",
         metavar="FILE",
-        help="an archive, or an image of Docker or Podman; - or nothing for standard input",
+        help="an archive, or a Docker or Podman image; omit it or pass - to read standard input",
     )
-    loading.add_argument("--name", default="", help="name of an image whose archive does not say it")
+    loading.add_argument("--name", default="", help="image name to use if the archive does not contain one")
     loading.set_defaults(act=store.load)
     build.arguments(actions.add_parser("build", help="build an image from a Dockerfile"))
-    tagging = actions.add_parser("tag", help="give an image a further name")
-    tagging.add_argument("names", nargs=2, metavar="NAME", help="the image's name, and then the further one")
+    tagging = actions.add_parser("tag", help="add a name to an image")
+    tagging.add_argument("names", nargs=2, metavar="NAME", help="the existing name, followed by the new name")
     tagging.set_defaults(act=_tag)
     pruning = actions.add_parser("prune", help="remove the build cache, and all images that no cluster uses")
     pruning.set_defaults(act=store.prune)
-    removing = actions.add_parser(
-        "rm", help="remove the command that was set for an image, or else the image"
-    )
+    removing = actions.add_parser("rm", help="remove an image, or only its replacement command if one is set")
     removing.add_argument("name", metavar="NAME", help="name of the image")
     removing.set_defaults(act=_remove_image)
     _set_arguments(actions.add_parser("set", help="set the command that runs instead of an image"))

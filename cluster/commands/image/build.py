@@ -28,11 +28,11 @@ def arguments(parser: ArgumentParser) -> None:
     add = parser.add_argument
     add("context", type=Path, metavar="DIR", help="the directory whose files the build can copy")
     add("-t", "--tag", dest="names", action="append", required=True, metavar="NAME", help="name of the image")
-    add("-f", "--file", type=Path, metavar="FILE", help="the Dockerfile (default: that in DIR)")
+    add("-f", "--file", type=Path, metavar="FILE", help="the Dockerfile (default: the one in DIR)")
     add("--target", default="", metavar="STAGE", help="the stage to build (default: the last)")
     repeated = partial(add, action="append", default=[])
     repeated("--build-arg", metavar="NAME[=VALUE]", help="set an ARG; can be repeated")
-    text = "offer a file, or with env=NAME a variable, to RUN --mount=type=secret; can be repeated"
+    text = "expose a file or an environment variable (env=NAME) to RUN --mount=type=secret; can be repeated"
     repeated("--secret", type=_parse_secret, metavar="id=ID,src=FILE", help=text)
     add("--no-cache", action="store_true", help="run every step again")
     parser.set_defaults(act=_run)

@@ -24,8 +24,10 @@ def arguments(parser: ArgumentParser) -> None:
     _put(_action(actions, "put", "write a key", keys.put, changes=True))
     _get(_action(actions, "get", "read a key or a range of keys", keys.get))
     _delete(_action(actions, "del", "delete a key or a range of keys", keys.delete, changes=True))
-    _watch(_action(actions, "watch", "print each change, also while members fail", keys.watch))
-    _txn(_action(actions, "txn", "run the transaction on the standard input", transactions.run, changes=True))
+    _watch(_action(actions, "watch", "print changes to keys, continuing through failovers", keys.watch))
+    _txn(
+        _action(actions, "txn", "run a transaction read from standard input", transactions.run, changes=True)
+    )
     _lease(_group(actions, "lease", "grant, renew and revoke leases"))
     _lock(
         _action(
@@ -40,7 +42,7 @@ def arguments(parser: ArgumentParser) -> None:
     _endpoint(_group(actions, "endpoint", "show the status or the health of each endpoint"))
     _alarm(_group(actions, "alarm", "list or disarm alarms"))
     move = _action(actions, "move-leader", "transfer the leadership to another member", members.move_leader)
-    move.add_argument("successor", metavar="MEMBER", help="its name, or its ID in hexadecimal")
+    move.add_argument("successor", metavar="MEMBER", help="the new leader's name or hexadecimal ID")
     for name, text in STORE_PROGRAMS.items():
         actions.add_parser(name, help=text)
     parser._action_groups.reverse()  # The help begins with the commands.
@@ -80,7 +82,7 @@ def _action(
     add("-w", "--write-out", choices=formats, default="simple", help="the output's format")
     add("--hex", action="store_true", help="print keys and values as hexadecimal escapes")
     if changes:
-        add("--force", action="store_true", help="change Kubernetes' own keys too")
+        add("--force", action="store_true", help="allow changes to keys that Kubernetes owns")
     _connection(parser)
     return parser
 
@@ -113,8 +115,14 @@ def _put(parser: ArgumentParser) -> None:
     add = parser.add_argument
     add("key", type=os.fsencode)
     add("value", type=os.fsencode, nargs="?", help="default: the standard input")
-    add("--lease", type=_lease_id, default=0, metavar="ID", help="delete the key when this lease ends")
-    add("--prev-kv", action="store_true", help="print the key as it was before")
+    add(
+        "--lease",
+        type=_lease_id,
+        default=0,
+        metavar="ID",
+        help="delete the key when this lease expires or is revoked",
+    )
+    add("--prev-kv", action="store_true", help="print the previous key and value")
     add("--ignore-value", action="store_true", help="keep the key's value")
     add("--ignore-lease", action="store_true", help="keep the key's lease")
     parser.set_defaults(prepare=_read_value)
@@ -132,22 +140,27 @@ def _range(parser: ArgumentParser) -> None:
     add = parser.add_mutually_exclusive_group().add_argument
     add("range_end", type=os.fsencode, nargs="?", help="the first key after the range")
     add("--prefix", action="store_true", help="all keys that begin with the key")
-    add("--from-key", action="store_true", help="all keys from the key on")
+    add("--from-key", action="store_true", help="all keys greater than or equal to the key")
 
 
 def _get(parser: ArgumentParser) -> None:
     _range(parser)
     add = parser.add_argument
-    add("--consistency", choices=("l", "s"), default="l", help="linearizable, or serializable: maybe stale")
+    add(
+        "--consistency",
+        choices=("l", "s"),
+        default="l",
+        help="l for linearizable, or s for serializable, which may be stale",
+    )
     add("--rev", type=_number, default=0, metavar="N", help="as of this revision")
-    add("--limit", type=_number, default=0, metavar="N", help="at most so many keys")
-    add("--order", type=str.upper, choices=("ASCEND", "DESCEND"), help="the direction of the order")
+    add("--limit", type=_number, default=0, metavar="N", help="maximum number of keys")
+    add("--order", type=str.upper, choices=("ASCEND", "DESCEND"), help="sort order")
     add(
         "--sort-by",
         type=str.upper,
         choices=("CREATE", "KEY", "MODIFY", "VALUE", "VERSION"),
         default="KEY",
-        help="its field",
+        help="field to sort by",
     )
     for field, verb in (("create", "created"), ("mod", "last modified")):
         for bound, side in (("min", "or later"), ("max", "or earlier")):
@@ -167,13 +180,15 @@ def _get(parser: ArgumentParser) -> None:
 def _delete(parser: ArgumentParser) -> None:
     _range(parser)
     parser.add_argument("--prev-kv", action="store_true", help="print the deleted keys")
-    parser.add_argument("--range", action="store_true", help="has no effect; etcdctl pauses without it")
+    parser.add_argument(
+        "--range", action="store_true", help="ignored; accepted for compatibility with etcdctl"
+    )
 
 
 def _watch(parser: ArgumentParser) -> None:
     _range(parser)
     parser.add_argument("--rev", type=_number, default=0, metavar="N", help="begin at this revision")
-    parser.add_argument("--prev-kv", action="store_true", help="print each key as it was before too")
+    parser.add_argument("--prev-kv", action="store_true", help="also print the previous key and value")
     parser.set_defaults(runs_after_dashes=True, command=[])
     parser.epilog = (
         "`balsa store watch KEY -- COMMAND` runs the command for each change, with the variables ETCD_WATCH_KEY, "
@@ -199,7 +214,7 @@ def _lease(actions: _SubParsersAction[ArgumentParser]) -> None:
         "ttl", type=_decimal, help="in seconds"
     )
     _action(actions, "list", "list all leases", leases.list_all)
-    revoke = _action(actions, "revoke", "end a lease, and delete its keys", leases.revoke, changes=True)
+    revoke = _action(actions, "revoke", "revoke a lease, and delete its keys", leases.revoke, changes=True)
     left = _action(actions, "timetolive", "print the time that a lease has left", leases.time_to_live)
     left.add_argument("--keys", action="store_true", help="print its keys too")
     renew = _action(actions, "keep-alive", "renew a lease until Ctrl-C", leases.keep_alive)
@@ -212,10 +227,16 @@ def _lock(parser: ArgumentParser) -> None:
     parser.add_argument("lock", type=os.fsencode, metavar="LOCK")
     parser.set_defaults(proposal=b"")
     parser.add_argument(
-        "command", nargs="*", help="it gets ETCD_LOCK_KEY and ETCD_LOCK_REV; its flags need -- first"
+        "command",
+        nargs="*",
+        help="command to run, with ETCD_LOCK_KEY and ETCD_LOCK_REV set; put -- before it if it has flags",
     )
     parser.add_argument(
-        "--ttl", type=_number, default=10, metavar="SECONDS", help="how long a dead holder keeps it"
+        "--ttl",
+        type=_number,
+        default=10,
+        metavar="SECONDS",
+        help="seconds until the lock is released if its holder dies",
     )
 
 
@@ -234,7 +255,12 @@ def _compact(parser: ArgumentParser) -> None:
 
 def _member(actions: _SubParsersAction[ArgumentParser]) -> None:
     parser = _action(actions, "list", "list the members", members.list_all, has_table=True)
-    parser.add_argument("--consistency", choices=("l", "s"), default="l", help="with s, no quorum is needed")
+    parser.add_argument(
+        "--consistency",
+        choices=("l", "s"),
+        default="l",
+        help="l for linearizable, or s for serializable, which works without a quorum",
+    )
 
 
 def _endpoint(actions: _SubParsersAction[ArgumentParser]) -> None:

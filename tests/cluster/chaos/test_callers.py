@@ -137,7 +137,7 @@ def test_a_pod_that_falls_silent_while_all_checks_pass(shop, is_worker, line):
 def test_a_fault_that_no_call_meets_proves_nothing(shop, fault, line):
     shop.packets, shop.is_needed = [], False
     output = run(shop.sim, fault)
-    assert (line in output, output.endswith("No fault has shown anything.\nexit 3\n")) == (True, True)
+    assert (line in output, output.endswith("All faults were inconclusive.\nexit 3\n")) == (True, True)
 
 
 def test_a_cut_that_only_background_work_meets_proves_nothing(shop):
@@ -182,7 +182,7 @@ def test_broken_pods_are_replaced_and_not_broken_again(shop):
     replace()
     output = run(shop.sim, "namespace/default --rounds 2 -- ./smoke-test.sh")
     assert "deployment/db keeps state in one replica, so its own outages do not count" in output
-    assert "the broken pods were replaced, so that the run can go on" in output
+    assert "the broken pods were replaced, so that the run can continue" in output
     assert "? db cut off    it was left out: web did not recover from the restart" in output
 
 
@@ -251,7 +251,7 @@ def test_a_fault_is_blamed_only_if_the_command_passes_without_it(shop, monkeypat
     output = run(shop.sim, "deploy/web --rounds 1 --fault 'pod-delete deploy/web' -- ./smoke.sh")
     assert verdict in output
     assert ("SIGTERM" in output, "Nothing was proven" in output) == (False, verdict[0] == "?")
-    assert "not judged: deployment/db, at which this run was not aimed" in output
+    assert "not judged: deployment/db, which this run did not target" in output
 
 
 def test_a_dependency_that_is_named_and_never_called_is_reported(shop):

@@ -180,7 +180,7 @@ def test_failed_requests_are_counted(local, observer, monkeypatch):
 def test_a_crashed_client_is_a_doubt(local, observer, monkeypatch):
     monkeypatch.setattr(Client, "create", lambda *_: 1 / 0)
     (doubt,) = local.run(observer.begin(0.2)).doubts
-    assert doubt.startswith("The observation could not go on: a client of the API's check has crashed")
+    assert doubt.startswith("The observation could not continue: a client of the API's check has crashed")
 
 
 def test_the_end_of_a_process_and_its_restart_are_told_and_marked(local, observer):

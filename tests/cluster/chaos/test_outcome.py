@@ -117,7 +117,7 @@ def test_the_summary(run):
         ["In round 1, web failed for 3.0 s (refused); 2.5 s are tolerated."],
     )
     assert run.summary() == (
-        "The run had 4 faults in 30 s. It stopped none of your pods; `balsa chaos deployment/NAME` aims at "
+        "The run had 4 faults in 30 s. It stopped none of your pods; `balsa chaos deployment/NAME` targets "
         "them. Your checks failed in 2 of 3 rounds, for up to 3.0 s, "
         "longer than the tolerated 2.5 s. Your application was slow in 1 round. 1,234 operations "
         "of the store were found linearizable."

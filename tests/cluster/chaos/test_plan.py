@@ -103,7 +103,7 @@ def test_the_plan_of_the_guide_is_replayed_without_its_file(tmp_path: Path) -> N
         ("--fault 'kill for=5s..1s'", "smaller value"),
         ("--fault 'kill for=25h'", "between 0 and 86400"),
         ("--fault pod-kill", "needs a label selector"),
-        ("--fault 'pod-kill ==='", "no label selector"),
+        ("--fault 'pod-kill ==='", "not a label selector"),
         ("--fault 'rollout app=web'", "needs a workload"),
         ("--fault 'drain hosting=app=web for=1s'", "takes no for"),
         ("--check 'deploy/web ready-pods=0'", "whole number from 1"),

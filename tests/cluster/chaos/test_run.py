@@ -21,7 +21,7 @@ pytestmark = pytest.mark.costly
 
 RUN = "chaos --seed 1 --store-clients 0 --order listed --rest 1s"
 OWNED = {"labels": {"app": "web"}, "ownerReferences": [{"controller": True}]}
-NO_PODS = " It stopped none of your pods; `balsa chaos deployment/NAME` aims at them."
+NO_PODS = " It stopped none of your pods; `balsa chaos deployment/NAME` targets them."
 AVAILABLE = "--check 'deploy/web condition=Available every=500ms'"
 
 
@@ -240,7 +240,7 @@ def test_harm_that_shows_during_the_rest(cluster):
     cluster.clock.after(1.7, lambda: cluster.processes.end(cluster.processes["scheduler-1"], 0))
     assert run(cluster, "--rounds 2 --recover 2s --fault 'pause node-1 for=1s'") == text("""
            0.2 s  round 1: pause node-1 for 1.0 s
-                  scheduler-1 was not struck, but ended and was started again
+                  scheduler-1 exited and was restarted, although no fault targeted it
         Something did not hold. The run had 1 fault in 5 s.
         The cluster had not recovered 2 s after round 1: pod/web in default is not ready.
         not judged: your applications; name one, or give a --check
@@ -260,7 +260,7 @@ def test_harm_that_shows_during_the_rest(cluster):
 def test_nothing_is_broken_in_a_cluster_that_is_not_steady(cluster, command, reason):
     cluster.put("nodes", "foreign", status={})
     cluster.balsa(command) if command else cluster.put("nodes", "node-2", status={})
-    assert run(cluster, "--recover 1s").endswith(f"so nothing was broken: {reason}.\nexit 3\n")
+    assert run(cluster, "--recover 1s").endswith(f"so no fault was injected: {reason}.\nexit 3\n")
 
 
 @pytest.mark.slow
@@ -320,7 +320,7 @@ def test_a_check_that_crashes_or_names_no_kind(cluster, monkeypatch):
     monkeypatch.setattr(probes.checks, "unmet", lambda *_: 1 / 0)
     assert run(cluster, "") == text("""
         Nothing was proven. The run had 0 faults in 0 s.
-        The run could not go on: a check has crashed: ZeroDivisionError('division by zero').
+        The run could not continue: a check has crashed: ZeroDivisionError('division by zero').
         exit 3
     """)
 
@@ -397,10 +397,10 @@ def test_single_faults(cluster):
         $ inject 'slow-disk store leader delay=20ms for=30s'
         slow-disk (20 ms) store-1 for 30 s; `balsa chaos heal 2` ends it sooner
         $ inject partition node-1
-        2> balsa: node-1 has the fault partition already; `balsa chaos heal` ends it
+        2> balsa: node-1 has the fault partition already; `balsa chaos heal` removes it
         exit 1
         $ inject pause
-        2> balsa: name what pause is to strike: a process, a component or all
+        2> balsa: name what pause should target: a process, a component or all
         exit 2
         $ inject pod-kill app=web
         pod-kill pod/web
@@ -461,7 +461,7 @@ def test_a_workload_stands_for_faults_at_its_pods_and_for_checks(cluster):
         round 7: drain the nodes of deployment/web in turn
     """)
     assert "deployment/shop cannot be read in the namespace x" in cluster.balsa("chaos deployment/shop -n x")
-    assert "'job/a' is no workload" in cluster.balsa("chaos job/a")
+    assert "'job/a' is not a workload" in cluster.balsa("chaos job/a")
 
 
 def test_the_node_of_a_workload_is_chosen_when_the_fault_begins(cluster):
@@ -474,7 +474,7 @@ def test_the_node_of_a_workload_is_chosen_when_the_fault_begins(cluster):
                   deployment/web has a ready pod: it held again
           ✓ node-loss
         Everything held. The run had 1 fault in 4 s. It stopped pod/web in default.
-        not judged: the work of web, beyond being ready and passing the checks; give a test after --
+        not judged: the work of web, beyond being ready and passing the checks; pass a test command after --
         not judged: whether data was lost, or work was done twice; give an --invariant
     """)
 

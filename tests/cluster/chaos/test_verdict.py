@@ -79,7 +79,7 @@ def test_a_tolerated_function_shows_every_message() -> None:
     assert (outcome.status, outcome.headline) == (0, "A check failed, within the tolerance")
     assert outcome.findings() == [
         "Tolerated in round 1: c.py:f failed for 2.0 s (refused; data was lost).",
-        "If c.py:f must never be false, give it as --invariant.",
+        "If c.py:f must never be false, pass it as --invariant.",
     ]
     assert "data was lost" in report.page(outcome)
 

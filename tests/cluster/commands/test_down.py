@@ -94,7 +94,7 @@ def test_all_means_every_cluster_and_goes_on_after_a_failure(home, capsys, monke
 
 
 def test_all_with_a_name_deletes_nothing(home, capsys):
-    assert "exclude each other" in balsa(capsys, "down --all --delete --name shop")
+    assert "cannot be used together" in balsa(capsys, "down --all --delete --name shop")
     assert home.spec.exists()
 
 

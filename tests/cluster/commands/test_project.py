@@ -479,9 +479,9 @@ def test_watching_applies_each_edit_outlives_errors_and_asks_for_new_risks(sim, 
     write(sim, namespace("first"), "app/a.yaml")
     assert "--watch needs a cluster file" in shop("up --watch")
     write(sim, "manifests: [app]")
-    assert "exclude each other" in shop("up --watch --delete-data")
+    assert "cannot be used together" in shop("up --watch --delete-data")
     printed = shop(f"up --watch {TINY}")
     assert {"first", "second", "risky"} & set(sim.names("namespaces")) == {"first", "second"}
     assert printed.count("changed: nothing was changed; to accept that") == 2
     assert "app/b.yaml changed: ready after" in printed
-    assert "the cluster goes on running" in printed
+    assert "the cluster keeps running" in printed

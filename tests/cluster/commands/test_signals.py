@@ -86,7 +86,7 @@ def test_the_leader_of_the_store_is_found_without_an_api_server(sim):
     sim.balsa("pause apiserver")
     assert sim.session("kill scheduler --leader", "kill store --leader") == text("""
         $ kill scheduler --leader
-        2> balsa: No API server runs. apiserver-1 is paused; `balsa resume apiserver` ends that.
+        2> balsa: No API server is running. apiserver-1 is paused; run `balsa resume apiserver`.
         exit 1
         $ kill store --leader
         killed store-1 (pid 5000001)
@@ -162,7 +162,7 @@ def test_instances_are_listed_without_an_api_server(sim):
     assert sim.balsa("cloud ls") == text("""
         NAME     PROVIDER ID      STATE     ZONE   NODE
         node-1   balsa://node-1   running   -      unknown
-        2> balsa: No API server runs. apiserver-1 is paused; `balsa resume apiserver` ends that.
+        2> balsa: No API server is running. apiserver-1 is paused; run `balsa resume apiserver`.
         exit 1
     """)
 
@@ -205,8 +205,8 @@ def test_nothing_is_struck_if_one_target_is_wrong(sim):
         "pause store-1 nobody": "there is no process 'nobody'",
         "pause store-1 store-3": "store-3 is not running",
         "pause store-1 store-2 --for 5s": "store-2 is paused already",
-        "pause store-1 supervisor --for 5s": "the supervisor holds the faults",
-        "pause store-1 --for 0s": "not above 0s",
+        "pause store-1 supervisor --for 5s": "not supported for the supervisor",
+        "pause store-1 --for 0s": "must be above 0s",
         "pause store-1 --for 25h": "at most 24h",
         "resume store-2 --for 5s": "unrecognized arguments: --for",
     }.items():
@@ -245,7 +245,7 @@ def test_wait_ends_at_its_bound_and_a_dead_holder_is_no_leader(two_schedulers, m
 def test_wait_does_not_wait_for_what_cannot_come(two_schedulers):
     assert two_schedulers.balsa("kill scheduler --for 5m --wait").splitlines()[2:] == [
         "  nobody can take over",
-        "  scheduler-1 and scheduler-2 are held down for another 5 min; `balsa resume scheduler` ends that.",
+        "  scheduler-1 and scheduler-2 are held down for another 5 min; run `balsa resume scheduler`.",
     ]
 
 

@@ -130,8 +130,8 @@ def test_a_store_without_a_majority(sim):
         "\n"
         "network: netns (network namespaces, as root)\n"
         "supervisor: pid SELF, standby 6000000, 3.0 MiB; all: 9.0 MiB\n"
-        "2> balsa: The store has no majority: 1 of 3 members run. store-1 is paused; `balsa resume "
-        "store` ends that. store-2 is held down for another 1 min; `balsa resume store` ends that.\n"
+        "2> balsa: The store has no majority: 1 of 3 members run. store-1 is paused; run `balsa resume "
+        "store`. store-2 is held down for another 1 min; run `balsa resume store`.\n"
         "exit 1\n"
     )
     document, _, status = sim.balsa("status -o json").rpartition("}")
@@ -163,7 +163,7 @@ def test_remarks(sim):
     sim.pages = {20006: 404, 20007: 404}
     assert sim.balsa("status").partition("\n\n")[2] == text("""
         network: netns (network namespaces, as root)
-        apiserver: 1 of 1..3, as the load needs; they use 0.00 CPUs
+        apiserver: 1 of 1..3, scaled with the load; they use 0.00 CPUs
         node-2 is off; `balsa cloud start node-2` turns it on
         other machines reach the cluster at 192.0.2.1:7443
         joined: a at 192.0.2.7 is Ready
@@ -225,7 +225,7 @@ def test_the_list_of_clusters(sim):
         "   NAME  STATE        NODES  CONTEXT     SERVER                   DIRECTORY\n"
         "*  shop  unavailable  0      balsa-shop  https://127.0.0.1:20001  HOME\n"
         "   -     unknown      -      -           -                        TMP/home\n"
-        "2> shop: No API server runs. apiserver-1 is paused; `balsa resume apiserver` ends that.\n"
+        "2> shop: No API server is running. apiserver-1 is paused; run `balsa resume apiserver`.\n"
         "2> TMP/home: TMP/home/cluster.json is damaged (format None instead of 3); to restore it "
         "from the copy of the last start: cp TMP/home/cluster.json.good TMP/home/cluster.json\n"
     )

@@ -61,8 +61,8 @@ def test_it_takes_only_the_settings_of_the_store(store):
         "--reset schedulers": "--schedulers does not apply",
         "--flag scheduler=--v=4": "--flag scheduler does not apply",
         "--etcd-servers http://127.0.0.1:1 --move-data": "--etcd-servers does not apply",
-        "--apiservers 1": "cannot become a whole one",
-        "--store-only off": "cannot become a whole one",
+        "--apiservers 1": "cannot become a full cluster",
+        "--store-only off": "cannot become a full cluster",
     }.items():
         assert refusal in store.balsa(f"up {flags}"), flags
     assert store.spec == before
@@ -79,7 +79,7 @@ def test_a_contradiction_makes_no_cluster(sim, flags):
 def test_a_whole_cluster_is_left_as_it_is(sim):
     sim.up(f"{SMALL} --nodes 1")
     before = sim.spec, set(sim.processes.running)
-    assert "this is a whole cluster" in sim.balsa("up --store-only")
+    assert "this is a full cluster" in sim.balsa("up --store-only")
     assert (sim.spec, set(sim.processes.running)) == before
 
 
@@ -96,7 +96,7 @@ def test_why_names_the_members_that_do_not_work(store):
         "      it has the fault partition\n"
         "\n"
         "next:\n"
-        "  `balsa chaos heal` ends that\n"
+        "  run `balsa chaos heal`\n"
         "exit 1\n"
     )
     store.balsa("pause store-3")

@@ -31,7 +31,7 @@ def test_a_start_and_a_stop(sim):
           ✓ 1 hollow node Ready          1.5 s
           ✓ default service account      1.5 s
           ✓ registry at localhost:5001   1.5 s
-        the cluster is ready after 1.5 s. Now type:
+        the cluster is ready after 1.5 s. Now run:
           export KUBECONFIG=HOME/kubeconfig
           # eval "$(balsa env)" exports the same, and the variables of etcdctl
           kubectl get nodes
@@ -45,7 +45,7 @@ def test_a_start_and_a_stop(sim):
           ✓ 1 hollow node Ready          0.2 s
           ✓ default service account      0.2 s
           ✓ registry at localhost:5001   0.2 s
-        the cluster is ready after 0.2 s. Now type:
+        the cluster is ready after 0.2 s. Now run:
           export KUBECONFIG=HOME/kubeconfig
           # eval "$(balsa env)" exports the same, and the variables of etcdctl
           kubectl get nodes
@@ -73,7 +73,7 @@ def test_what_a_start_adds_to_its_advice(sim, monkeypatch):
         "  ✓ store has a leader           0.5 s\n"
         "  ✓ apiserver ready              1.0 s\n"
         "  ✓ 1 node Ready                 1.5 s\n"
-        "the cluster is ready after 1.5 s. Now type:\n"
+        "the cluster is ready after 1.5 s. Now run:\n"
         "  export KUBECONFIG=HOME/kubeconfig BALSA_HOME='' BALSA_NAME=shop\n"
         "  # kubectl is 1.20: it is old\n"
         '  # eval "$(balsa --name shop env)" exports the same, and the variables of etcdctl\n'
@@ -109,7 +109,7 @@ def test_a_dry_run_of_a_change(sim):
     assert [each if each.startswith("#") else each.split()[1] for each in lines] == [
         "# apiservers: 1 → 1..2",
         "# schedulers: 0 → 1",
-        "# apiservers: 1..2, as the load needs; the fewest are shown",
+        "# apiservers: 1..2, scaled with the load; the minimum is shown",
         "# in short: 0 nodes, 0 hollow nodes, 1 store",
         "store",
         "apiserver",
@@ -194,7 +194,7 @@ def test_one_crashing_process_of_two_is_a_warning(sim):
           ✓ apiserver ready              1.0 s
           ✓ 1 node Ready                 1.5 s
           ! scheduler-2 does not start: KeyError: 'x'
-        the cluster is ready after 1.5 s. Now type:
+        the cluster is ready after 1.5 s. Now run:
           export KUBECONFIG=HOME/kubeconfig
           # eval "$(balsa env)" exports the same, and the variables of etcdctl
           kubectl get nodes
@@ -399,7 +399,7 @@ def test_all_clusters_at_once(sim):
         deleted the cluster in HOME
     """)
     assert sim.balsa("down --all --name a") == text("""
-        2> balsa: --all and --name exclude each other
+        2> balsa: --all and --name cannot be used together
         exit 1
     """)
 

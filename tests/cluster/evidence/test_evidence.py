@@ -207,7 +207,7 @@ def test_services_are_followed_from_pod_to_pod_and_addresses_are_named(shop):
     ]
     witness = Witness(shop, "default", World("default", shop.objects, NOW_S))
     _, service, *others = witness.of_failure([web], "service/db")
-    assert service.startswith("service/disk, which pod/db-0 names, selects app=disk: no pod has that")
+    assert service.startswith("service/disk, which pod/db-0 names, selects app=disk: no pod has these labels")
     assert others == [
         "no pod of this namespace has the address 10.244.2.9 now",
         "10.96.0.7 is the address of service/db",

@@ -24,7 +24,7 @@ SERVERS = tuple(Server(f"m{each}", f"192.0.2.{each + 1}", each, str(each)) for e
 
 @pytest.mark.parametrize(
     ("status", "outcome"),
-    [({"leader": "2", "header": {"member_id": "2"}}, "the cluster is ready"), (None, "goes on waiting")],
+    [({"leader": "2", "header": {"member_id": "2"}}, "the cluster is ready"), (None, "is still waiting")],
     ids=["the others have a majority", "the others are off"],
 )
 def test_the_node_runs_and_the_damage_is_named(sim, monkeypatch, status, outcome) -> None:

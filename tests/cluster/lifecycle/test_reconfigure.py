@@ -414,7 +414,7 @@ def test_an_upgrade_restarts_one_process_after_the_other(sim):
     run = sim.ask("status")["run"]
     sim.code = "2"
     assert sim.balsa("up").partition("the cluster in")[0] == text("""
-        the cluster runs other code than this command; restarting its processes, while pods run on
+        the cluster is running a different Balsa version; restarting its processes while pods keep running
           ✓ supervisor started           0.0 s
           ✓ store-1 started              0.8 s
           ✓ apiserver-1 started          2.5 s
@@ -447,7 +447,7 @@ def test_an_upgrade_that_cannot_be(sim, monkeypatch):
     sim.clock.sleep(6)
     monkeypatch.setattr(record, "execute", fail)
     assert steps(sim.balsa("up")) == (
-        "2> balsa: the new supervisor cannot start, and the cluster runs on as before: no Python; "
+        "2> balsa: the new supervisor cannot start, and the cluster keeps running unchanged: no Python; "
         "`balsa down` and `balsa up` restart it all\n"
         "exit 1\n"
     )

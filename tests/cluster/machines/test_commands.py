@@ -145,7 +145,7 @@ def test_a_machine_follows_its_own_address_and_new_code(sim, first):
     assert joined.load(sim.home).address == "192.0.2.8"
     sim.code, port = "2", sim.row("node")["port"]
     assert sim.balsa("up") == text("""
-        the cluster runs other code than this command; restarting its processes, while pods run on
+        the cluster is running a different Balsa version; restarting its processes while pods keep running
           ✓ supervisor started           0.0 s
         starting the node in HOME
           ✓ far Ready                    1.8 s
@@ -179,7 +179,7 @@ def test_what_stands_between_a_machine_and_its_cluster(sim, first):
     sim.answers[f"GET {NODE}"] = sim.answers[f"PATCH {NODE}"] = OSError("no route")
     assert sim.balsa("up") == text("""
         starting the node in HOME
-          ! the cluster at https://192.0.2.1:7443 does not answer: no route; the node goes on trying
+          ! the cluster at https://192.0.2.1:7443 does not answer: no route; the node keeps trying
     """)
     sim.answers[f"GET {NODE}"] = (404, {})
     assert sim.balsa("up").endswith("adds it again with its volumes\nexit 1\n")
@@ -314,7 +314,7 @@ def test_a_cluster_starts_at_boot_from_when_it_is_asked_to_until_it_is_not(sim, 
     monkeypatch.setattr(scope, "SYSTEMD_BOOTED", sim.directory)
     monkeypatch.setattr(autostart, "_unit_file_path", lambda _: sim.directory / "units/balsa.service")
     monkeypatch.setattr(autostart, "_systemctl", lambda *_: None)
-    assert "exclude each other" in sim.balsa("up --autostart --delete-after 1")
+    assert "cannot be used together" in sim.balsa("up --autostart --delete-after 1")
     assert "balsa.service starts the cluster" in sim.balsa("up --store-only --stores 1 --autostart")
     sim.balsa("up")
     assert names_in(sim.directory / "units") == ["balsa.service"]

@@ -156,7 +156,7 @@ def test_without_a_journal_or_its_recorder(sim):
     sim.balsa("pause apiserver")
     assert sim.balsa("history cm/web").splitlines()[0] == (
         "2> warning: no API server is writing the journal at the moment, so the latest changes may "
-        "be missing. No API server runs. apiserver-1 is paused; `balsa resume apiserver` ends that."
+        "be missing. No API server is running. apiserver-1 is paused; run `balsa resume apiserver`."
     )
 
 

@@ -48,7 +48,7 @@ SERVICES = [
     ),
     pytest.param(
         {"services": [SELECTING], "pods": [pod(labels={"app": "wep"})]},
-        "no pod has that the labels of pod/p are similar: app=wep",
+        "no pod has these labels the labels of pod/p are similar: app=wep",
         "labels app=web",
         id="no pod matches",
     ),

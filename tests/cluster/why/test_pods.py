@@ -77,7 +77,8 @@ PODS = [
     ),
     pytest.param(
         {"pods": [pending(CPU, spec=BIG), pod("other", spec=HALF)]},
-        "fits on no node of 1 1 Insufficient cpu   it requests 1500m cpu; node-1 has the most free: 1",
+        "does not fit on any node (1 checked) 1 Insufficient cpu   "
+        "it requests 1500m cpu; node-1 has the most free: 1",
         "delete pods that are not needed",
         id="cpu in use",
     ),
@@ -163,7 +164,7 @@ PODS = [
     ),
     pytest.param(
         {"pods": [PULLING], "events": [event(PULLING, "Pulling", 'Pulling image "web:1"')]},
-        'waits for an image, which has been pulled for 5s Pulling image "web:1"',
+        'waits for an image pull, which has been running for 5s Pulling image "web:1"',
         "try again",
         id="image on its way",
     ),

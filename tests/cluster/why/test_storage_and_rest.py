@@ -66,7 +66,7 @@ def test_what_is_suspended_is_no_problem_of_its_namespace() -> None:
 
 
 @pytest.mark.parametrize(
-    ("app", "expected"), [("web", "deployment/web has 0 replicas"), ("api", "no pod has that")]
+    ("app", "expected"), [("web", "deployment/web has 0 replicas"), ("api", "no pod has these labels")]
 )
 def test_the_selector_is_not_blamed_for_a_workload_without_replicas(app: str, expected: str) -> None:
     web = obj("web", spec={"replicas": 0, "template": {"metadata": {"labels": {"app": app}}}})
@@ -90,7 +90,9 @@ def test_notes_follow_the_steps() -> None:
     )
 
 
-@pytest.mark.parametrize(("pod", "expected"), [("db-1", "does not exist yet"), ("db-2", "no pod has that")])
+@pytest.mark.parametrize(
+    ("pod", "expected"), [("db-1", "does not exist yet"), ("db-2", "no pod has these labels")]
+)
 def test_the_selector_is_not_blamed_for_a_pod_that_a_stateful_set_has_yet_to_create(pod, expected) -> None:
     db = obj("db", spec={"replicas": 2, "template": {"metadata": {"labels": {"app": "db"}}}})
     service = obj("one", spec={"selector": {"app": "db", "statefulset.kubernetes.io/pod-name": pod}})

@@ -73,7 +73,7 @@ def pods(*statuses):
             {},
             {},
             (
-                "deployment/web has 0 of 1 pod available; 0 of them of the latest revision; it has no "
+                "deployment/web has 0 of 1 pod available; 0 pods updated to the latest revision; it has no "
                 "replica set yet → try again in a moment"
             ),
         ),

@@ -51,7 +51,7 @@ def test_only_the_clients_that_keep_their_token_fail(site):
             "failed",
             "exits kept the old token, and exited when that was refused. Read the file for each request.",
         ),
-        ("unproven", "idle presented no token to the API server. Give a test that needs it, after --."),
+        ("unproven", "idle presented no token to the API server. Pass a test command that uses it after --."),
         ("held", "official presented the new token"),
     ]
 

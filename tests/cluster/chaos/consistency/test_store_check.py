@@ -152,7 +152,7 @@ def test_a_violation_is_told_and_drawn_as_text():
         outcome.add_findings(verify(made.history))
     assert (outcome.status, len(outcome.violations), outcome.linearizable_operations) == (1, 1, 0)
     assert outcome.checked_lines() == [
-        "  ✗ The store has broken a promise: its history is not linearizable: a read at m1 missed <b> = <b>2 of "
+        "  ✗ The store violated a guarantee: its history is not linearizable: a read at m1 missed <b> = <b>2 of "
         "revision 2, which was acknowledged before.",
         "      0.100 to 0.200 s  c at m1 (gRPC): put <b> = <b>2: done at revision 2",
         "    → 0.300 to 0.400 s  c at m1 (gRPC): get <b>: found no <b> at revision 1",
