@@ -39,7 +39,8 @@ def _add_navigation(_app: Sphinx, name: str, source: list[str]) -> None:
     for section in re.split(r"^##+ ", source[0], flags=re.MULTILINE)[1:]:
         caption = section.partition("\n")[0]
         pages = "\n".join(re.findall(r"\]\(([\w/-]+)\.md\)", section))
-        source[0] += f"\n```{{toctree}}\n:hidden:\n:caption: {caption}\n\n{pages}\n```\n"
+        if pages:
+            source[0] += f"\n```{{toctree}}\n:hidden:\n:caption: {caption}\n\n{pages}\n```\n"
 
 
 def _write_index(app: Sphinx, error: Exception | None) -> None:
