@@ -49,7 +49,7 @@ check: .venv/.dev ## check style, types, layout and the direction of imports
 	@$(BIN)/ruff format --check .
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports
-	@$(BIN)/pytest --quiet tests/test_structure.py
+	@$(BIN)/pytest --quiet tests/packaging/test_structure.py
 
 format: .venv/.dev ## format the code
 	@$(BIN)/ruff format .
@@ -64,7 +64,7 @@ test-integration: .venv/.dev ## run the tests with real stores, API servers, con
 	@$(BIN)/pytest --tier=integration $(PARALLEL) $(ARGS)
 
 test-e2e: .venv/.dev ## run the end-to-end and conformance tests, on one cluster at a time, rootless first
-	@$(BIN)/python -m tests.rootless_first $(ARGS)
+	@$(BIN)/python -m tests.support.rootless_first $(ARGS)
 
 test-upgrade: .venv/.dev ## open what earlier releases have stored; needs the git history
 	@$(BIN)/pytest --tier=upgrade $(ARGS)

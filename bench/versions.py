@@ -12,7 +12,7 @@ from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 
 from control_plane.api import native
-from tests.versions import PACKAGES, ROOT, Code
+from tests.support.versions import PACKAGES, ROOT, Code
 
 BASELINE_COMMIT = os.environ.get("BENCH_BASELINE") or os.environ.get("BENCH_FORMER", "87baeba")
 BASELINE, TODAY = "baseline", "today"

@@ -8,7 +8,7 @@ failed=
 for tier in quick integration e2e upgrade; do
   # shellcheck disable=SC2086 # PARALLEL holds several flags.
   case $tier in
-    e2e) .venv/bin/python -m tests.rootless_first --all-tiers "$@" ;;
+    e2e) .venv/bin/python -m tests.support.rootless_first --all-tiers "$@" ;;
     upgrade) .venv/bin/pytest --tier=$tier --all-tiers "$@" ;;
     *) .venv/bin/pytest --tier=$tier --all-tiers $PARALLEL "$@" ;;
   esac || [ $? = $NO_TEST_CHOSEN ] || failed="$failed $tier"

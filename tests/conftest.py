@@ -37,7 +37,7 @@ settings.load_profile("untimed")
 os.environ["PATH"] = f"{sys.prefix}/tools/first:{os.environ['PATH']}:/usr/sbin:{sys.prefix}/tools/bin"
 
 pytest_plugins = [
-    f"tests.{each}"
+    f"tests.support.{each}"
     for each in [
         "tiers",
         "skips",

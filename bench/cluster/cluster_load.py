@@ -23,8 +23,8 @@ from cluster.bench.connection import Server
 from cluster.bench.namespace import Namespace, pages
 from cluster.chaos import owner
 from cluster.home import Home
-from tests.failover import trials
-from tests.failover.balsa import Balsa
+from tests.support.failover import trials
+from tests.support.failover.balsa import Balsa
 
 PODS_PER_NODE = 30
 LARGEST_PODS = int(os.environ.get("BENCH_PODS", 150_000))

@@ -21,8 +21,8 @@ from certs.kubeconfig import KubeConfig
 from cluster import client
 from cluster.envtest import assets
 from cluster.envtest.programs import Extras
-from tests.ports import free_port
-from tests.waiting import until
+from tests.support.ports import free_port
+from tests.support.waiting import until
 
 ROUNDS = 5
 PROGRAMS = ("etcd", "kube-apiserver")

@@ -23,9 +23,9 @@ from typing import Any
 from bench.cluster.kubernetes import apiserver_command
 from cluster import outages
 from cluster.home import Home
-from tests import writers
-from tests.lan import Host, Lan
-from tests.waiting import until
+from tests.support import writers
+from tests.support.lan import Host, Lan
+from tests.support.waiting import until
 
 ROUNDS = 10  # for each machine
 OFF_S = 9.0  # etcd gives a lost proposal up after 7 s

@@ -17,9 +17,9 @@ from typing import Any
 
 from bench.turns import Figures, compare
 from cluster.supervisor import process_table
-from tests import leftovers
-from tests.lan import Host, Lan
-from tests.waiting import until
+from tests.support import leftovers
+from tests.support.lan import Host, Lan
+from tests.support.waiting import until
 
 ROUNDS, STREAM_S = 3, 2
 MANY, PODS_OF_EACH = 20, 10

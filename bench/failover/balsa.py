@@ -1,3 +1,3 @@
-"""The released name of `tests.failover.balsa`."""
+"""The released name of `tests.support.failover.balsa`."""
 
-from tests.failover.balsa import *  # noqa: F403
+from tests.support.failover.balsa import *  # noqa: F403

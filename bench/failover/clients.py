@@ -1,3 +1,3 @@
-"""The released name of `tests.failover.clients`."""
+"""The released name of `tests.support.failover.clients`."""
 
-from tests.failover.clients import *  # noqa: F403
+from tests.support.failover.clients import *  # noqa: F403

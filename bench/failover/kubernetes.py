@@ -20,8 +20,8 @@ from cluster import stop
 from cluster.client import ClusterClient
 from cluster.home import Home
 from cluster.state import spec_file
-from tests.failover.balsa import KILLED_S, PAUSED_S, Begins, Fault, until
-from tests.failover.clients import Server
+from tests.support.failover.balsa import KILLED_S, PAUSED_S, Begins, Fault, until
+from tests.support.failover.clients import Server
 
 
 @contextmanager

@@ -14,9 +14,9 @@ from typing import Any
 from bench.cluster.home import running
 from bench.cluster.kubernetes import is_installed
 from bench.failover import kubernetes
-from tests.failover.balsa import Balsa, Fault
-from tests.failover.trials import REST_S as REST_S
-from tests.failover.trials import Row, failures, measure, pauses
+from tests.support.failover.balsa import Balsa, Fault
+from tests.support.failover.trials import REST_S as REST_S
+from tests.support.failover.trials import Row, failures, measure, pauses
 
 TRIES = int(os.environ.get("BENCH_TRIES", "20"))
 CHOSEN = re.compile(os.environ.get("BENCH_FAULTS", ""))

@@ -12,7 +12,7 @@ from component_base.program.process import FatalError
 from component_base.transport import http2_frames
 from store.raft.disk import Disk
 from store.raft.interface import Member
-from tests.tables import outcome
+from tests.support.tables import outcome
 
 
 def test_durations_and_sizes() -> None:

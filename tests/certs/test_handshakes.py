@@ -20,7 +20,7 @@ from certs.key_exchange import choose_curves
 from certs.kubeconfig import KubeConfig
 from certs.tls import ask_clients, client_context, client_context_of, server_context, trust_bundle
 from tests.certs.hierarchy import Issued, issue, needs_openssl
-from tests.tables import awaited
+from tests.support.tables import awaited
 
 HERE = (x509.DNSName("localhost"),)
 ROOT = issue("root", ca=True)

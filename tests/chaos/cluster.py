@@ -14,9 +14,9 @@ from certs.ca import CertificateAuthority
 from component_base.program import faults
 from component_base.program.exits import EXIT_REMOVED
 from store.client import StoreError
-from tests.ports import free_port
 from tests.store.conftest import BalsaCluster, BalsaMember, TlsFiles, wait_ready
-from tests.waiting import stretched
+from tests.support.ports import free_port
+from tests.support.waiting import stretched
 
 NAMES = ("m1", "m2", "m3")
 NEWCOMERS = 40

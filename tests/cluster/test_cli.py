@@ -17,7 +17,7 @@ from cluster import cli, commands
 from cluster.commands import env, hints, parser
 from cluster.home import Home
 from cluster.state import spec_file
-from tests import privileges
+from tests.support import privileges
 
 ROOT = Path(__file__).parents[2]
 

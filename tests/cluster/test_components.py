@@ -18,7 +18,7 @@ from cluster.home import Home
 from cluster.state import pki, spec_file
 from tests.cluster import clock
 from tests.e2e.conftest import Cluster
-from tests.waiting import stretched, until
+from tests.support.waiting import stretched, until
 
 SMALL = (
     "--stores=1",

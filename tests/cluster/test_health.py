@@ -15,7 +15,7 @@ import pytest
 from cluster import health
 from cluster.errors import ClusterError, NotRunning, Unavailable
 from cluster.home import Home
-from tests.waiting import until
+from tests.support.waiting import until
 
 PAUSED, DOWN = {"state": "paused"}, {"state": "restarting", "pid": 0}
 CUT_OFF = {"faults": ["partition (in)"]}

@@ -14,7 +14,7 @@ import pytest
 
 from cluster import stop
 from cluster.home import Home
-from tests.waiting import stretched, until
+from tests.support.waiting import stretched, until
 
 ROOT = Path(__file__).parents[2]
 # make may run these tests itself

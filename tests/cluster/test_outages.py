@@ -9,7 +9,7 @@ from cluster.errors import ClusterError
 from cluster.health import monitor
 from cluster.health.monitor import CannotProbe, Monitor, Probe
 from cluster.outages import Availability, Span
-from tests import virtual_time
+from tests.support import virtual_time
 
 
 @pytest.mark.parametrize(

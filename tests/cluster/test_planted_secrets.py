@@ -1,7 +1,7 @@
 """A password is planted in each variable, URL and file that Balsa reads, and must not be in what it prints.
 
 These are the failures, which like to quote their input. `tests/e2e/test_planted_secrets.py` searches a cluster that
-runs, and `tests/test_variables.py` sees to it that no variable is forgotten.
+runs, and `tests/packaging/test_variables.py` sees to it that no variable is forgotten.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from component_base.program import logs
 from control_plane.apiserver.audit import policy
 from control_plane.apiserver.authn.token_file import parse_token_file
 from control_plane.apiserver.storage.encryption.reload import Encryption
-from tests.planted import found_in
+from tests.support.planted import found_in
 
 SECRET = "apiVersion: v1\nkind: Secret\nmetadata: {name: a}\nstringData:\n  password: "
 APPLY = {"balsa.yaml": "manifests: [a.yaml]"}

@@ -13,7 +13,7 @@ from node.hollow import main as hollow
 from node.ingress import main as ingress
 from node.registry import main as registry
 from tests.control_plane.apiserver.local import Local
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 DEFAULT = "/api/v1/namespaces/default"
 WORK = {cloud: cloud._main, hollow: hollow._run, ingress: ingress._main, registry: registry._run}

@@ -10,7 +10,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from certs.kubeconfig import KubeConfig
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 Objects = dict[str, dict[str, Any]]
 

@@ -9,7 +9,7 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 ROOT = Path(__file__).resolve().parents[2]
 RELEASES = {

@@ -14,11 +14,11 @@ import re
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests import kubectl as kubectls
 from tests.compatibility import contents
 from tests.compatibility.contents import Objects
 from tests.compatibility.release import COMMITS, Release, take
-from tests.kubectl import Kubectl
+from tests.support import kubectl as kubectls
+from tests.support.kubectl import Kubectl
 
 MANIFEST = Path(__file__).with_name("objects.yaml")
 CONFIG_MAPS = 300

@@ -7,13 +7,13 @@ from pathlib import Path
 import pytest
 
 from cluster.home import Home
-from tests import kubectl as kubectls
 from tests.compatibility import contents, state
 from tests.compatibility.release import LAST, is_known, unpack
 from tests.compatibility.test_opens import check_workloads, lost
 from tests.e2e.conftest import Cluster
-from tests.kubectl import Kubectl
-from tests.versions import Code
+from tests.support import kubectl as kubectls
+from tests.support.kubectl import Kubectl
+from tests.support.versions import Code
 
 
 @pytest.mark.core

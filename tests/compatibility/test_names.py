@@ -24,9 +24,9 @@ from pathlib import Path
 
 import pytest
 
-from tests import leftovers
 from tests.compatibility import release
 from tests.compatibility.release import FIFTH, FIRST, FOURTH, LAST, RELEASES, SEVENTH, SIXTH
+from tests.support import leftovers
 
 HERE = Path(__file__).parent
 

@@ -12,15 +12,15 @@ from pathlib import Path
 
 import pytest
 
-from tests import kubectl as kubectls
-from tests import leftovers
 from tests.compatibility import contents
 from tests.compatibility.contents import Objects
 from tests.compatibility.release import COMMITS, Release, is_known, take
 from tests.compatibility.state import State, make
 from tests.e2e.conftest import Cluster
-from tests.kubectl import Kubectl
-from tests.waiting import until
+from tests.support import kubectl as kubectls
+from tests.support import leftovers
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import until
 
 # Earlier releases registered it themselves; it is removed so that metrics-server's chart can bring its own.
 REGISTERED_BEFORE = "apiservices/apis/apiregistration.k8s.io/v1 /v1beta1.metrics.k8s.io"

@@ -10,10 +10,10 @@ import pytest
 from certs.kubeconfig import KubeConfig
 from cluster.client import ApiClient
 from cluster.home import Home
-from tests import leftovers
 from tests.compatibility.release import SECOND, THIRD, is_known, unpack
 from tests.e2e.conftest import Cluster
-from tests.versions import PACKAGES, ROOT, Code
+from tests.support import leftovers
+from tests.support.versions import PACKAGES, ROOT, Code
 
 SMALL = ("--stores=1", "--apiservers=1", "--schedulers=0", "--controller-managers=1", "--nodes=1")
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"

@@ -9,7 +9,7 @@ from store.client import StoreError
 from store.raft.codec import CONDITIONS_VERSION
 from tests.compatibility.release import is_known, unpack
 from tests.store.conftest import BalsaCluster, tls, wait_ready  # noqa: F401 - a fixture
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 WITHOUT_CONDITIONS = "4d36fd46"
 SHORT, LONG = 7, -8  # lease IDs

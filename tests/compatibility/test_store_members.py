@@ -8,9 +8,9 @@ import pytest
 
 from store.client import Compare, Op
 from tests.compatibility.release import FOURTH, THIRD, is_known, unpack
-from tests.ports import free_port
 from tests.store.conftest import BalsaCluster, BalsaMember, tls, wait_ready  # noqa: F401 - a fixture
-from tests.waiting import eventually, stretched
+from tests.support.ports import free_port
+from tests.support.waiting import eventually, stretched
 
 VERSION_2 = THIRD
 FENCE = b"fence"

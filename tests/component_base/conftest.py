@@ -1,3 +1,3 @@
 """The fixtures of these tests."""
 
-from tests.virtual_time import pytest_asyncio_loop_factories, virtual_time  # noqa: F401
+from tests.support.virtual_time import pytest_asyncio_loop_factories, virtual_time  # noqa: F401

@@ -22,7 +22,7 @@ import websocket
 from certs.kubeconfig import KubeConfig
 from component_base.program.overload import Deadline
 from tests.conformance import wire
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 Object = dict[str, Any]
 

@@ -8,7 +8,7 @@ import pytest
 
 from tests.conformance.client import Client
 from tests.e2e.conftest import Cluster, cluster
-from tests.waiting import until
+from tests.support.waiting import until
 
 __all__ = ["cluster"]
 

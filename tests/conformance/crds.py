@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from tests.conformance.client import ApiError, Client, Resource
-from tests.waiting import until
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 

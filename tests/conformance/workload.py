@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from tests import kubectl
 from tests.conformance.client import Client, Resource
 from tests.e2e.conftest import Cluster
-from tests.waiting import until
+from tests.support import kubectl
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 

@@ -22,7 +22,7 @@ from node.hollow.behaviour import Defaults
 from node.hollow.pods import HollowPods
 from tests.control_plane.controllers.running import World
 from tests.control_plane.scheduler.build import HOST, node
-from tests.growth import assert_no_growth, counted_lines
+from tests.support.growth import assert_no_growth, counted_lines
 
 pytestmark = pytest.mark.costly
 

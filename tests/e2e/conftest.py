@@ -14,11 +14,11 @@ from typing import Any
 
 import pytest
 
-from tests import kubectl as kubectls
-from tests import leftovers
 from tests.conformance.client import Client
-from tests.kubectl import Kubectl
-from tests.waiting import stretched, until
+from tests.support import kubectl as kubectls
+from tests.support import leftovers
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import stretched, until
 
 UP_TIMEOUT_S = 120
 

@@ -15,9 +15,9 @@ import pytest
 from cluster.machines import registration
 from tests.e2e.test_high_availability import ROLE, SURVIVES, machines, wait_until_whole
 from tests.e2e.test_machines import GET, SERVER, TIMEOUT_S, run
-from tests.interruption import Step, sweep
-from tests.lan import SMALL, Host, Lan
-from tests.waiting import until
+from tests.support.interruption import Step, sweep
+from tests.support.lan import SMALL, Host, Lan
+from tests.support.waiting import until
 
 SPLIT = "a second cluster has split from this one"
 

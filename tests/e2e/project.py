@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from cluster.home import Home
-from tests import kubectl as kubectls
-from tests.waiting import stretched
+from tests.support import kubectl as kubectls
+from tests.support.waiting import stretched
 
 ROOT = Path(__file__).parents[2]
 TIMEOUT_S = 150

@@ -10,11 +10,11 @@ import pytest
 from certs import ca
 from cluster.home import Home
 from cluster.state import unfinished_restore
-from tests import kubectl as kubectls
-from tests import leftovers
 from tests.e2e.conftest import Cluster
-from tests.kubectl import Kubectl
-from tests.waiting import until
+from tests.support import kubectl as kubectls
+from tests.support import leftovers
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.skipif(not kubectls.found(), reason="kubectl is not installed")
 SMALL = ("--stores=1", "--apiservers=1", "--schedulers=1", "--controller-managers=1", "--nodes=1")

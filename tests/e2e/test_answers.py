@@ -8,8 +8,8 @@ from pathlib import Path
 
 from balsa_cluster.balsa import Balsa
 from tests.e2e.conftest import Cluster
-from tests.kubectl import Kubectl
-from tests.waiting import until
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import until
 
 
 def test_without_an_api_server_commands_name_the_cause(cluster: Cluster, tmp_path: Path) -> None:

@@ -21,7 +21,7 @@ from cluster.home import CLUSTERS_VARIABLE, Home
 from cluster.state import spec_file
 from cluster.supervisor import process_table
 from tests.e2e.conftest import Cluster
-from tests.waiting import until
+from tests.support.waiting import until
 
 BRIEF = "--seconds 0.2 --warm-up 0 --clients 2"
 OUR_KEYS = b'{"key": "L2JhbHNhLWJlbmNoLw==", "range_end": "L2JhbHNhLWJlbmNoMA==", "count_only": true}'

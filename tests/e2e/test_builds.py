@@ -21,8 +21,8 @@ from tests.cluster.builder import images
 from tests.e2e.project import ROOT, missing
 from tests.node.images import registry as registries
 from tests.node.images.build import Image, layer
-from tests.ports import free_port
-from tests.waiting import stretched, until
+from tests.support.ports import free_port
+from tests.support.waiting import stretched, until
 
 BALSA = (sys.executable, "-m", "cluster.cli")
 SMALL = ("--stores=1", "--apiservers=1", "--schedulers=1", "--controller-managers=1", "--nodes=1")

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 import yaml
 
-from tests import builders
 from tests.cluster.builder import images
 from tests.e2e.test_builds import SMALL, User
-from tests.waiting import until
+from tests.support import builders
+from tests.support.waiting import until
 
 DOCKERFILE = 'FROM busybox\nCOPY version /\nCMD ["sleep", "9999"]\n'
 

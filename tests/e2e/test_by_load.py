@@ -18,7 +18,7 @@ from cluster.client import FAILURES, ClusterClient
 from cluster.home import Home
 from cluster.state import spec_file
 from tests.e2e.conftest import UP_TIMEOUT_S, Cluster
-from tests.waiting import stretched, until
+from tests.support.waiting import stretched, until
 
 # In a hurry, and content with the little that a busy machine leaves to the tests.
 UP = """

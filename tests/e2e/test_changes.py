@@ -15,11 +15,11 @@ from cluster import control
 from cluster.client import FAILURES, ClusterClient, get
 from cluster.home import Home
 from cluster.state import spec_file
-from tests import kubectl as kubectls
-from tests import leftovers
 from tests.e2e.conftest import Cluster
-from tests.kubectl import Kubectl
-from tests.waiting import stretched, until
+from tests.support import kubectl as kubectls
+from tests.support import leftovers
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import stretched, until
 
 SMALL = ("--stores=1", "--apiservers=1", "--schedulers=1", "--controller-managers=1", "--nodes=1")
 WORKLOADS = """

@@ -27,8 +27,8 @@ from cluster.chaos import catalog, plan, schedule, steady, strikes
 from cluster.client import ClusterClient
 from cluster.home import Home
 from cluster.state import spec_file
-from tests import leftovers
-from tests.waiting import stretched, until
+from tests.support import leftovers
+from tests.support.waiting import stretched, until
 
 SERVER = """
 import http.server, socket, socketserver

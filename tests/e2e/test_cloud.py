@@ -6,8 +6,8 @@ import json
 from typing import Any
 
 from tests.e2e.conftest import Cluster
-from tests.kubectl import Kubectl
-from tests.waiting import until
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import until
 
 DATABASE = """
 apiVersion: apps/v1

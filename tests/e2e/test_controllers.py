@@ -10,8 +10,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from tests.kubectl import Kubectl
-from tests.waiting import until
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import until
 
 
 def names(kubectl: Kubectl, kind: str, *more: str) -> list[str]:

@@ -17,17 +17,17 @@ from pathlib import Path
 import pytest
 
 from cluster.components import COMPONENTS
-from tests import builders
-from tests import kubectl as kubectls
 from tests.e2e import test_envtest, test_prepared
 from tests.e2e.conftest import Cluster
 from tests.e2e.test_images import SHELL, files_of_shell
 from tests.examples.operators import gallery
-from tests.kubectl import Kubectl
-from tests.lan import SMALL, Lan
 from tests.node.images.build import Image, layer
-from tests.ports import free_port
-from tests.waiting import stretched, until
+from tests.support import builders
+from tests.support import kubectl as kubectls
+from tests.support.kubectl import Kubectl
+from tests.support.lan import SMALL, Lan
+from tests.support.ports import free_port
+from tests.support.waiting import stretched, until
 
 pytestmark = pytest.mark.core
 

@@ -12,8 +12,8 @@ from kubernetes import config
 
 from tests.control_plane.apiserver.crd.samples import cron_tab, definition
 from tests.e2e.conftest import Cluster
-from tests.kubectl import Kubectl
-from tests.waiting import until
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import until
 
 _numbers = itertools.count(1)
 Object = dict[str, Any]

@@ -14,10 +14,10 @@ import pytest
 from cluster.commands import env
 from cluster.home import Home
 from cluster.state import pki, spec_file
-from tests import ports
 from tests.cluster.advice import commands_in
 from tests.e2e.conftest import Cluster
-from tests.waiting import stretched, until
+from tests.support import ports
+from tests.support.waiting import stretched, until
 
 pytestmark = pytest.mark.skipif(shutil.which("etcdctl") is None, reason="etcdctl is not installed")
 

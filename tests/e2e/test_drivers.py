@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.kubectl import Kubectl
-from tests.waiting import until
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import until
 
 ROOT = str(Path(__file__).parents[2])  # mounted, since it may lie in /tmp, of which pods have their own
 PATHS = ":".join([ROOT, *filter(None, sys.path)])  # of the driver's modules

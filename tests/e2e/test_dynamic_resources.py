@@ -8,8 +8,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.kubectl import Kubectl
-from tests.waiting import until
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import until
 
 DEVICES = """
 apiVersion: resource.k8s.io/v1

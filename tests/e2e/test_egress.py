@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.e2e.conftest import Cluster
-from tests.kubectl import Kubectl
+from tests.support.kubectl import Kubectl
 
 
 class Handler(http.server.BaseHTTPRequestHandler):

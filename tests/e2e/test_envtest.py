@@ -20,9 +20,9 @@ from cluster.envtest import etcd_flags
 from cluster.errors import ClusterError
 from cluster.supervisor import process_table
 from store.api import flags as store_flags
-from tests import without_linux
-from tests.ports import free_port
-from tests.waiting import stretched, until
+from tests.support import without_linux
+from tests.support.ports import free_port
+from tests.support.waiting import stretched, until
 
 # As `Configure().Append` writes them: each value is a flag of its own.
 TUNED_APISERVER = """

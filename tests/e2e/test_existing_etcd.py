@@ -10,10 +10,10 @@ import pytest
 from certs.kubeconfig import KubeConfig
 from cluster.client import ApiClient
 from cluster.errors import ClusterError
-from tests import leftovers
 from tests.e2e.conftest import Cluster
-from tests.etcd import Etcd
-from tests.waiting import until
+from tests.support import leftovers
+from tests.support.etcd import Etcd
+from tests.support.waiting import until
 
 SMALL = ("--apiservers=1", "--schedulers=1", "--controller-managers=1", "--nodes=1")
 MAPS = "/api/v1/namespaces/default/configmaps"

@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 import pytest
 
 from tests.e2e.conftest import Cluster
-from tests.kubectl import Kubectl
-from tests.waiting import until
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import until
 
 BETWEEN_WRITES_S = 0.3  # without a pause, starting kubectl would take a core for as long as the test lasts
 

@@ -14,13 +14,13 @@ from contextlib import ExitStack, contextmanager
 import pytest
 
 from certs.ca import CertificateAuthority
-from tests import writers
 from tests.e2e.test_images import SHELL, files_of_shell
 from tests.e2e.test_machines import GET, SERVER, TIMEOUT_S, run
-from tests.lan import Host, Lan
 from tests.node.images.build import Image, layer
 from tests.node.images.test_engines import saved
-from tests.waiting import until
+from tests.support import writers
+from tests.support.lan import Host, Lan
+from tests.support.waiting import until
 
 SURVIVES = "survives the loss of any 1 machine"
 FIRST = ("--nodes=1", "--schedulers=1", "--controller-managers=1")

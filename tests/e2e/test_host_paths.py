@@ -8,11 +8,11 @@ from typing import NamedTuple
 
 import pytest
 
-from tests import own_machine
 from tests.compatibility import release
 from tests.e2e.test_changes import SMALL
 from tests.e2e.test_small_machine import PRIVILEGED, Nodes
-from tests.ordinary_user import USER
+from tests.support import own_machine
+from tests.support.ordinary_user import USER
 
 # What a pod gets: whether it reads the machine's files, and where its writes go.
 MACHINE, OVERLAY, NODE, READ_ONLY = (True, "machine"), (True, "node"), (False, "node"), (True, None)

@@ -14,11 +14,11 @@ from contextlib import ExitStack, closing
 import pytest
 
 from certs.ca import Validity
-from tests import kubectl as kubectls
 from tests.conformance.client import Client
 from tests.e2e.conftest import UP_TIMEOUT_S, Cluster
-from tests.kubectl import Kubectl
-from tests.waiting import stretched, until
+from tests.support import kubectl as kubectls
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import stretched, until
 
 # Only the machine and the pace are made up: the cores, the CPU time of the servers, and how long things take.
 UP = """

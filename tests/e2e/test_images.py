@@ -11,7 +11,7 @@ import pytest
 from tests.e2e.conftest import Kubectl
 from tests.node.images.build import Entry, Image, layer
 from tests.node.images.registry import Registry, in_a_thread
-from tests.waiting import until
+from tests.support.waiting import until
 
 SHELL = "/bin/sh"
 

@@ -8,10 +8,10 @@ import re
 import subprocess
 from pathlib import Path
 
-from tests import browser
 from tests.e2e.conftest import Cluster
-from tests.kubectl import Kubectl
-from tests.waiting import stretched, until
+from tests.support import browser
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import stretched, until
 
 SERVER = "python3 -m http.server 8080 --bind ${POD_IP:-0.0.0.0}"
 

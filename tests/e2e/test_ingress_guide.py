@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 
 from tests.e2e.project import ROOT, Project, needs_a_shell
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 SMALL = "--stores 1 --apiservers 1 --schedulers 1 --controller-managers 1 --nodes 1"
 PAGE = (ROOT / "docs/guides/ingress.md").read_text()

@@ -13,10 +13,10 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from tests import kubectl, leftovers
 from tests.e2e.conftest import Cluster
-from tests.failover import matrix, verdict
-from tests.failover.stage import Stage
+from tests.support import kubectl, leftovers
+from tests.support.failover import matrix, verdict
+from tests.support.failover.stage import Stage
 
 pytestmark = pytest.mark.timeout(300)
 Play = Callable[[matrix.Case], verdict.Record]

@@ -20,12 +20,12 @@ from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle.etcd import require
 from cluster.state import layout, spec_file
-from tests import leftovers
 from tests.e2e.conftest import UP_TIMEOUT_S, Cluster
-from tests.etcd import Etcd
-from tests.interruption import EVERY_STEP, Step, sweep
-from tests.lan import SMALL, Lan
-from tests.waiting import stretched, until
+from tests.support import leftovers
+from tests.support.etcd import Etcd
+from tests.support.interruption import EVERY_STEP, Step, sweep
+from tests.support.lan import SMALL, Lan
+from tests.support.waiting import stretched, until
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 VOLUME = "nodes/node-1/local-volumes/data"

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests import kubectl as kubectls
-from tests import leftovers
+from tests.support import kubectl as kubectls
+from tests.support import leftovers
 
 SCRIPT = """
 set -eu

@@ -14,8 +14,8 @@ from balsa_cluster.balsa import Balsa
 from cluster.commands import run
 from cluster.past import server
 from control_plane.journal import Journal
-from tests import leftovers
-from tests.waiting import stretched, until
+from tests.support import leftovers
+from tests.support.waiting import stretched, until
 
 ROOT = Path(__file__).parents[2]
 SMALL = ("--stores=1", "--apiservers=1", "--schedulers=1", "--controller-managers=1", "--nodes=1")

@@ -11,9 +11,9 @@ import pytest
 
 from balsa_cluster import BalsaError, Namespace
 from balsa_cluster.balsa import Balsa
-from tests import kubectl as kubectls
 from tests.e2e.conftest import Cluster, namespace_for
-from tests.kubectl import Kubectl
+from tests.support import kubectl as kubectls
+from tests.support.kubectl import Kubectl
 
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 

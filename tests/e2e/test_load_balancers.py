@@ -7,8 +7,8 @@ import subprocess
 from typing import Any
 
 from tests.e2e.conftest import Cluster
-from tests.kubectl import Kubectl
-from tests.waiting import stretched, until
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import stretched, until
 
 SERVER = "python3 -m http.server 8080 --bind ${POD_IP:-0.0.0.0}"
 PORT = 8085  # a low one is refused to ordinary users

@@ -14,10 +14,10 @@ import pytest
 from certs.ca import CertificateAuthority, Validity
 from node.network.overlay.peers import hardware_address
 from tests.e2e.test_images import SHELL, files_of_shell
-from tests.lan import SMALL, Host, Lan
 from tests.node.images.build import Image, layer
 from tests.node.images.test_engines import saved
-from tests.waiting import until
+from tests.support.lan import SMALL, Host, Lan
+from tests.support.waiting import until
 
 TIMEOUT_S = 90
 SERVER = """

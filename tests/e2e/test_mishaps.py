@@ -13,10 +13,10 @@ import pytest
 from cluster.client import ClusterClient
 from cluster.home import Home
 from cluster.state import spec_file
-from tests import mishaps
 from tests.cluster.supervisor.test_store_members import members
 from tests.e2e.conftest import Cluster
-from tests.waiting import until
+from tests.support import mishaps
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.long
 

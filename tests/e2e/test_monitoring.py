@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 
 from tests.e2e.conftest import Cluster
-from tests.kubectl import Kubectl
-from tests.waiting import until
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import until
 
 
 def test_a_pod_with_the_nodes_network_finds_the_usual_ports(newest: Kubectl) -> None:

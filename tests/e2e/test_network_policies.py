@@ -8,8 +8,8 @@ import orjson
 import pytest
 
 from tests.e2e.conftest import Cluster
-from tests.kubectl import Kubectl
-from tests.waiting import until
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import until
 
 WEB = "python3 -m http.server 8080 & exec python3 -m http.server 9090"
 EVERYWHERE: dict[str, Any] = {"namespaceSelector": {}}

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from tests import kubectl as kubectls
-from tests import leftovers
 from tests.e2e.conftest import Cluster
-from tests.kubectl import Kubectl
-from tests.waiting import until
+from tests.support import kubectl as kubectls
+from tests.support import leftovers
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 

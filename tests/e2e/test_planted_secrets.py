@@ -8,14 +8,14 @@ from collections import defaultdict
 from pathlib import Path
 
 from control_plane.journal import Journal
-from tests import leftovers
 from tests.e2e.conftest import Cluster
-from tests.kubectl import Kubectl, found
-from tests.lan import SMALL
-from tests.planted import found_in
-from tests.ports import free_port
-from tests.test_variables import MAY_HOLD_SECRETS
-from tests.waiting import until
+from tests.packaging.test_variables import MAY_HOLD_SECRETS
+from tests.support import leftovers
+from tests.support.kubectl import Kubectl, found
+from tests.support.lan import SMALL
+from tests.support.planted import found_in
+from tests.support.ports import free_port
+from tests.support.waiting import until
 
 ENCRYPTION = """
 apiVersion: apiserver.config.k8s.io/v1

@@ -14,13 +14,13 @@ from typing import Any
 import pytest
 
 from node.network import ipv6
-from tests import kubectl as kubectls
-from tests import leftovers
 from tests.e2e import peer
 from tests.e2e.conftest import Cluster
 from tests.e2e.test_changes import SMALL
-from tests.kubectl import Kubectl
-from tests.waiting import until
+from tests.support import kubectl as kubectls
+from tests.support import leftovers
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import until
 
 pytestmark = [
     pytest.mark.skipif(bool(ipv6.missing()), reason="the kernel has no IPv6"),

@@ -22,8 +22,8 @@ import pytest
 from cluster.home import Home
 from cluster.state import spec_file
 from cluster.store_access import StoreAccess
-from tests import leftovers
-from tests.waiting import until
+from tests.support import leftovers
+from tests.support.waiting import until
 
 GUIDE = Path(__file__).parents[2] / "docs/guides/raft-lesson.md"
 STEPS = re.findall(r"```sh\n(.*?)```\n(?:\n```text\n(.*?)```)?", GUIDE.read_text(), re.DOTALL)

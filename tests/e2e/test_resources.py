@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from tests.e2e.conftest import Cluster, skip_without_cgroups
-from tests.kubectl import Kubectl
-from tests.waiting import until
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import until
 
 HOLDS_40_MIB = "import time; x = bytearray(40 << 20); print('holds', flush=True); time.sleep(1000)"
 TAKES_400_MIB = "x = bytearray(400 << 20); print('took it')"

@@ -5,8 +5,8 @@ from __future__ import annotations
 import urllib.request
 
 from tests.e2e.conftest import Cluster
-from tests.kubectl import Kubectl
-from tests.waiting import stretched, until
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import stretched, until
 
 
 def fetch(url: str) -> str:

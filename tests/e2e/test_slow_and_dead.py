@@ -13,10 +13,10 @@ import pytest
 
 from cluster import control
 from cluster.home import Home
-from tests import kubectl as kubectls
 from tests.e2e.conftest import Cluster
-from tests.kubectl import Kubectl
-from tests.waiting import until
+from tests.support import kubectl as kubectls
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.long
 

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests import own_machine
 from tests.e2e.test_changes import SMALL
-from tests.waiting import until
+from tests.support import own_machine
+from tests.support.waiting import until
 
 PRIVILEGED = {"privileged": True}
 

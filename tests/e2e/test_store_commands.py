@@ -11,7 +11,7 @@ import sys
 
 import pytest
 
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 BALSA, ETCDCTL = (sys.executable, "-m", "cluster.cli", "store"), ("etcdctl",)
 BYTES = bytes(range(256)) + b"\n"

@@ -13,8 +13,8 @@ from balsa_compat.chaos_history import History
 from balsa_compat.chaos_load import Load
 from certs import tls
 from store.client import StoreClient, StoreError
-from tests.lan import SMALL, Lan
-from tests.waiting import eventually, until
+from tests.support.lan import SMALL, Lan
+from tests.support.waiting import eventually, until
 
 ROOT = Path(__file__).parents[2]
 

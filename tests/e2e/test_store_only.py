@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 from balsa_cluster.store import connect
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 def test_a_write_outlives_the_leader(balsa_store, balsa_store_cluster):

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from tests import kubectl as kubectls
-from tests import leftovers
 from tests.e2e.conftest import Cluster
 from tests.e2e.test_failures import Writer
-from tests.kubectl import Kubectl
+from tests.support import kubectl as kubectls
+from tests.support import leftovers
+from tests.support.kubectl import Kubectl
 
 pytestmark = [
     pytest.mark.skipif(not kubectls.found(), reason="kubectl is not installed"),

@@ -15,12 +15,12 @@ from cluster.errors import NotRunning
 from cluster.home import Home
 from cluster.supervisor import process_table
 from node.network.namespaces import HolderClient
-from tests import leftovers
 from tests.e2e.conftest import Cluster
-from tests.failover import clients, trials
-from tests.failover.balsa import Balsa
-from tests.versions import PACKAGES, ROOT, Code
-from tests.waiting import until
+from tests.support import leftovers
+from tests.support.failover import clients, trials
+from tests.support.failover.balsa import Balsa
+from tests.support.versions import PACKAGES, ROOT, Code
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.timeout(600)
 SIZE = ("--nodes=2", "--schedulers=1", "--controller-managers=1")

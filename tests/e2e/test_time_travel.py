@@ -11,8 +11,8 @@ import pytest
 from certs.kubeconfig import KubeConfig
 from cluster.past import server
 from tests.e2e.conftest import Cluster
-from tests.kubectl import Kubectl
-from tests.waiting import until
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import until
 
 SITES = Path(__file__).parents[1] / "examples" / "site_crd.yaml"
 

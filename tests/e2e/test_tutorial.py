@@ -16,8 +16,8 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.project import ROOT, Project, missing, needs_a_shell
-from tests.ports import free_port
-from tests.waiting import until
+from tests.support.ports import free_port
+from tests.support.waiting import until
 
 SHOP = "examples/shop"
 PAGE = (ROOT / "docs" / "tutorial.md").read_text()

@@ -8,8 +8,8 @@ import json
 from typing import Any
 
 from certs.ca import CertificateAuthority
-from tests.kubectl import Kubectl
-from tests.waiting import until
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import until
 
 SERVER = """
 import http.server, json, os, ssl, tempfile

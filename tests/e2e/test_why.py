@@ -7,8 +7,8 @@ import json
 import pytest
 
 from tests.e2e.conftest import Cluster
-from tests.kubectl import Kubectl
-from tests.waiting import until
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import until
 
 TOO_LARGE = """
 apiVersion: apps/v1

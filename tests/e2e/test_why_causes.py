@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from tests import kubectl as kubectls
 from tests.e2e.conftest import Cluster, namespace_for
-from tests.waiting import until
+from tests.support import kubectl as kubectls
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.long
 

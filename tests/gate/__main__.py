@@ -12,9 +12,9 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from tests import kubectl
 from tests.gate import jobs, lanes, report
 from tests.gate.jobs import REPORTS, Job
+from tests.support import kubectl
 
 _MOST_CORES = 4  # as in the Makefile
 

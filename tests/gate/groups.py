@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from functools import cache
 from typing import NamedTuple
 
-from tests import tiers
-from tests.tiers import E2E, INTEGRATION, UPGRADE
+from tests.support import tiers
+from tests.support.tiers import E2E, INTEGRATION, UPGRADE
 
 
 class Group(NamedTuple):

@@ -9,11 +9,11 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from tests import privileges, rootless_first, tiers
 from tests.gate import groups
 from tests.gate.groups import Group
 from tests.guards import table
-from tests.imitation import container
+from tests.support import privileges, rootless_first, tiers
+from tests.support.imitation import container
 
 REPORTS = Path("build/reports")
 _NEWEST_PYTHON = "python3.14"  # for 3.15, Debian 12 would have to compile orjson
@@ -121,7 +121,7 @@ def _e2e(name: str, user: str, files: Sequence[str], *options: str) -> Job:
     command = [
         sys.executable,
         "-m",
-        "tests.rootless_first",
+        "tests.support.rootless_first",
         f"--as={user}",
         *_options(name),
         *options,

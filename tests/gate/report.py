@@ -8,9 +8,9 @@ from contextlib import suppress
 from typing import NamedTuple
 from xml.etree import ElementTree
 
-from tests import failures
 from tests.gate.jobs import REPORTS
 from tests.gate.lanes import Result
+from tests.support import failures
 
 _LAST_LINES = 30  # of a job that is no pytest, or in which pytest itself failed
 

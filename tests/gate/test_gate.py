@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from cluster.commands import COMMANDS
-from tests import privileges, tiers
 from tests.gate import groups, jobs, lanes, report
 from tests.gate.jobs import Job
+from tests.support import privileges, tiers
 
 ROOT = tiers.HERE.parent
 

@@ -26,9 +26,9 @@ from pathlib import Path
 import pytest
 
 from component_base.program import overload
-from tests.failures import TEMPORARY_DIRECTORY
 from tests.guards.clauses import BYTES_EACH, DIFFERED, ON, Mutant
 from tests.mutation import confinement
+from tests.support.failures import TEMPORARY_DIRECTORY
 
 # A test hangs when it takes so many times as long as without the mutant, and so many seconds more.
 _SLOWER, _MORE_CPU_S, _MORE_WALL_S = 3, 1.5, 4

@@ -27,7 +27,7 @@ from node.registry import server as registry
 from tests.node.ingress.rig import Rig, echo
 from tests.store.members import Cluster, in_process  # noqa: F401
 from tests.store.tls_files import TlsFiles, tls  # noqa: F401
-from tests.virtual_time import pytest_asyncio_loop_factories, virtual_time  # noqa: F401
+from tests.support.virtual_time import pytest_asyncio_loop_factories, virtual_time  # noqa: F401
 
 SILENCE_S = 10.0  # less than any listener's timeouts
 

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests import privileges
+from tests.support import privileges
 
 SUITE = "trixie"  # the first with AppArmor 4, which Ubuntu 24.04 has
 PYTHON = "3.13"

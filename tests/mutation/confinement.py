@@ -19,7 +19,7 @@ import tempfile
 from contextlib import suppress
 from pathlib import Path
 
-from tests import privileges
+from tests.support import privileges
 
 COPY = "BALSA_MUTANTS_COPY"  # tells the second process where the copy is
 _NAMESPACES = "BALSA_MUTANTS_NAMESPACES"

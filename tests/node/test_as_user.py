@@ -15,8 +15,8 @@ import pytest
 
 from node import subordinate_ids
 from node.runtime.process.shim.probe import INITIAL_USER_NAMESPACE
-from tests import privileges
-from tests.waiting import stretched
+from tests.support import privileges
+from tests.support.waiting import stretched
 
 pytestmark = pytest.mark.integration
 

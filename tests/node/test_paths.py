@@ -19,7 +19,7 @@ from node.images.errors import Damaged
 from node.images.unpack import unpack
 from node.runtime.process import image_files
 from tests.node.images.build import layer
-from tests.tables import outcome, parsed
+from tests.support.tables import outcome, parsed
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from tests.tables import Clock
+from tests.support.tables import Clock
 
 LONGEST_TEST_S = 20_000
 

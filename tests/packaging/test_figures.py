@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.constants import constant
+from tests.support.constants import constant
 
 DOCS = Path(__file__).parents[2] / "docs"
 KIB, MIB, MINUTE, DAY = 2**10, 2**20, 60, 86400

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests import leftovers
+from tests.support import leftovers
 
 pytestmark = pytest.mark.integration
 

@@ -13,12 +13,12 @@ from pathlib import Path
 
 import pytest
 
-from tests import leftovers
 from tests.e2e.conftest import Cluster
 from tests.e2e.test_existing_etcd import SMALL, api_of, creates, uids
-from tests.etcd import Etcd
 from tests.peers import go_programs
-from tests.waiting import until
+from tests.support import leftovers
+from tests.support.etcd import Etcd
+from tests.support.waiting import until
 
 PROGRAMS = ["etcd", "3.7", *filter(None, os.environ.get("BALSA_TEST_ETCDS", "").split(":"))]
 WARNING = "--auto-compaction-retention"

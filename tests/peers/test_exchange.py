@@ -15,12 +15,12 @@ import pytest
 from certs.kubeconfig import KubeConfig
 from cluster.home import Home
 from cluster.state import spec_file
-from tests import leftovers
 from tests.conformance.client import ApiError, Client
 from tests.control_plane.apiserver.harness import stop
 from tests.e2e.conftest import Cluster
-from tests.ports import free_port
-from tests.waiting import until
+from tests.support import leftovers
+from tests.support.ports import free_port
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.timeout(600)
 PARTS = ("apiserver", "controller-manager", "scheduler")

@@ -23,7 +23,7 @@ from tests.cluster.chaos.consistency.test_recording import recorded
 from tests.peers import go_programs
 from tests.store.members import in_process, running_cluster  # noqa: F401
 from tests.store.tls_files import tls as tls_files  # noqa: F401
-from tests.virtual_time import pytest_asyncio_loop_factories, virtual_time  # noqa: F401
+from tests.support.virtual_time import pytest_asyncio_loop_factories, virtual_time  # noqa: F401
 
 pytestmark = [
     pytest.mark.skipif(shutil.which("go") is None, reason="go is not installed"),

@@ -12,14 +12,14 @@ from pathlib import Path
 
 import pytest
 
-from tests import leftovers
 from tests.conformance.client import Client
 from tests.e2e.conftest import Cluster
 from tests.peers.runtime import images
 from tests.peers.runtime.case import REPORT, Case
 from tests.peers.test_exchange import SMALL
-from tests.ports import free_port
-from tests.waiting import until
+from tests.support import leftovers
+from tests.support.ports import free_port
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.timeout(600)
 CHART = Path(__file__).parents[1] / "examples/chart"

@@ -19,7 +19,7 @@ from tests.control_plane.apiserver.preparation import make_certificates
 from tests.peers import go_programs
 from tests.peers.api.comparing import differences
 from tests.peers.seeds import seeds
-from tests.waiting import until
+from tests.support.waiting import until
 
 STEPS = 60
 KEYS = (b"a", b"a/", b"a/1", b"a/2", b"b", b"b\0", b"c\xff", b"\xff")

@@ -13,10 +13,10 @@ from random import Random
 
 import pytest
 
-from tests.etcd import Etcd
 from tests.peers import go_programs
 from tests.peers.seeds import seeds
-from tests.waiting import stretched
+from tests.support.etcd import Etcd
+from tests.support.waiting import stretched
 
 BALSA = [str(Path(sys.executable).with_name("balsa")), "store"]
 LINES_PER_SEED = 25

@@ -28,7 +28,7 @@ from tests.peers import go_programs
 from tests.peers.seeds import seeds
 from tests.store.api.grpc.peer import Peer, framed
 from tests.store.conftest import balsa_cluster, real_etcd, tls  # noqa: F401 - a fixture
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 STEPS = 70
 LEAST, MOST = -(2**63), 2**63 - 1

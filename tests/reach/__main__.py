@@ -13,9 +13,9 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests import foreground
 from tests.guards import table
 from tests.reach import calls, measurement, verdict
+from tests.support import foreground
 
 EXCEPTIONS = Path("tests/reach/exceptions.txt")
 

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from tests import foreground
 from tests.guards import table
 from tests.reach import verdict
 from tests.reach.verdict import Reach
+from tests.support import foreground
 
 ROOT = Path(__file__).parents[2]
 MAX_EXCEPTIONS = 6  # lower it when one goes, and never raise it
@@ -103,7 +103,7 @@ def test_in_a_fork():
 def test_the_whole_gate_on_a_small_project(tmp_path):
     own = {f"tests/reach/{each.name}": each.read_text() for each in Path(__file__).parent.glob("*.py")}
     own["tests/guards/table.py"] = Path(table.__file__).read_text()
-    own["tests/foreground.py"] = Path(foreground.__file__).read_text()
+    own["tests/support/foreground.py"] = Path(foreground.__file__).read_text()
     packages = {f"{each}/__init__.py": "" for each in (*table.PACKAGES, "tests")}
     for name, text in (own | packages | PROJECT).items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)

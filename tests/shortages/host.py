@@ -16,8 +16,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from cluster.supervisor import process_table
-from tests import ordinary_user
-from tests.waiting import stretched, until
+from tests.support import ordinary_user
+from tests.support.waiting import stretched, until
 
 MOST_PROCESSES = 400
 DISK = "size=200m,nr_inodes=4000,mode=1777"

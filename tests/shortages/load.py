@@ -13,7 +13,7 @@ from typing import Any
 
 from tests.conformance.client import ApiError, Client, Resource
 from tests.shortages.host import Host
-from tests.waiting import until
+from tests.support.waiting import until
 
 RECOVERY_S = 180
 _FAILURES = (ApiError, OSError, HTTPException)

@@ -19,13 +19,13 @@ from pathlib import Path
 
 import pytest
 
-from tests import privileges
-from tests.ordinary_user import ROOT
-from tests.rootless_first import SOURCES
 from tests.shortages.host import Host, finish
 from tests.shortages.load import RECOVERY_S, Load
 from tests.shortages.resources import RESOURCES
-from tests.waiting import until
+from tests.support import privileges
+from tests.support.ordinary_user import ROOT
+from tests.support.rootless_first import SOURCES
+from tests.support.waiting import until
 
 pytestmark = [
     pytest.mark.skipif(not privileges.may_make_namespaces(), reason="only root can make cgroups and mounts"),

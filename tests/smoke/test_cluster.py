@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from balsa_cluster import Cluster
-from tests import leftovers
-from tests.waiting import stretched, until
+from tests.support import leftovers
+from tests.support.waiting import stretched, until
 
 TIMEOUT_S = 90
 SERVER = """

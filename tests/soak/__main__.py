@@ -12,10 +12,10 @@ from pathlib import Path
 
 from balsa_cluster import Cluster
 from cluster.home import Home
-from tests import isolation, privileges
 from tests.node.images.registry import in_a_thread
 from tests.soak import levels, load, writer
 from tests.soak.levels import Sample
+from tests.support import isolation, privileges
 
 # What takes hours or days by default happens every few minutes.
 _FLAGS = (

@@ -14,9 +14,9 @@ from balsa_cluster import Cluster, Namespace
 from certs.ca import CertificateAuthority
 from cluster.home import Home
 from cluster.state import pki, spec_file
-from tests import builders
 from tests.node.images.build import Image, layer
-from tests.waiting import stretched, until
+from tests.support import builders
+from tests.support.waiting import stretched, until
 
 # Only these processes are killed, so that one of each kind lives through the whole run.
 _FAULTS = (

@@ -14,12 +14,12 @@ from typing import Any
 import pytest
 
 from store.client import StoreClient, StoreError
-from tests import fork_server
-from tests.ports import free_port
 from tests.store import tls_files
 from tests.store.members import arguments, in_process  # noqa: F401
 from tests.store.tls_files import TlsFiles
-from tests.virtual_time import pytest_asyncio_loop_factories, virtual_time  # noqa: F401
+from tests.support import fork_server
+from tests.support.ports import free_port
+from tests.support.virtual_time import pytest_asyncio_loop_factories, virtual_time  # noqa: F401
 
 START_TIMEOUT_S = 20.0
 

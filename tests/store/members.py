@@ -22,10 +22,10 @@ from store.api import flags, housekeeping, main
 from store.api.service import StoreService
 from store.client import StoreClient, StoreError
 from store.raft import RaftConfig, RaftNode
-from tests.ports import free_port
 from tests.store.tls_files import TlsFiles
-from tests.virtual_time import now
-from tests.waiting import eventually
+from tests.support.ports import free_port
+from tests.support.virtual_time import now
+from tests.support.waiting import eventually
 
 SEGMENT_BYTES = 256 * 1024
 # Each of these would take more time than the rest of a test.

@@ -26,13 +26,13 @@ from cluster.state import spec_file
 from cluster.supervisor import store_members
 from store.api import main, snapshot_file
 from store.raft import RaftError, record
-from tests import mishaps
-from tests.mishaps import Mishap
-from tests.ports import free_port
 from tests.store.members import Cluster, Member
 from tests.store.tls_files import TlsFiles
-from tests.virtual_time import VirtualLoop
-from tests.waiting import eventually
+from tests.support import mishaps
+from tests.support.mishaps import Mishap
+from tests.support.ports import free_port
+from tests.support.virtual_time import VirtualLoop
+from tests.support.waiting import eventually
 
 RUNS, REPLACED, STOPS = "runs", "replaced", "stops"
 KEYS = [b"key-%02d" % number for number in range(16)]

@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 from .conftest import BalsaCluster, BalsaMember, TlsFiles, wait_ready
 

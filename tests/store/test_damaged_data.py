@@ -9,7 +9,7 @@ import pytest
 
 from store.api import main
 from store.client import StoreError
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from .conftest import BalsaCluster, BalsaMember, TlsFiles, balsa_cluster, wait_ready
 

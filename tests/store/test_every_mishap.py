@@ -12,7 +12,7 @@ from store.raft import RaftConfig
 from store.raft.repair import exchange
 from tests.store import members
 from tests.store.recovery import REPLACED, RUNS, STOPS, Trial
-from tests.virtual_time import patch_clocks
+from tests.support.virtual_time import patch_clocks
 
 # The only member's whole data is consistent in itself, and there is nobody to compare it with.
 UNDETECTABLE_ALONE = {".: older", "member: older", ".: another's", "member: another's"}

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.ports import free_port
-from tests.waiting import eventually
+from tests.support.ports import free_port
+from tests.support.waiting import eventually
 
 from .conftest import BalsaMember, TlsFiles, balsa_cluster
 from .test_membership import _promoted

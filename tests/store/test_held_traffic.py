@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from store.client import StoreError
-from tests.waiting import TIMEOUT_S, eventually
+from tests.support.waiting import TIMEOUT_S, eventually
 
 from .conftest import TlsFiles, wait_ready
 from .relay import Relays, relayed_cluster

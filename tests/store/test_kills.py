@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from store.client import Event, OutcomeUnknown, StoreClient, StoreError, Unavailable, prefix_end
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from .conftest import BalsaCluster, TlsFiles, balsa_cluster
 

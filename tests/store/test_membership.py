@@ -9,10 +9,10 @@ import pytest
 
 from component_base.program.exits import EXIT_REMOVED
 from store.client import OutcomeUnknown, StoreClient, StoreError
-from tests.ports import free_port
 from tests.store.members import Member, running_cluster
 from tests.store.tls_files import TlsFiles
-from tests.waiting import eventually
+from tests.support.ports import free_port
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.usefixtures("in_process")
 

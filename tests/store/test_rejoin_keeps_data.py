@@ -8,8 +8,8 @@ from component_base.program.exits import EXIT_FORGOTTEN
 from component_base.program.process import FatalError
 from store.api import flags, rejoin
 from store.raft import Forgotten
-from tests.ports import free_port
 from tests.store.members import Member, client_context_of, running_cluster
+from tests.support.ports import free_port
 
 pytestmark = pytest.mark.usefixtures("in_process")
 

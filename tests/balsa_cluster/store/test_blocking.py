@@ -11,9 +11,9 @@ import pytest
 
 from balsa_cluster.store import LeaseLost, Put, StoreError, connect
 from tests.balsa_cluster.store.test_client import files_of
-from tests.ports import free_port
 from tests.store.members import Member, isolated
-from tests.waiting import stretched
+from tests.support.ports import free_port
+from tests.support.waiting import stretched
 
 # A program of its own, since pytest's process has threads and must not end twice.
 FORKING = """

@@ -12,8 +12,8 @@ import pytest
 from balsa_cluster import store as public
 from balsa_cluster.store import BlockingStore, Put, Store, StoreError, Unavailable, connect
 from tests.balsa_cluster.store.test_client import files_of
-from tests.ports import free_port
 from tests.store.members import Member, isolated
+from tests.support.ports import free_port
 
 ROOT = Path(__file__).parents[3]
 

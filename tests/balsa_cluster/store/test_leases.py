@@ -9,7 +9,7 @@ from balsa_cluster.store import LeaseLost, OutcomeUnknown, Put, StoreError, conn
 from balsa_cluster.store._library import client as library
 from tests.balsa_cluster.store.test_client import files_of
 from tests.store.members import running_cluster
-from tests.virtual_time import block
+from tests.support.virtual_time import block
 
 pytestmark = [pytest.mark.usefixtures("in_process"), pytest.mark.costly]
 

@@ -11,7 +11,7 @@ from balsa_cluster.store._library import client as library
 from certs.ca import CertificateAuthority
 from tests.balsa_cluster.store import test_leases
 from tests.balsa_cluster.store.test_client import files_of
-from tests.virtual_time import block
+from tests.support.virtual_time import block
 
 pytestmark = [pytest.mark.usefixtures("in_process"), pytest.mark.costly]
 cluster, store = test_leases.cluster, test_leases.store

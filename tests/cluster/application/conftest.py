@@ -20,8 +20,8 @@ from cluster.home import Home
 from cluster.lifecycle import manifests, tools
 from cluster.lifecycle.objects import Key, Objects
 from cluster.lifecycle.progress import Progress
-from tests import builders
 from tests.control_plane.apiserver.local import Local
+from tests.support import builders
 
 _NUMBERS = itertools.count()
 

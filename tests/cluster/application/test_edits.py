@@ -14,7 +14,7 @@ import pytest
 
 from cluster.application import edits, file_tree, inotify, watched
 from cluster.cluster_file import reader
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 @pytest.fixture

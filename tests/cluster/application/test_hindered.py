@@ -6,7 +6,7 @@ import pytest
 
 from cluster.application.hindered import Watch
 from node.runtime.process.shim import one_user
-from tests import builders
+from tests.support import builders
 
 WEB = builders.deployment(name="web")
 UNTRUSTED = {"state": {"waiting": {"message": "x509: certificate signed by unknown authority"}}}

@@ -5,7 +5,7 @@ import pytest
 from cluster.state import ports
 from control_plane.api import protocols
 from node.network.port_mappings import NODE_PORTS
-from tests import browser
+from tests.support import browser
 
 pytestmark = pytest.mark.integration
 

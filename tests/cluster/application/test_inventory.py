@@ -13,7 +13,7 @@ from cluster.errors import StateNewer
 from cluster.home import Home
 from cluster.lifecycle.objects import Key
 from control_plane.api.meta import Object
-from tests.builders import config_map
+from tests.support.builders import config_map
 
 BALSA, KUBECTL = {"manager": "balsa", "operation": "Apply"}, {"manager": "kubectl", "operation": "Update"}
 

@@ -10,8 +10,8 @@ from cluster.application import losses
 from cluster.application.losses import Losses
 from cluster.lifecycle.objects import Key
 from control_plane.api.meta import Object, name_of
-from tests import builders
-from tests.builders import build, claim, config_map, owner_reference, workload
+from tests.support import builders
+from tests.support.builders import build, claim, config_map, owner_reference, workload
 
 
 def cluster_with(*objects: Object) -> Losses:

@@ -9,7 +9,7 @@ from cluster.cluster_file.description import Build, Chart, Description
 from cluster.home import Home
 from cluster.lifecycle.manifests import Manifest
 from node.images.store import Store
-from tests import builders
+from tests.support import builders
 
 NEW, OLD, DIGEST = (f"sha256:{each * 64}" for each in "abc")
 WEB, UNUSED = "docker.io/library/web:latest", "web was built, but no pod runs it"

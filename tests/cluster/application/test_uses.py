@@ -10,7 +10,7 @@ from cluster.application import collisions
 from cluster.application.uses import User, Uses
 from cluster.lifecycle.objects import Key, Refusal
 from control_plane.api import meta
-from tests.builders import build
+from tests.support.builders import build
 
 RBAC, NETWORKING = "rbac.authorization.k8s.io/v1", "networking.k8s.io/v1"
 VERSIONS = {"Job": "batch/v1", "CronJob": "batch/v1", "Ingress": NETWORKING, "NetworkPolicy": NETWORKING}

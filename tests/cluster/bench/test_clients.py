@@ -12,8 +12,8 @@ from cluster.bench.http1 import HttpClient, HttpConnection
 from cluster.bench.loads import api_stream
 from cluster.bench.objects import STAMP
 from control_plane.api import protobuf
-from tests.ports import free_port
-from tests.tables import awaited
+from tests.support.ports import free_port
+from tests.support.tables import awaited
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from cluster.bench.connection import Failed
 from cluster.bench.limits import UNKNOWN
 from control_plane.apiserver.admission.pod_security_standards import levels
 from tests.cluster.bench.servers import RUN
-from tests.tables import text
+from tests.support.tables import text
 
 ETCD, SHORT = "--endpoints 127.0.0.1:1", "--clients 2 --seconds 1"
 

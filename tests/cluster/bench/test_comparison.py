@@ -13,7 +13,7 @@ from cluster.bench.limits import Shares
 from cluster.bench.meter import Reading
 from cluster.bench.plan import BadUsage
 from cluster.bench.result import Outcome, Result
-from tests.tables import text
+from tests.support.tables import text
 
 ETCD = "--endpoints 127.0.0.1:1"
 (STEP,) = plan.steps(["store-put"], plan.Choices(), [plan.STORE])

@@ -8,7 +8,7 @@ import pytest
 from cluster.bench.connection import Failed
 from cluster.bench.objects import LABEL
 from tests.cluster.bench.servers import RUN
-from tests.tables import text
+from tests.support.tables import text
 
 ETCD, SHORT = "--endpoints 127.0.0.1:1", "--clients 2 --seconds 1"
 

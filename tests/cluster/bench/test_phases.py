@@ -17,7 +17,7 @@ from cluster.chaos import owner
 from cluster.supervisor import process_table
 from tests.cluster.bench import servers
 from tests.cluster.simulated.servers import gvr
-from tests.tables import text
+from tests.support.tables import text
 
 RUN = "bench cluster-load --pods 12 --seconds 1"
 

@@ -14,7 +14,7 @@ from cluster.bench.loads import store
 from cluster.bench.plan import Step
 from cluster.bench.tally import Tally
 from tests.cluster.bench.test_generator import Scripted
-from tests.virtual_time import VirtualLoop, now
+from tests.support.virtual_time import VirtualLoop, now
 
 
 @pytest.mark.parametrize(("waiting", "busy"), [(0.15, 0.45), (0.9, 1.0)])

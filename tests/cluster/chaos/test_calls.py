@@ -13,7 +13,7 @@ from cluster.chaos.calls.directory import Directory, workload_of
 from cluster.chaos.calls.graph import Graph
 from cluster.chaos.calls.packets import ACCEPT, CLOSE_WAIT, DATA, ESTABLISHED, OPEN, QUESTION, Packet, Socket
 from cluster.chaos.calls.stalls import Stalls
-from tests import privileges
+from tests.support import privileges
 
 WEB, DB, OTHER_DB, SERVICE_IP = "10.1.0.1", "10.1.0.2", "10.1.0.3", "10.96.0.9"
 QUERY = bytes(12) + b"\x02DB\x04shop\x03svc\x07cluster\x05local\x00\x00\x01\x00\x01"

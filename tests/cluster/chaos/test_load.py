@@ -10,7 +10,7 @@ from cluster.chaos import checks, command_probe, junit
 from cluster.chaos.outcome import LOOK, RUN, InjectedFault, Outcome, Record, Round
 from cluster.chaos.words import BadPlan
 from cluster.home import Home
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 async def try_once(script, tmp_path):

@@ -23,9 +23,9 @@ from cluster.chaos.outcome import Outcome
 from cluster.home import Home
 from control_plane.api import meta
 from control_plane.client.client import Client
-from tests import builders
 from tests.control_plane.apiserver.local import Local
-from tests.ports import free_port
+from tests.support import builders
+from tests.support.ports import free_port
 
 pytestmark = pytest.mark.costly
 

@@ -21,7 +21,7 @@ from cluster.supervisor import fork
 from store.bbolt.pages import Meta
 from tests.cluster.past import recorded
 from tests.cluster.simulated.cluster import SMALL, names_in
-from tests.tables import outcome, text
+from tests.support.tables import outcome, text
 
 ANSWER = {"kubeconfig": "/past/kubeconfig", "revision": 12, "time_ms": 5000, "left_out": []}
 

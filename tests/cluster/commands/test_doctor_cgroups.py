@@ -9,7 +9,7 @@ import pytest
 from cluster.commands.doctor import cgroups, checks, kubectl_version
 from cluster.commands.doctor.cgroups import Machine, Trial
 from cluster.commands.doctor.finding import Finding
-from tests.tables import text
+from tests.support.tables import text
 
 BOTH = ["cpu", "memory"]
 

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from cluster.commands.image import progress
-from tests.tables import Clock
+from tests.support.tables import Clock
 
 MIB = 2**20
 CLEAR = "\r\x1b[K"

@@ -14,7 +14,7 @@ from node.images.errors import Unreachable
 from tests.cluster.simulated.cluster import SMALL
 from tests.node.images.build import Image, layer
 from tests.node.images.test_engines import saved
-from tests.tables import text
+from tests.support.tables import text
 
 SHOP = Image([layer(("a", random.Random(0).randbytes(300_000)))])
 

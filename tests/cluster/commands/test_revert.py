@@ -6,7 +6,7 @@ from cluster.past import journals
 from tests.cluster.past import recorded
 from tests.cluster.past.recorded import Recorder
 from tests.cluster.simulated.cluster import SMALL
-from tests.tables import text
+from tests.support.tables import text
 
 pytestmark = pytest.mark.costly
 

@@ -7,7 +7,7 @@ import tempfile
 import pytest
 
 from tests.cluster.simulated.cluster import SMALL, names_in
-from tests.tables import text
+from tests.support.tables import text
 
 RUN = f"run {SMALL} --nodes 0"
 

@@ -16,7 +16,7 @@ from cluster.state import intents
 from control_plane.api import meta
 from tests.cluster.simulated.cluster import SMALL
 from tests.cluster.simulated.servers import gvr
-from tests.tables import text
+from tests.support.tables import text
 
 pytestmark = pytest.mark.costly
 

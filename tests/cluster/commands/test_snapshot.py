@@ -17,7 +17,7 @@ from component_base.program import durability
 from store.client.errors import StoreError
 from tests.cluster.simulated.cluster import SMALL
 from tests.store.in_memory import MemoryStore
-from tests.tables import text
+from tests.support.tables import text
 
 pytestmark = pytest.mark.costly
 

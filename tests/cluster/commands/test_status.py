@@ -5,7 +5,7 @@ import json
 import pytest
 
 from tests.cluster.simulated.cluster import SMALL
-from tests.tables import text
+from tests.support.tables import text
 
 
 def ready(status="True", *others):

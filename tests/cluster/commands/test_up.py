@@ -16,7 +16,7 @@ from cluster.state import images, instances, intents, pki, spec_file
 from control_plane.cloud.local.state import STOPPED
 from node.proxy import host_ports
 from tests.cluster.simulated.cluster import SMALL, names_in
-from tests.tables import text
+from tests.support.tables import text
 
 TINY = f"{SMALL} --nodes 0"
 

@@ -15,8 +15,8 @@ from cluster.lifecycle import tools
 from cluster.lifecycle.progress import Progress
 from node.images.reference import normalise
 from node.images.store import Store, directory
-from tests import builders
 from tests.cluster.simulated.cluster import SMALL
+from tests.support import builders
 
 pytestmark = pytest.mark.costly
 

@@ -13,7 +13,7 @@ from cluster.why import fetch
 from cluster.why.cause import Cause, grouped
 from control_plane.api import ingress_classes, ingress_status
 from tests.cluster.simulated.cluster import SMALL
-from tests.tables import text
+from tests.support.tables import text
 
 pytestmark = pytest.mark.costly
 

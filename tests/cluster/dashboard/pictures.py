@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import Any
 
 from balsa_cluster import Cluster, command
-from tests import browser
-from tests.browser import Page
+from tests.support import browser
+from tests.support.browser import Page
 
 PICTURES = Path(__file__).resolve().parents[3] / "docs" / "pictures"
 WIDTH, HEIGHT = 1440, 900

@@ -16,12 +16,12 @@ from cluster.dashboard.raft import Raft
 from control_plane.journal import Kind
 from control_plane.journal.encoder import Recorded
 from control_plane.journal.notes import Note
-from tests import browser
-from tests.browser import Page
 from tests.cluster.dashboard import crowd
 from tests.cluster.dashboard.one_object import OneObject
 from tests.control_plane.journal.test_journal import begin
-from tests.waiting import until
+from tests.support import browser
+from tests.support.browser import Page
+from tests.support.waiting import until
 
 pytestmark = [
     pytest.mark.integration,

@@ -13,7 +13,7 @@ from cluster.dashboard.incidents import Incidents, cause
 from cluster.dashboard.pulse import ApiPulse, Pulse
 from store.client import DeleteRangeResponse, Unavailable
 from tests.cluster.dashboard import crowd
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 KILLED = {"pid": 99, "lastExit": "SIGKILL"}
 PAUSED = {"state": "paused"}

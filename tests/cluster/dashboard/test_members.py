@@ -9,7 +9,7 @@ from cluster.dashboard.board import Board
 from cluster.dashboard.machine import Machine
 from cluster.home import Home
 from cluster.state import spec_file
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 
 async def test_work_begins_again_with_the_new_members(tmp_path, monkeypatch):

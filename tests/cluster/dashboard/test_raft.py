@@ -21,7 +21,7 @@ from cluster.home import Home
 from cluster.store_access import StoreAccess
 from cluster.supervisor.loop import Supervisor
 from store.client import StoreClient, Unavailable
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 NAMES = A, B, C = "store-1", "store-2", "store-3"
 

@@ -10,7 +10,7 @@ import pytest
 
 from cluster.dashboard import guard, peers
 from cluster.dashboard.sessions import LINK_LIFETIME_S, MAX_LINKS, MAX_SESSIONS, SESSION_LIFETIME_S, Sessions
-from tests.tables import Clock
+from tests.support.tables import Clock
 
 
 def test_a_link_works_once_and_in_time() -> None:

@@ -18,7 +18,7 @@ from node.network.namespaces import HolderClient
 from tests.control_plane.fakeapi.server import FakeApi
 from tests.node.network.fake_netlink import networks  # noqa: F401
 from tests.node.network.fake_nftables import Packet
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 # ruff: noqa: F811 - the fixture is imported
 CUT = Fault("link-cut", between=("default/app=web", "default/app=db"))

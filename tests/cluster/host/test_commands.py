@@ -10,9 +10,9 @@ import pytest
 
 from cluster.commands.doctor import fix
 from cluster.host.description import Host, Route
-from tests import builders
 from tests.cluster.commands.test_project import TINY
 from tests.cluster.host.test_obstacles import LAUNCHER, PROFILE, UBUNTU, commands
+from tests.support import builders
 
 UNDOING = [f"rm -f {LAUNCHER} {PROFILE}", "apparmor_parser --remove"]
 

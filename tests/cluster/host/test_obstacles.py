@@ -10,7 +10,7 @@ from cluster.cluster_spec import ClusterSpec
 from cluster.host import changes, needs, obstacles, overlaps
 from cluster.host.description import Host, Route
 from node.network.fabric import APPARMOR_RESTRICTION
-from tests import builders
+from tests.support import builders
 
 UBUNTU = Host(
     ("ubuntu", "debian"),

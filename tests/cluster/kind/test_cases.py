@@ -15,9 +15,9 @@ from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.kind import clusters, contexts
 from cluster.state import intents, kubeconfigs, spec_file
-from tests import privileges
 from tests.cluster.kind import cases
 from tests.cluster.kind.conftest import made
+from tests.support import privileges
 
 pytestmark = pytest.mark.costly
 

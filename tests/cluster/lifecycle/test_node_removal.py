@@ -18,8 +18,8 @@ from cluster.state import spec_file
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object, name_of
 from control_plane.client.gvr import NODES, PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
-from tests import builders
 from tests.control_plane.fakeapi import FakeApi
+from tests.support import builders
 
 
 class Cluster:

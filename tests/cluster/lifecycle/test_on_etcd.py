@@ -15,7 +15,7 @@ from store.client import StoreClient
 from store.client.errors import StoreError
 from tests.cluster.simulated.cluster import SMALL, names_in
 from tests.store.in_memory import MemoryStore, status
-from tests.tables import text
+from tests.support.tables import text
 
 pytestmark = pytest.mark.costly
 

@@ -5,7 +5,7 @@ import io
 import pytest
 
 from cluster.lifecycle.progress import Progress, error_line
-from tests.tables import text
+from tests.support.tables import text
 
 
 class Terminal(io.StringIO):

@@ -15,7 +15,7 @@ from component_base.program import overload
 from control_plane.api import coredns
 from tests.cluster.simulated.cluster import SMALL
 from tests.cluster.simulated.servers import gvr
-from tests.tables import text
+from tests.support.tables import text
 
 pytestmark = pytest.mark.costly
 

@@ -25,7 +25,7 @@ from cluster.state.intents import Trial
 from cluster.state.roster import Roster
 from cluster.supervisor import process_table
 from control_plane.api.machines import Server
-from tests.tables import outcome
+from tests.support.tables import outcome
 
 SERVERS = Roster(servers=(Server("m1", "192.0.2.1", 0, "a"), Server("m2", "192.0.2.2", 1, "b")))
 SHARED, OWN = ChangeRequest({"tls_san": "typed.test"}), ChangeRequest({"schedulers": 1})

@@ -20,8 +20,8 @@ from cluster.commands import up as up_command
 from cluster.home import Home
 from cluster.lifecycle.progress import Progress, error_line
 from node import linux
-from tests import leftovers
-from tests.waiting import stretched
+from tests.support import leftovers
+from tests.support.waiting import stretched
 
 SMALL = ("--stores", "1", "--apiservers", "1", "--schedulers", "0", "--nodes", "0", "--network", "loopback")
 TIMEOUT_S = 90.0

@@ -10,7 +10,7 @@ import pytest
 
 from cluster.log_view import attempts, remote
 from tests.cluster.simulated.cluster import SMALL
-from tests.tables import text
+from tests.support.tables import text
 
 pytestmark = pytest.mark.costly
 

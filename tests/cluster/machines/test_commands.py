@@ -20,7 +20,7 @@ from node.machine.enrolment import Denied
 from node.network.overlay import probe
 from tests.cluster.simulated.cluster import names_in
 from tests.cluster.simulated.servers import gvr
-from tests.tables import text
+from tests.support.tables import text
 
 pytestmark = pytest.mark.costly
 

@@ -16,7 +16,7 @@ from cluster.errors import ClusterError
 from cluster.machines import discovery
 from control_plane.api import version
 from tests.cluster.machines.test_joining import cluster_info
-from tests.tables import outcome
+from tests.support.tables import outcome
 
 PEM = ca.CertificateAuthority.create("ca").cert_pem
 TOKEN, PINNED = "abcdef.0123456789abcdef", ca.key_hash(PEM)

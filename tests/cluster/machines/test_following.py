@@ -27,7 +27,7 @@ from control_plane.api.machines import Server
 from node.network.fabric import Mode
 from store.client import MemberInfo, StoreError
 from tests.cluster.lifecycle.test_shared import SERVERS, home
-from tests.tables import Clock
+from tests.support.tables import Clock
 
 __all__ = ["home"]  # the fixture
 

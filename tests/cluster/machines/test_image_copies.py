@@ -24,7 +24,7 @@ from node.images.reference import normalise
 from node.images.store import Store
 from tests.node.images.build import Image, layer
 from tests.node.images.test_engines import saved
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.costly
 

@@ -13,7 +13,7 @@ from cluster.home import Home
 from cluster.machines import invitation
 from component_base.encodings import yaml_text
 from tests.cluster.simulated.cluster import SMALL
-from tests.tables import text
+from tests.support.tables import text
 
 
 def test_a_token(sim, monkeypatch):

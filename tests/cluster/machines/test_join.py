@@ -24,9 +24,9 @@ from control_plane.client.gvr import NODES
 from node.machine import membership
 from node.network import fabric
 from node.network.overlay import probe
-from tests.builders import node
 from tests.cluster.machines.site import MEMBERSHIP
 from tests.control_plane.fakeapi import FakeApi
+from tests.support.builders import node
 
 AUTHORITY = CertificateAuthority.create("ca")
 PAIR = AUTHORITY.issue_client("far")

@@ -22,10 +22,10 @@ from cluster.machines.load_balancers import StandIn
 from control_plane.api.load_balancers import elsewhere, ingress
 from control_plane.api.machines import Server
 from control_plane.client.gvr import LEASES, SERVICES
-from tests.builders import service
 from tests.cluster.machines.test_server_agent import running
 from tests.control_plane.fakeapi import FakeApi
-from tests.waiting import eventually
+from tests.support.builders import service
+from tests.support.waiting import eventually
 
 CLOUD = "cloud-controller-manager"
 

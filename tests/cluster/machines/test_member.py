@@ -15,8 +15,8 @@ from cluster.lifecycle import crash_loop
 from cluster.lifecycle.progress import Progress
 from cluster.machines import member
 from cluster.state import intents, joined
-from tests.builders import condition, node
 from tests.cluster.machines.site import MEMBERSHIP
+from tests.support.builders import condition, node
 
 CONFIG = KubeConfig("https://192.0.2.1:1", b"", token="own")
 

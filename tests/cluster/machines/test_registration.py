@@ -22,10 +22,10 @@ from cluster.state.roster import Roster
 from control_plane.api import machines, meta
 from control_plane.client.gvr import NODES, SECRETS
 from store.client.types import KeyValue
-from tests.builders import node
 from tests.cluster.machines.site import MEMBERSHIP
 from tests.cluster.machines.test_plan import M0, M1, M2
 from tests.control_plane.fakeapi import FakeApi
+from tests.support.builders import node
 
 ROLE = "node-role.kubernetes.io/control-plane"
 OWN = replace(M1, name=MEMBERSHIP.name)

@@ -41,7 +41,7 @@ from store.client import StoreClient, StoreError
 from store.client.types import Event, KeyValue, WatchResponse
 from store.mvcc import messages as kv
 from tests.cluster.machines.test_servers import FIXTURES, SERVERS, machine
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.costly
 

@@ -25,9 +25,9 @@ from cluster.supervisor import rolling
 from control_plane.api import machines
 from node.network.overlay import probe
 from store.client import MemberInfo
-from tests.builders import node
 from tests.cluster.machines.test_plan import M1, SERVERS, THREE, known, removed
-from tests.tables import outcome
+from tests.support.builders import node
+from tests.support.tables import outcome
 
 QUIET = Progress(io.StringIO(), 0)
 SERVER = ClusterSpec(machine=Identity(M1.name, M1.number, M1.uid))

@@ -40,7 +40,7 @@ from control_plane.api import version
 from control_plane.api.machines import Server
 from control_plane.apiserver.storage import codec
 from control_plane.journal import notes
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 FIXTURES = Path(__file__).with_name("servers-format-1")
 SERVERS = (Server("m1", "192.0.2.1", 0, "a"), Server("m2", "192.0.2.2", 1, "b"))

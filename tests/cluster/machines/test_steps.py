@@ -17,9 +17,9 @@ from cluster.machines import facts, steps
 from cluster.machines.plan import Act, Refusal, Step
 from cluster.supervisor import restart_lock
 from control_plane.api import machines
-from tests.builders import node
 from tests.cluster.machines.test_plan import M0, M1, known
-from tests.tables import outcome
+from tests.support.builders import node
+from tests.support.tables import outcome
 
 CLIENT = ClusterClient(Home(Path("/nowhere")), ClusterSpec(listen="192.0.2.2:6443"))
 

@@ -16,7 +16,7 @@ from control_plane.journal.change import Change, Difference
 from tests.cluster.past import recorded
 from tests.cluster.past.recorded import BEGINS_MS, Recorder
 from tests.cluster.simulated.cluster import SMALL, names_in
-from tests.tables import text
+from tests.support.tables import text
 
 
 @pytest.fixture

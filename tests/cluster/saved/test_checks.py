@@ -14,7 +14,7 @@ from cluster.saved import checks, file
 from cluster.snapshots import snapshot_file
 from cluster.snapshots.restore import State
 from control_plane.apiserver.storage import keys
-from tests.tables import outcome, parsed
+from tests.support.tables import outcome, parsed
 
 HEAD = b"balsa saved cluster, format 1\n"
 INDEX = {"home": "", "revision": 0, "settings": {}, "ranges": {}, "node_shapes": [], "images": []}

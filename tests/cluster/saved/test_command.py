@@ -13,7 +13,7 @@ from component_base.program import durability
 from tests.cluster.commands.test_image_store import machine  # noqa: F401
 from tests.cluster.simulated.cluster import SMALL
 from tests.store.in_memory import MemoryStore
-from tests.tables import text
+from tests.support.tables import text
 
 FIXTURE = Path(__file__).with_name("format-1.balsa")
 

@@ -25,8 +25,8 @@ from cluster.saved import file, load
 from cluster.state import pod_rights, spec_file
 from node.images.store import Store
 from store.api import recovery
-from tests import builders
 from tests.node.images.build import layer
+from tests.support import builders
 
 pytestmark = pytest.mark.costly
 

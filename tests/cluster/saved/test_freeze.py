@@ -12,7 +12,7 @@ from cluster import control
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.saved import freeze
-from tests.waiting import until
+from tests.support.waiting import until
 
 FREEZES = """
 import os, sys

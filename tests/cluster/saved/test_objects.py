@@ -8,7 +8,7 @@ from cluster.saved import objects
 from cluster.state import relocation
 from cluster.state.relocation import Place
 from control_plane.api import coredns, machines, nulls
-from tests import builders
+from tests.support import builders
 
 
 def stored(**fields):

@@ -16,7 +16,7 @@ from cluster.snapshots import informers as module
 from cluster.snapshots.informers import Informers, News
 from control_plane.client.informer_metrics import NAME
 from control_plane.client.reconcile_metrics import reconciles
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 
 class OfThisProcess(Informers):

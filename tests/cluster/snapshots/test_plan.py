@@ -13,7 +13,7 @@ from cluster.snapshots import plan as planning
 from control_plane.api import machines
 from control_plane.api.lost_volumes import GONE
 from control_plane.apiserver.storage import codec, keys
-from tests import builders
+from tests.support import builders
 
 NOW = "2026-12-21T07:00:00Z"
 CONFIG = b"/registry/configmaps/default/settings"

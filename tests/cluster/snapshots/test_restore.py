@@ -24,8 +24,8 @@ from control_plane.api.machines import Server
 from store.lease.table import LeaseTable
 from store.mvcc import messages as kv
 from store.mvcc.store import MvccStore
-from tests import builders
 from tests.store.in_memory import MemoryStore
+from tests.support import builders
 
 PROCESSES = [
     {"name": "apiserver-1", "component": "apiserver", "state": "running", "pid": 0},

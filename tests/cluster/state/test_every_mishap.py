@@ -20,9 +20,9 @@ from cluster.home import Home
 from cluster.state import pki, project_link
 from node.runtime.interface import ContainerUser, Mount
 from node.runtime.process import volume_owners
-from tests import mishaps
 from tests.cluster.simulated import shortcuts
 from tests.cluster.simulated.cluster import SMALL
+from tests.support import mishaps
 
 RUNS, STOPS = "runs", "stops"
 # Nothing else in the directory says which settings are the latest, or whose `components.json` is. The user

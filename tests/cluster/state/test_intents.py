@@ -21,9 +21,9 @@ from cluster.state import catalog, intents, layout, spec_file
 from cluster.state.trial import previous
 from node.images.store import Store
 from tests.cluster.state.test_layout import files, stopped_cluster
-from tests.interruption import Step, sweep
 from tests.node.images.build import Image, layer
 from tests.node.images.test_engines import saved
+from tests.support.interruption import Step, sweep
 
 FORMAT_1 = Path(__file__).with_name("intents-format-1")
 

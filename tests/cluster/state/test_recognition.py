@@ -13,7 +13,7 @@ from cluster.state import layout
 from node import subordinate_ids
 from node.agent.errors import VolumeError
 from node.agent.volumes import cleanup
-from tests.tables import outcome
+from tests.support.tables import outcome
 
 SPEC = 'cluster.json={"format":1,"token":""}'
 

@@ -8,7 +8,7 @@ import pytest
 from cluster.components.child import Child, State
 from cluster.components.plan import Process
 from cluster.supervisor.listeners import STALE_S, Endpoint, Held, Listeners
-from tests import ports
+from tests.support import ports
 
 
 class Cluster:

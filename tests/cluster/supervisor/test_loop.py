@@ -19,7 +19,7 @@ from cluster.state.pki import _issue_leaf
 from cluster.supervisor import log_rotation, network, owner, process_table, renewal
 from node import linux
 from tests.cluster.simulated.cluster import SMALL, names_in
-from tests.tables import outcome, text
+from tests.support.tables import outcome, text
 
 pytestmark = pytest.mark.costly
 

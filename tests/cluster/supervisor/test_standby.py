@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from cluster.supervisor import process_table
-from tests.waiting import until
+from tests.support.waiting import until
 
 SUPERVISOR = """
 import os, signal, sys

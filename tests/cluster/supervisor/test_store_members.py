@@ -24,7 +24,7 @@ from component_base.program.exits import EXIT_FORGOTTEN, EXIT_REMOVED
 from control_plane.api.machines import Server
 from store.client import StoreClient
 from tests.e2e.conftest import Cluster
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 def cluster(

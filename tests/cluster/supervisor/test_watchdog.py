@@ -12,7 +12,7 @@ from cluster.home import Home
 from cluster.supervisor import process_table
 from cluster.supervisor.loop import Supervisor
 from cluster.supervisor.watchdog import POLL_INTERVAL_S, Silence
-from tests.waiting import stretched, until
+from tests.support.waiting import stretched, until
 
 LOOKS = 16  # more than a stopped process gets
 

@@ -15,7 +15,7 @@ from control_plane.client.client import Client
 from tests.cluster.simulated.cluster import SMALL
 from tests.cluster.simulated.servers import Servers
 from tests.control_plane.fakeapi.transport import FakeTransport
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 ENVIRONMENT = {"PATH": os.environ["PATH"], "NAME": "shop"}
 

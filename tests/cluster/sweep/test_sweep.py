@@ -17,7 +17,7 @@ from cluster.sweep.fault_kind import FaultKind
 from cluster.sweep.injection import Injection
 from tests.cluster.simulated.store import WatchedStore
 from tests.cluster.sweep import toys
-from tests.tables import text
+from tests.support.tables import text
 
 pytestmark = pytest.mark.costly
 

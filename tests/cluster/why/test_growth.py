@@ -6,7 +6,7 @@ import pytest
 
 from cluster.why.services import SERVICE_NAME
 from tests.cluster.why import build
-from tests.growth import assert_no_growth, counted_lines
+from tests.support.growth import assert_no_growth, counted_lines
 
 FEW = 5
 REFUSAL = "0/2 nodes are available: 1 Insufficient cpu, 1 node(s) had untolerated taint(s)."

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from component_base.encodings.durations import parse_ns, written, written_s
-from tests.tables import outcome
+from tests.support.tables import outcome
 
 WRITTEN = {
     "1ns": 1, "-1ns": -1, "999ns": 999, "1µs": 1000, "1.001µs": 1001, "999.999µs": 999_999, "1ms": 10**6,

@@ -12,7 +12,7 @@ from certs.ca import CertificateAuthority
 from certs.files import write_atomic
 from component_base.program import durability
 from store.raft.disk import BULK_BYTES, OsDisk
-from tests.without_linux import F_FULLFSYNC
+from tests.support.without_linux import F_FULLFSYNC
 
 
 @pytest.fixture

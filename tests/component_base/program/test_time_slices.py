@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from component_base.program import time_slices
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 
 def policy() -> int:

@@ -13,7 +13,7 @@ import pytest
 import uvloop
 
 from component_base.transport.data_protocol import BUFFER_BYTES, DataProtocol
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 pytestmark = pytest.mark.costly
 

@@ -16,7 +16,7 @@ import uvloop
 from certs.ca import CertificateAuthority
 from certs.tls import client_context, server_context
 from component_base.transport import tls_layer
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 HOST = "127.0.0.1"
 MUCH = random.Random(1).randbytes(12_000_000)  # more than the kernel's buffers hold

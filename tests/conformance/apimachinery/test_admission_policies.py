@@ -13,7 +13,7 @@ import pytest
 from tests.conformance import crds, operations
 from tests.conformance.client import ApiError, Client, Resource
 from tests.conformance.workload import template
-from tests.waiting import until
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 GROUP = "admissionregistration.k8s.io"

@@ -8,7 +8,7 @@ import pytest
 
 from tests.conformance import crds
 from tests.conformance.client import Client
-from tests.waiting import until
+from tests.support.waiting import until
 
 ACCEPT = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
 GO_ACCEPT = (

@@ -10,7 +10,7 @@ from typing import Any
 from certs.ca import CertificateAuthority
 from tests.conformance.client import ApiError, Client, Resource
 from tests.conformance.workload import condition, settled, workload
-from tests.waiting import until
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 GROUP, VERSION = "wardle.example.com", "v1alpha1"

@@ -14,7 +14,7 @@ import pytest
 from certs import tls
 from tests.conformance.client import ApiError, Client, Resource
 from tests.e2e.conftest import Cluster
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 Object = dict[str, Any]
 TOTAL = 400

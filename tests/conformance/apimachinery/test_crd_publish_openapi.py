@@ -15,8 +15,8 @@ import pytest
 from tests.conformance import crds
 from tests.conformance.client import Client
 from tests.e2e.conftest import Cluster
-from tests.kubectl import Kubectl, found
-from tests.waiting import until
+from tests.support.kubectl import Kubectl, found
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 

@@ -8,7 +8,7 @@ import pytest
 
 from tests.conformance import crds
 from tests.conformance.client import ApiError, Client
-from tests.waiting import until
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 

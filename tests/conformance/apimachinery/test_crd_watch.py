@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.conformance import crds, operations
 from tests.conformance.client import Client
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 def test_watch_on_custom_resources(client: Client, dynamic: Client) -> None:

@@ -9,7 +9,7 @@ import pytest
 from tests.conformance import crds
 from tests.conformance.client import Client, Resource
 from tests.conformance.workload import pod_spec, template, workload
-from tests.waiting import until
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 

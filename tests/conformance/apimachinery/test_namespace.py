@@ -7,7 +7,7 @@ from typing import Any
 
 from tests.conformance.client import Client, Resource
 from tests.conformance.workload import pod_spec
-from tests.waiting import until
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 

@@ -15,8 +15,8 @@ from tests.conformance.hooks import Hooks, allowed, config_map, rule
 from tests.conformance.workload import pod_spec
 from tests.control_plane.apiserver.webhook_server import patch
 from tests.e2e.conftest import Cluster
-from tests.kubectl import Kubectl, found
-from tests.waiting import until
+from tests.support.kubectl import Kubectl, found
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 DENY = {"allowed": False, "status": {"message": "the object contains unwanted data"}}

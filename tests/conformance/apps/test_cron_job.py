@@ -11,7 +11,7 @@ from typing import Any
 
 from tests.conformance.client import Client, Resource
 from tests.conformance.workload import SLEEP, template
-from tests.waiting import until
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 MINUTE_S = 60.0

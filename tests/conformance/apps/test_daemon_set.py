@@ -9,7 +9,7 @@ import pytest
 
 from tests.conformance.client import Client, Resource
 from tests.conformance.workload import is_ready, pods_of, settled, template
-from tests.waiting import until
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 LABEL = {"daemonset-name": "daemon-set"}

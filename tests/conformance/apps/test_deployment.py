@@ -17,7 +17,7 @@ from tests.conformance.workload import (
     template,
     workload,
 )
-from tests.waiting import until
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 REVISION = "deployment.kubernetes.io/revision"

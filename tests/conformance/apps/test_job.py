@@ -7,7 +7,7 @@ from typing import Any
 
 from tests.conformance.client import Client, Resource
 from tests.conformance.workload import SLEEP, condition, is_ready, pods_of, settled, template
-from tests.waiting import until
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 

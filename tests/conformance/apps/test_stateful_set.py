@@ -7,7 +7,7 @@ from typing import Any
 from tests.conformance.client import Client, Resource
 from tests.conformance.workload import execute, is_ready, pod_spec, pods_of, running, settled, workload
 from tests.e2e.conftest import Cluster
-from tests.waiting import until
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 LABEL = {"foo": "bar"}

@@ -15,7 +15,7 @@ from cryptography.x509.oid import NameOID
 from tests.conformance import crds, operations
 from tests.conformance.client import Client, Resource
 from tests.conformance.workload import pod_spec
-from tests.waiting import until
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 

@@ -17,8 +17,8 @@ import pytest
 from tests.conformance.client import Client
 from tests.conformance.workload import SERVE, pod_spec, template
 from tests.e2e.conftest import Cluster
-from tests.kubectl import Kubectl, for_commands, found
-from tests.waiting import stretched, until
+from tests.support.kubectl import Kubectl, for_commands, found
+from tests.support.waiting import stretched, until
 
 Object = dict[str, Any]
 LABELS = {"app": "agnhost", "role": "primary"}

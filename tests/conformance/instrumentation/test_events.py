@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from tests.conformance.client import Client
-from tests.waiting import until
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 

@@ -11,7 +11,7 @@ from tests.conformance.client import Client
 from tests.conformance.network.test_services import address_of, make_service
 from tests.conformance.workload import execute, is_ready, pod_spec, settled
 from tests.e2e.conftest import Cluster
-from tests.waiting import until
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 FIND = """

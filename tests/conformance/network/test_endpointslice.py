@@ -15,7 +15,7 @@ from tests.conformance.network.test_services import (
     serve,
 )
 from tests.e2e.conftest import Cluster
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 def test_slices_come_and_go(client: Client, namespace: str) -> None:

@@ -6,7 +6,7 @@ from typing import Any
 
 from tests.conformance import operations
 from tests.conformance.client import Client, Resource
-from tests.waiting import until
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 GROUP = "discovery.k8s.io/v1"

@@ -9,7 +9,7 @@ import pytest
 from tests.conformance.client import Client
 from tests.conformance.workload import execute, is_ready, pod_spec, settled
 from tests.e2e.conftest import Cluster
-from tests.waiting import until
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 SERVE = """

@@ -10,7 +10,7 @@ from tests.conformance.client import Client, Resource
 from tests.conformance.network.test_endpointslice_api import slices
 from tests.conformance.workload import execute, is_ready, pod_spec, running, settled, workload
 from tests.e2e.conftest import Cluster
-from tests.waiting import until
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 SERVER = """

@@ -11,7 +11,7 @@ import pytest
 
 from tests.conformance import operations
 from tests.conformance.client import ApiError, Client
-from tests.waiting import until
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 

@@ -10,7 +10,7 @@ import pytest
 
 from tests.conformance.client import Client
 from tests.conformance.workload import condition, finished, logs, pod_spec, settled
-from tests.waiting import until
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 

@@ -13,7 +13,7 @@ from tests.conformance.client import Client
 from tests.conformance.node.test_containers import Object, field, run
 from tests.conformance.workload import execute, is_ready, pod_spec, settled
 from tests.e2e.conftest import Cluster
-from tests.waiting import until
+from tests.support.waiting import until
 
 PREFIXES = ("", "1-", "$_-", "a.b", "p_")
 

@@ -10,7 +10,7 @@ from tests.conformance.client import Client, Resource
 from tests.conformance.node.test_pods import Object, pods_in
 from tests.conformance.workload import SLEEP, is_ready, settled
 from tests.e2e.conftest import Cluster, skip_without_cgroups
-from tests.waiting import until
+from tests.support.waiting import until
 
 Amounts = dict[str, str]
 """`cpu`, `memory` as requests, `cpu.limit`, `memory.limit` as limits."""

@@ -6,7 +6,7 @@ from typing import Any
 
 from tests.conformance.client import Client, Resource
 from tests.conformance.workload import condition, finished, is_ready, logs, pod_spec, settled
-from tests.waiting import until
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 ONE_S = {"gracePeriodSeconds": 1}

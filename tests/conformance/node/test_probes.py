@@ -11,7 +11,7 @@ import pytest
 from tests.conformance.client import Client, Resource
 from tests.conformance.workload import condition, logs, pod_spec, settled
 from tests.e2e.conftest import Cluster
-from tests.waiting import until
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 

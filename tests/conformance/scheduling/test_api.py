@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.conformance.client import ApiError, Client
-from tests.waiting import until
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 

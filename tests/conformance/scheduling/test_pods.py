@@ -9,7 +9,7 @@ import pytest
 
 from tests.conformance.client import Client, Resource
 from tests.conformance.workload import condition, is_ready, pod_spec, running, settled, workload
-from tests.waiting import until
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 SCARCE = "scheduling.k8s.io/foo"

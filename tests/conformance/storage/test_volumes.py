@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 
 from node import subordinate_ids
-from tests import privileges
 from tests.conformance.client import Client
 from tests.conformance.workload import execute, finished, is_ready, logs, pod_spec, settled
 from tests.e2e.conftest import Cluster
-from tests.waiting import until
+from tests.support import privileges
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 MODE = "stat -L -c %a "

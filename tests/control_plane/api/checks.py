@@ -8,7 +8,7 @@ from typing import Any
 from control_plane.api.meta import Object
 from control_plane.api.validation import validate_create, validate_update
 from tests.control_plane.api.samples import stored
-from tests.tables import parsed
+from tests.support.tables import parsed
 
 FIXED = "field is immutable"
 

@@ -9,7 +9,7 @@ from control_plane.api.meta import Object
 from control_plane.api.registry import Registry, Resource
 from control_plane.api.resources import OFF_BY_DEFAULT
 from control_plane.api.strategy import strategy_for
-from tests.tables import parsed
+from tests.support.tables import parsed
 
 REGISTRY = Registry.builtin(OFF_BY_DEFAULT)
 

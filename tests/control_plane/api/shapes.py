@@ -6,7 +6,7 @@ from typing import Any
 
 from control_plane.api.validation import validate_create, validate_update
 from tests.control_plane.api import samples
-from tests.tables import parsed
+from tests.support.tables import parsed
 
 Shape = tuple[str, dict[str, Any]]
 ADMISSION = "admissionregistration.k8s.io"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from control_plane.api import machines
 from control_plane.api.uris import is_request_uri
-from tests.tables import outcome, parsed
+from tests.support.tables import outcome, parsed
 
 
 def test_a_node_has_the_address_that_belongs_to_its_range() -> None:

@@ -11,7 +11,7 @@ from control_plane.api.body import BodyError, parse_json, parse_yaml
 from control_plane.api.decode import DecodeError, decode, strict_error
 from control_plane.api.schema import Node
 from tests.control_plane.api import samples
-from tests.tables import outcome
+from tests.support.tables import outcome
 
 
 def node(group: str, version: str, kind: str) -> Node:

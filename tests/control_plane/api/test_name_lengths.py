@@ -6,7 +6,7 @@ import pytest
 
 from control_plane.api import formats, names, selectors
 from tests.control_plane.api.shapes import dotted
-from tests.tables import outcome
+from tests.support.tables import outcome
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ from control_plane.api.validation import cron, tls_warnings, validate_create, va
 from tests.control_plane.api import samples
 from tests.control_plane.api.checks import named, with_spec
 from tests.control_plane.api.samples import stored
-from tests.tables import parsed
+from tests.support.tables import parsed
 
 RBAC, DEVICES = "rbac.authorization.k8s.io", "resource.k8s.io"
 REFERENCE = {"kind": "ClusterRole", "name": "r"}

@@ -6,7 +6,7 @@ import pytest
 
 from control_plane.api.validation import validate_create, validate_update
 from tests.control_plane.api.samples import stored
-from tests.tables import parsed
+from tests.support.tables import parsed
 
 STORAGE = "storage.k8s.io"
 KIB_256 = 256 * 1024

@@ -11,7 +11,7 @@ import orjson
 import pytest
 
 from control_plane.api import native, protobuf_plan, protobuf_wire
-from tests.tiers import later_cases_slow
+from tests.support.tiers import later_cases_slow
 
 POD = "k8s.io.api.core.v1.Pod"
 BOUNDARIES = (1 << 7, 1 << 14, 1 << 21)

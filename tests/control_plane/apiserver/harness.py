@@ -29,11 +29,11 @@ from typing import Any
 
 from certs import tls
 from control_plane.api.meta import Object
-from tests import fork_server
 from tests.control_plane.apiserver.preparation import Answer, make_certificates, server_flags, store_flags
-from tests.kubectl import LITTLE_GC, newest
-from tests.ports import free_port
-from tests.waiting import stretched, until
+from tests.support import fork_server
+from tests.support.kubectl import LITTLE_GC, newest
+from tests.support.ports import free_port
+from tests.support.waiting import stretched, until
 
 START_TIMEOUT_S = 60.0
 STOP_TIMEOUT_S = 15.0

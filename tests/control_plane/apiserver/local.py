@@ -4,7 +4,7 @@
         api.request("GET", "/api/v1/pods")
         api.wait(60)
 
-Time is virtual (`tests/virtual_time.py`), the clock on the wall too, and passes only during a call of `api`.
+Time is virtual (`tests/support/virtual_time.py`), the wall clock too, and passes only during a call of `api`.
 Whatever the server is to reach, such as a webhook or a kubelet, is a handler given to `serve`.
 """
 
@@ -36,12 +36,12 @@ from control_plane.api.meta import Object
 from control_plane.apiserver import config, main
 from control_plane.apiserver.recording import options
 from store.client import StoreClient
-from tests import virtual_time
 from tests.control_plane.apiserver.preparation import Answer, make_certificates, server_flags, store_flags
-from tests.ports import free_port
 from tests.store import members
 from tests.store.tls_files import TlsFiles
-from tests.waiting import eventually
+from tests.support import virtual_time
+from tests.support.ports import free_port
+from tests.support.waiting import eventually
 
 MERGE = {"Content-Type": "application/merge-patch+json"}
 

@@ -16,7 +16,7 @@ from certs import tls
 from control_plane.api.meta import Object
 from control_plane.apiserver import main
 from tests.control_plane.apiserver.local import Local
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 CRD = f"{CRDS}/widgets.example.test"

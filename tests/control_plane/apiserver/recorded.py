@@ -13,7 +13,7 @@ import yaml
 from control_plane.api.meta import Object
 from tests.control_plane.apiserver.preparation import Answer
 from tests.control_plane.fakeapi.merging import merge
-from tests.waiting import until
+from tests.support.waiting import until
 
 _LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 _SAMPLES = yaml.load((Path(__file__).parents[2] / "peers/api/kinds.yaml").read_text(), _LOADER)["kinds"]

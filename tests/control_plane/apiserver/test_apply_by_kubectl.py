@@ -10,7 +10,7 @@ import pytest
 
 from control_plane.api.meta import Object
 from tests.control_plane.apiserver.harness import Answer, Harness
-from tests.kubectl import oldest_and_newest
+from tests.support.kubectl import oldest_and_newest
 
 pytestmark = pytest.mark.integration
 

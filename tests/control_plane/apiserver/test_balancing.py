@@ -16,7 +16,7 @@ from control_plane.apiserver.acceptor import Acceptor
 from control_plane.apiserver.balancer import Balancer
 from control_plane.apiserver.balancing import Load
 from control_plane.apiserver.siblings import Siblings
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 SIBLING = """
 import socket, sys

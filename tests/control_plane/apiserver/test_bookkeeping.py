@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from tests.control_plane.apiserver.harness import Harness
-from tests.waiting import until
+from tests.support.waiting import until
 
 TYPES = {"merge": "application/merge-patch+json", "apply": "application/apply-patch+yaml"}
 LABELS = {"app": "web"}

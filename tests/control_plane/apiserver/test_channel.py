@@ -17,7 +17,7 @@ from control_plane.client import channels
 from control_plane.client.errors import ConnectionFailed
 from control_plane.client.pool import DOUBT_S, Pool
 from control_plane.client.retry import RetryPolicy
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

@@ -6,7 +6,7 @@ from control_plane.api import differences
 from tests.control_plane.apiserver import tolerated
 from tests.control_plane.apiserver.crd import samples
 from tests.control_plane.apiserver.local import Local
-from tests.waiting import until
+from tests.support.waiting import until
 
 CORE = "/api/v1/namespaces/default"
 CLASSES = "/apis/storage.k8s.io/v1/storageclasses"

@@ -16,8 +16,8 @@ import kubernetes
 import pytest
 
 from tests.control_plane.apiserver.harness import STOP_TIMEOUT_S, Harness, stop
-from tests.kubectl import oldest_and_newest
-from tests.waiting import stretched, until
+from tests.support.kubectl import oldest_and_newest
+from tests.support.waiting import stretched, until
 
 pytestmark = pytest.mark.integration
 

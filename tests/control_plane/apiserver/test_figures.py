@@ -15,7 +15,7 @@ from control_plane.apiserver.flowcontrol.estimate import Work, list_work, write_
 from control_plane.apiserver.handlers.options import parse_resource_version
 from control_plane.apiserver.routes import RequestInfo
 from control_plane.apiserver.storage.encryption.kms_wire import KmsFailed, Sealed
-from tests.tables import outcome
+from tests.support.tables import outcome
 
 
 def test_a_webhook_chooses_the_code_of_its_refusal_among_those_of_errors() -> None:

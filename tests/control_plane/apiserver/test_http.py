@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.control_plane.apiserver.harness import Harness
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.integration
 

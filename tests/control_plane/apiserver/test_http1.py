@@ -18,7 +18,7 @@ from control_plane.apiserver.http1.connection import HttpConnection, Serving
 from control_plane.apiserver.http1.requests import MAX_HEAD_BYTES, RequestReader
 from control_plane.apiserver.messages import BodyTooLarge, Response
 from control_plane.apiserver.server import HTTPServer
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 LAST = b"GET /last HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
 LARGE = b"x" * 700_000

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from tests.control_plane.apiserver.harness import Harness
-from tests.kubectl import oldest_and_newest
+from tests.support.kubectl import oldest_and_newest
 
 pytestmark = [
     pytest.mark.integration,

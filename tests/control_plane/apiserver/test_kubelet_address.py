@@ -21,8 +21,8 @@ from control_plane.api.meta import Object
 from control_plane.api.remote_nodes import LocalNodes
 from control_plane.apiserver import kubelet
 from control_plane.apiserver.kubelet import KubeletClient
-from tests import builders
 from tests.certs.hierarchy import issue
+from tests.support import builders
 
 
 def node_at(addresses: dict[str, str], port: int = 10250, **fields: Any) -> Object:

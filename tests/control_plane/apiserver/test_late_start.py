@@ -6,7 +6,7 @@ import pytest
 
 from control_plane.apiserver.watch_cache import feed, replay
 from tests.control_plane.apiserver.local import Local
-from tests.tiers import later_cases_slow
+from tests.support.tiers import later_cases_slow
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 

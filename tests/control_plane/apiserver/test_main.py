@@ -11,8 +11,8 @@ import pytest
 from control_plane.apiserver.services.kubernetes_service import LEASES
 from store.client.types import prefix_end
 from tests.control_plane.apiserver.local import Local
-from tests.ports import free_port
-from tests.waiting import TIMEOUT_S, stretched
+from tests.support.ports import free_port
+from tests.support.waiting import TIMEOUT_S, stretched
 
 pytestmark = pytest.mark.costly
 

@@ -12,7 +12,7 @@ from control_plane.journal import Journal, Kind, Moment, Reference
 from control_plane.journal.catch_up import catch_up
 from control_plane.journal.notes import Note
 from tests.control_plane.apiserver.harness import Harness, stop
-from tests.waiting import until
+from tests.support.waiting import until
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 KEY = b"/registry/configmaps/default/a"

@@ -9,7 +9,7 @@ import pytest
 
 from tests.control_plane.apiserver.local import MERGE, Local
 from tests.control_plane.apiserver.test_trust_bundles import bundle
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 pytestmark = pytest.mark.costly
 

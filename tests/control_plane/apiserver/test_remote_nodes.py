@@ -28,9 +28,9 @@ from control_plane.apiserver.kubelet import KubeletClient
 from control_plane.apiserver.node_usage import NodeUsages
 from node.machine.nodes import Settings
 from node.network import addresses
-from tests import builders
 from tests.control_plane.apiserver.admission.helpers import CREATE, DELETE, UPDATE, dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader, obj
+from tests.support import builders
 
 LOCAL = LocalNodes(re.compile(machines.FIRST_MACHINE_NAMES))
 CIDR, OWN_IP, WEEK_S = "10.244.0.0/16", "172.30.0.110", 7 * 24 * 3600

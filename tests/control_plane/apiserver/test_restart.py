@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.control_plane.apiserver.harness import STOP_TIMEOUT_S, Harness, stop
-from tests.waiting import stretched, until
+from tests.support.waiting import stretched, until
 
 pytestmark = pytest.mark.integration
 

@@ -11,7 +11,7 @@ from certs import tls
 from control_plane.api import namespace_precondition
 from tests.control_plane.apiserver.local import Local
 from tests.control_plane.apiserver.races import CRD, hold_in_webhook, install, replica_of
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 NAMESPACES = "/api/v1/namespaces"
 TENANT, SECRETS = f"{NAMESPACES}/tenant", f"{NAMESPACES}/tenant/secrets"

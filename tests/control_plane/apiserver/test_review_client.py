@@ -23,7 +23,7 @@ from control_plane.apiserver.authz.webhook import WebhookAuthorizer
 from control_plane.apiserver.review_client import ReviewClient, ReviewFailed
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.apiserver.webhook_server import WebhookServer
-from tests.tables import awaited
+from tests.support.tables import awaited
 
 
 def kubeconfig(path: Path, cluster: Object, user: Object | None = None) -> Path:

@@ -9,7 +9,7 @@ import pytest
 
 from control_plane.api.meta import Object
 from tests.control_plane.apiserver.harness import Harness
-from tests.waiting import until
+from tests.support.waiting import until
 
 MERGE = {"Content-Type": "application/merge-patch+json"}
 

@@ -11,7 +11,7 @@ import pytest
 from control_plane.apiserver import siblings
 from control_plane.apiserver.siblings import Siblings, StoreMonitor
 from store.client.errors import Unavailable
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 SIBLING = """
 import fcntl, os, sys

@@ -15,9 +15,9 @@ from prometheus_client import REGISTRY
 from control_plane.api.meta import Object
 from control_plane.apiserver import main
 from control_plane.apiserver.watch_cache.freshness import CATCH_UP_TIMEOUT_S
-from tests import builders
 from tests.control_plane.apiserver.local import Local
-from tests.ports import free_port
+from tests.support import builders
+from tests.support.ports import free_port
 
 pytestmark = pytest.mark.costly
 

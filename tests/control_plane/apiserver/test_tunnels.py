@@ -15,7 +15,7 @@ from control_plane.apiserver.proxy import Backend, Target, rewritten
 from control_plane.apiserver.subresources.proxy import split_name
 from control_plane.apiserver.tunnels import Tunnels, passed_on
 from tests.control_plane.client.streams.pipes import MemoryDuplex, joined
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 DEADLINE_S = 5
 SWITCHING = b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: SPDY/3.1\r\n\r\n"

@@ -17,7 +17,7 @@ from cluster.bench.etcd import read_bytes
 from control_plane.api import protobuf
 from control_plane.api.meta import Object
 from tests.control_plane.apiserver.harness import Harness
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json"
 PARTIAL = "application/json;as=PartialObjectMetadata;v=v1;g=meta.k8s.io,application/json"

@@ -6,7 +6,7 @@ import pytest
 
 from control_plane.cel.errors import EvaluationError
 from control_plane.cel.library.addresses import address, prefix
-from tests.tables import outcome
+from tests.support.tables import outcome
 
 SEVEN = "1:2:3:4:5:6:7"
 NO_DIGIT = "IPv4 field must have at least one digit"

@@ -12,7 +12,7 @@ from certs.kubeconfig import KubeConfig
 from control_plane.client import failover
 from control_plane.client.errors import ConnectionFailed
 from control_plane.client.transport import HttpTransport, TokenSource
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 
 class Server:

@@ -17,7 +17,7 @@ from control_plane.client.gvr import CONFIGMAPS, PODS
 from control_plane.client.informer import MISSING_API_RETRY_S, Informer, InformerFactory
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock, settle
-from tests.tiers import later_cases_slow
+from tests.support.tiers import later_cases_slow
 
 
 def configmap(name: str, value: str = "", **labels: str) -> Object:

@@ -16,8 +16,8 @@ from control_plane.client.types import Response
 from control_plane.scheduler import config
 from control_plane.scheduler.main import parser
 from control_plane.scheduler.scheduler import Scheduler
-from tests import builders
 from tests.control_plane.fakeapi import FakeApi
+from tests.support import builders
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

@@ -12,8 +12,8 @@ from control_plane.client.errors import LeadershipLost
 from control_plane.client.gvr import LEASES
 from control_plane.client.leader_election import LeaderElector, Restart
 from control_plane.client.types import BOOKMARK, Response, WatchEvent
-from tests import builders
 from tests.control_plane.fakeapi import FakeApi
+from tests.support import builders
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

@@ -10,7 +10,7 @@ import pytest
 from component_base.program.flags import Parser
 from component_base.program.process import FatalError
 from control_plane.client import serving
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 
 def server_of(*words: str, **checks):

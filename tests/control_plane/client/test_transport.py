@@ -19,7 +19,7 @@ from control_plane.client.client import Client
 from control_plane.client.errors import ConnectionFailed, NotSent
 from control_plane.client.gvr import CONFIGMAPS
 from control_plane.client.transport import HttpTransport, TokenSource
-from tests.waiting import eventually, stretched
+from tests.support.waiting import eventually, stretched
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 

@@ -17,9 +17,9 @@ from control_plane.cloud.local.tree_copy import Drafts
 from control_plane.cloud.provider import CloudError
 from control_plane.cloud.volumes.local_clones import LocalCloneController
 from control_plane.controllers.volumes import claims, local_path
-from tests import privileges
 from tests.control_plane.controllers.objects import node
 from tests.control_plane.controllers.stepping import DELETING, Stepper, changed, object_named
+from tests.support import privileges
 
 CLAIMS, VOLUMES = PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES
 STANDARD = object_named("standard", provisioner=local_path.PROVISIONER)

@@ -35,7 +35,7 @@ from control_plane.cloud.volumes.attacher import VolumeAttachmentController
 from control_plane.cloud.volumes.driver import RETRY_S, DriverClient
 from control_plane.cloud.volumes.provisioner import VolumeController
 from control_plane.controllers.volumes import claims
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 GIB = 1 << 30
 

@@ -6,7 +6,7 @@ from control_plane.cloud.local.instances import LocalInstances
 from control_plane.cloud.local.state import StateFile
 from control_plane.cloud.node import CloudNodeController
 from tests.control_plane.cloud.test_routes import Memory, controller
-from tests.growth import assert_no_growth, counted_lines
+from tests.support.growth import assert_no_growth, counted_lines
 
 FEW = 4
 

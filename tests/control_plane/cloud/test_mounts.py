@@ -14,7 +14,7 @@ from control_plane.api.meta import Object
 from control_plane.cloud.local import mounts
 from control_plane.cloud.volumes import plan
 from tests.control_plane.controllers.stepping import DELETING, changed, object_named
-from tests.tables import parsed
+from tests.support.tables import parsed
 
 MS_RDONLY, MS_REMOUNT, MS_BIND, MS_REC, MS_SLAVE = 1, 32, 4096, 16384, 1 << 19
 MS_NOSUID = 2

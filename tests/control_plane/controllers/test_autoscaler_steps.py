@@ -18,7 +18,7 @@ from control_plane.controllers.podautoscaler.replicas import Proposal, Tolerance
 from control_plane.controllers.podautoscaler.samples import MetricError, Sample
 from tests.control_plane.controllers.objects import NOW, owner, pod
 from tests.control_plane.controllers.stepping import DELETING, Stepper, at, object_named
-from tests.tables import outcome, parsed
+from tests.support.tables import outcome, parsed
 
 SCALE = DEPLOYMENTS.path("default", "web", "scale")
 QUEUE = f"{sources.EXTERNAL}/namespaces/default/queue"

@@ -15,7 +15,7 @@ from control_plane.controllers.deployment import revision, rolling, status
 from control_plane.controllers.deployment.loop import DeploymentController
 from tests.control_plane.controllers.objects import NOW, owner, pod, reference, replica_set, with_image
 from tests.control_plane.controllers.stepping import DELETING, Stepper, at, changed
-from tests.tables import parsed
+from tests.support.tables import parsed
 
 RECREATE = {"type": "Recreate"}
 

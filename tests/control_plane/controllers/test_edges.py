@@ -13,7 +13,7 @@ from control_plane.controllers.job import indexes, per_index
 from control_plane.controllers.podautoscaler import behavior, samples
 from control_plane.controllers.statefulset import retention
 from tests.control_plane.controllers.objects import NOW, owner, pod
-from tests.tables import parsed
+from tests.support.tables import parsed
 
 
 def job(action: str) -> Object:

@@ -12,10 +12,10 @@ from control_plane.api import errors
 from control_plane.client.errors import ConnectionFailed
 from control_plane.client.gvr import EVENTS, GVR, JOBS, PODS, SECRETS
 from control_plane.controllers.garbage_collector.loop import MAX_STARTING, GarbageCollector
-from tests import builders
 from tests.control_plane.controllers.stepping import Stepper
 from tests.control_plane.controllers.test_garbage_steps import FOREGROUND, VERBS, job, watching
 from tests.control_plane.virtual_clock import settle
+from tests.support import builders
 
 DEFINITIONS = GVR("apiextensions.k8s.io", "v1", "customresourcedefinitions", False)
 POD, JOB, SECRET = (PODS, "Pod", VERBS), (JOBS, "Job", VERBS), (SECRETS, "Secret", VERBS)

@@ -16,10 +16,10 @@ from control_plane.client.gvr import JOBS, NODES, PODS
 from control_plane.controllers import credentials
 from control_plane.controllers.garbage_collector.graph import Identity
 from control_plane.controllers.garbage_collector.loop import GarbageCollector
-from tests import builders
 from tests.control_plane.controllers.objects import reference
 from tests.control_plane.controllers.stepping import DELETING, Stepper
 from tests.control_plane.controllers.test_garbage_steps import FOREGROUND, VERBS, job, reads, watching
+from tests.support import builders
 
 ORPHANING = {**DELETING, "finalizers": ["orphan"]}
 MISSPELT = job("misspelt", uid="uid-web")

@@ -8,8 +8,8 @@ from control_plane.controllers.garbage_collector import absences
 from control_plane.controllers.garbage_collector.absences import Absences
 from control_plane.controllers.garbage_collector.graph import FOREGROUND, ORPHAN, Graph, Identity
 from control_plane.controllers.garbage_collector.verdict import OwnerState, Verdict, decide, unblocked
-from tests import builders
 from tests.control_plane.controllers.stepping import DELETING
+from tests.support import builders
 
 ABSENT, WAITING = OwnerState.ABSENT, OwnerState.WAITING
 

@@ -22,7 +22,7 @@ from control_plane.controllers.taint_eviction import TaintEvictionController
 from control_plane.controllers.volumes.attachments import MANAGED
 from control_plane.controllers.volumes.protection import CLAIM_FINALIZER
 from tests.control_plane.controllers.running import World
-from tests.growth import assert_no_growth, counted_lines
+from tests.support.growth import assert_no_growth, counted_lines
 
 FEW = 4
 READY = {"conditions": [{"type": "Ready", "status": "True"}]}

@@ -16,7 +16,7 @@ from control_plane.controllers.context import Options
 from control_plane.controllers.ingress_class import GATEWAYS, IngressClassController
 from control_plane.controllers.manager import Manager
 from tests.control_plane.fakeapi import FakeApi
-from tests.waiting import eventually, stretched
+from tests.support.waiting import eventually, stretched
 
 TIMEOUT_S = 10.0
 

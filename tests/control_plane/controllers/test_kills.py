@@ -19,7 +19,7 @@ import pytest
 from control_plane.api import meta
 from tests.control_plane.apiserver.harness import Harness, stop
 from tests.control_plane.controllers.test_through_kubectl import get
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.integration
 

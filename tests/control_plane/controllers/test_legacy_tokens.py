@@ -18,7 +18,6 @@ from control_plane.controllers.context import Options
 from control_plane.controllers.legacy_token_cleaner import Fate, LegacyTokenCleaner, fate, mounted_secrets
 from control_plane.controllers.main import Manager
 from control_plane.controllers.serviceaccount_token import NAME, TOKEN_TYPE
-from tests import builders
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.controllers.objects import NOW
 from tests.control_plane.controllers.process import controller_manager
@@ -26,7 +25,8 @@ from tests.control_plane.controllers.stepping import Stepper
 from tests.control_plane.controllers.test_through_kubectl import get
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock, settle
-from tests.waiting import until
+from tests.support import builders
+from tests.support.waiting import until
 
 DAY_S = 24 * 3600.0
 YEAR_S = 365 * DAY_S

@@ -7,7 +7,7 @@ import pytest
 from control_plane.api import meta
 from control_plane.api.meta import Object
 from control_plane.controllers.statefulset import retention
-from tests import builders
+from tests.support import builders
 
 POD = builders.pod("web-0", uid="pod")
 

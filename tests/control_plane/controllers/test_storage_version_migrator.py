@@ -25,7 +25,7 @@ from tests.control_plane.controllers.objects import NOW
 from tests.control_plane.controllers.process import controller_manager
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock, settle
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 def migration(resource: str = "configmaps", group: str = "", **status: Any) -> Object:

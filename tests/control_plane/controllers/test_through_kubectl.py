@@ -13,7 +13,7 @@ import pytest
 from control_plane.api import meta
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.controllers.process import controller_manager
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.integration
 

@@ -9,9 +9,9 @@ from control_plane.api.meta import Object
 from control_plane.client.gvr import PERSISTENT_VOLUME_CLAIMS as CLAIMS
 from control_plane.client.gvr import PODS
 from control_plane.controllers.volumes import protection
-from tests import builders
 from tests.control_plane.controllers.objects import pod
 from tests.control_plane.controllers.stepping import DELETING, Stepper, at, changed, object_named
+from tests.support import builders
 
 USES = {"volumes": [{"name": "d", "persistentVolumeClaim": {"claimName": "web"}}]}
 RUNS = {"containerStatuses": [{"name": "c", "state": {"running": {}}}]}

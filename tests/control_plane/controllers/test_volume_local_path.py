@@ -12,9 +12,9 @@ from control_plane.client.gvr import NODES, STORAGE_CLASSES
 from control_plane.client.gvr import PERSISTENT_VOLUME_CLAIMS as CLAIMS
 from control_plane.client.gvr import PERSISTENT_VOLUMES as VOLUMES
 from control_plane.controllers.volumes import LocalPathProvisioner, claims, local_path
-from tests import builders
 from tests.control_plane.controllers.objects import NOW
 from tests.control_plane.controllers.stepping import DELETING, Stepper, at, changed, object_named
+from tests.support import builders
 
 NAME = "pvc-uid-web"
 CLASS = object_named("local", provisioner=local_path.PROVISIONER, allowVolumeExpansion=True)

@@ -18,8 +18,8 @@ from control_plane.controllers.volumes.protection import (
     VolumeProtectionController,
     uses,
 )
-from tests import builders
 from tests.control_plane.controllers.stepping import DELETING, Stepper
+from tests.support import builders
 
 OTHER = "example.com/hold"
 DELETED_CLAIM = {**DELETING, "finalizers": [OTHER, CLAIM_FINALIZER]}

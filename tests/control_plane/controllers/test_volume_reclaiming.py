@@ -12,9 +12,9 @@ from control_plane.client.gvr import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUME
 from control_plane.controllers.volumes import claims, volumes
 from control_plane.controllers.volumes.volume_side import VolumeSide
 from control_plane.controllers.volumes.volumes import Plan
-from tests import builders
 from tests.control_plane.controllers.stepping import DELETING
 from tests.control_plane.fakeapi import FakeApi
+from tests.support import builders
 
 PROVISIONED = {claims.PROVISIONED_BY: "example.com/disks"}
 

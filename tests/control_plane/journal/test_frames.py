@@ -8,7 +8,7 @@ import pytest
 
 from control_plane.journal import format
 from control_plane.journal.format import Changes, Damaged, Dictionary, Head
-from tests.tables import outcome
+from tests.support.tables import outcome
 
 FIRST, SECOND = format.frame(Head(1, 7, 1000, True)), format.frame(Dictionary(b"abcdefg"))
 THIRD = format.frame(Changes(["a"], [], b""))

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from control_plane.journal.notes import Note, NoteReader, NoteWriter
-from tests.tables import Clock
+from tests.support.tables import Clock
 
 
 @pytest.fixture

@@ -23,7 +23,7 @@ from control_plane.scheduler.nominator import Nominator
 from control_plane.scheduler.plugins.registry import PLUGINS
 from control_plane.scheduler.volumes.storage import class_of
 from tests.control_plane.virtual_clock import VirtualClock
-from tests.tables import reparse
+from tests.support.tables import reparse
 
 HOST = "kubernetes.io/hostname"
 ZONE = "topology.kubernetes.io/zone"

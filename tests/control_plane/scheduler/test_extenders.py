@@ -24,7 +24,7 @@ from control_plane.scheduler.scheduler import Scheduler
 from tests.control_plane.scheduler.build import node, pod
 from tests.control_plane.scheduler.test_scheduler import Cluster
 from tests.control_plane.virtual_clock import settle
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 Answer = Callable[[Object], Any]
 

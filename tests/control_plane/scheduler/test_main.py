@@ -11,7 +11,7 @@ from certs.ca import CertificateAuthority
 from certs.kubeconfig import KubeConfig
 from component_base.program.process import FatalError, Lifecycle
 from control_plane.scheduler.main import parser, run
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 LAUNCHED = [
     "--leader-elect=true",

@@ -12,7 +12,7 @@ from control_plane.scheduler.framework.events import Action, ClusterEvent, Kind
 from control_plane.scheduler.framework.pod_info import pod_info
 from control_plane.scheduler.queue import UNSCHEDULABLE, SchedulingQueue
 from tests.control_plane.scheduler.build import ZONE, World, near, node, pod, spread
-from tests.tables import reparse
+from tests.support.tables import reparse
 
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 WEB, DB = {"app": "web"}, {"app": "db"}

@@ -13,7 +13,7 @@ import pytest
 
 from tests.control_plane.apiserver.harness import Harness, stop
 from tests.control_plane.controllers.test_through_kubectl import apply, get, node
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.integration
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from tests.e2e.kubectl.transcript import check
-from tests.kubectl import Kubectl
+from tests.support.kubectl import Kubectl
 
 GREEN = """
 apiVersion: v1

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from tests.e2e.conftest import Cluster
 from tests.e2e.kubectl.transcript import check
-from tests.kubectl import Kubectl
+from tests.support.kubectl import Kubectl
 
 
 def test_configmap_and_secrets(kubectl: Kubectl, cluster: Cluster) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.e2e.kubectl.transcript import check
-from tests.kubectl import Kubectl
+from tests.support.kubectl import Kubectl
 
 
 def test_label_and_annotate(kubectl: Kubectl) -> None:

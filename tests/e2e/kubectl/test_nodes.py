@@ -14,7 +14,7 @@ from cryptography.x509.oid import NameOID
 
 from tests.e2e.conftest import Cluster
 from tests.e2e.kubectl.transcript import check
-from tests.kubectl import Kubectl
+from tests.support.kubectl import Kubectl
 
 
 @pytest.fixture

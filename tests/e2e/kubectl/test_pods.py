@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.kubectl.transcript import check
-from tests.kubectl import COPY, Kubectl
-from tests.waiting import stretched, until
+from tests.support.kubectl import COPY, Kubectl
+from tests.support.waiting import stretched, until
 
 SERVER = (
     "import http.server, threading, time\n"

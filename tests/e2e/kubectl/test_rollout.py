@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.e2e.kubectl.transcript import check
-from tests.kubectl import Kubectl
+from tests.support.kubectl import Kubectl
 
 
 def test_rollout(kubectl: Kubectl) -> None:

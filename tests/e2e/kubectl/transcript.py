@@ -22,7 +22,7 @@ from dataclasses import dataclass, field
 import pytest
 
 from component_base.program.overload import Deadline
-from tests.kubectl import Kubectl
+from tests.support.kubectl import Kubectl
 
 DEADLINE_S = 30.0
 POLL_S = 0.1

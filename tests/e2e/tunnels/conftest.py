@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from tests import kubectl as kubectls
 from tests.e2e.conftest import Cluster, namespace_for
 from tests.e2e.tunnels.box import BOX
-from tests.kubectl import Kubectl
-from tests.waiting import until
+from tests.support import kubectl as kubectls
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import until
 
 GENERATIONS = ("kubectl.1.27", "kubectl.1.30")  # and the newest: WebSocket for nothing, for exec, and for all
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 import re
 
-from tests.kubectl import Kubectl
-from tests.waiting import until
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import until
 
 
 def test_run_is_attached_and_removed(box: Kubectl) -> None:

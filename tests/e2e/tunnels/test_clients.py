@@ -9,8 +9,8 @@ import sys
 import pytest
 
 from tests.e2e.tunnels.box import DEADLINE_S
-from tests.kubectl import Kubectl
-from tests.waiting import stretched
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import stretched
 
 
 def test_a_reader_of_pods_may_not_exec(box: Kubectl) -> None:

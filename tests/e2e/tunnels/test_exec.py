@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.tunnels.box import DEADLINE_S, PAYLOAD
-from tests.kubectl import COPY, Kubectl
-from tests.waiting import stretched, until
+from tests.support.kubectl import COPY, Kubectl
+from tests.support.waiting import stretched, until
 
 
 def run_bytes(kubectl: Kubectl, *words: str, input: bytes = b"") -> subprocess.CompletedProcess[bytes]:

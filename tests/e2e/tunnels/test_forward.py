@@ -15,8 +15,8 @@ from collections.abc import Iterator
 import pytest
 
 from tests.e2e.tunnels.box import BOX, DEADLINE_S, PAYLOAD
-from tests.kubectl import Kubectl
-from tests.waiting import stretched, until
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import stretched, until
 
 
 @contextlib.contextmanager

@@ -12,7 +12,7 @@ import pytest
 from balsa_cluster import Cluster
 from tests.examples.applications import credentials
 from tests.examples.applications.credentials import SCRIPT, deploy, python, verdicts, workload
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 

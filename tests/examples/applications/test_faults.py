@@ -14,7 +14,7 @@ from cluster.chaos import catalog, plan, schedule
 from cluster.client import ClusterClient
 from cluster.home import Home
 from cluster.state import spec_file
-from tests.waiting import until
+from tests.support.waiting import until
 
 # GET /new/ADDRESS and /kept/ADDRESS answer how long a round trip to that address takes, or why there is none.
 PROGRAM = """

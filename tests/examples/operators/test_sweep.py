@@ -10,7 +10,7 @@ from pathlib import Path
 
 from tests.examples.operators import gallery
 from tests.examples.operators.gallery import GALLERY, HERE
-from tests.waiting import until
+from tests.support.waiting import until
 
 QUICKLY = ("--settle=0.4s", "--patience=1s")
 SUITE = """

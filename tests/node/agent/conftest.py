@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from control_plane.api.meta import Object
-from tests import builders
+from tests.support import builders
 
 
 def make_pod(name: str = "web", **spec: Any) -> Object:

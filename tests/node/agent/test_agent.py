@@ -17,7 +17,7 @@ from node.agent import restart
 from node.agent.volumes import cleanup
 from node.runtime.interface import ContainerState
 from tests.node.agent.whole_agent import Node, wanted
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.costly
 

@@ -12,7 +12,7 @@ from node.agent import node_shutdown, pod_ground, probes
 from node.agent.handlers import Result, Target
 from node.agent.probe_state import Kind
 from tests.node.agent.conftest import make_pod, sidecar
-from tests.tables import Clock
+from tests.support.tables import Clock
 
 HOOK = {"lifecycle": {"preStop": {"exec": {"command": ["hang"]}}}}
 

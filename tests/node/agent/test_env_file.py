@@ -14,7 +14,7 @@ from node.agent.errors import ConfigError
 from node.agent.volumes import empty_dir
 from tests.node.agent.conftest import make_pod
 from tests.node.agent.test_pod_worker import World, world
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 __all__ = ["world"]  # the fixture
 

@@ -23,7 +23,7 @@ from node.runtime.interface import ContainerConfig, ContainerState, ContainerSta
 from tests.node.agent.conftest import make_pod
 from tests.node.agent.test_node_status import MACHINE
 from tests.node.fake_kernel import Kernel
-from tests.tables import Clock, parsed
+from tests.support.tables import Clock, parsed
 
 TICK_NS, PAGE = 10**9 // os.sysconf("SC_CLK_TCK"), os.sysconf("SC_PAGE_SIZE")
 MEMINFO = "MemTotal: 1000 kB\nMemFree: 1 kB\nMemAvailable: 300 kB\nHugePages_Total: 0\n"

@@ -20,7 +20,7 @@ from node.runtime.cri import choice
 from node.runtime.interface import ContainerConfig, RuntimeError_, SandboxConfig
 from tests.node.agent.doubles import FakeRuntime
 from tests.node.runtime.no_network import NoNetwork
-from tests.tables import awaited, outcome
+from tests.support.tables import awaited, outcome
 
 NEEDED = (
     "--kubeconfig=/k/config --root-dir=/r --tls-cert-file=c --tls-private-key-file=/t/key --client-ca-file=ca"

@@ -20,9 +20,9 @@ from node.agent.volumes.interface import Volume
 from node.agent.volumes.manager import VolumeManager
 from node.agent.volumes.node_paths import NodePaths
 from node.runtime.interface import ContainerConfig, Mount
-from tests import builders
 from tests.node.agent.conftest import make_pod
 from tests.node.agent.test_volumes import Cluster, as_root, pod_with
+from tests.support import builders
 
 
 @pytest.fixture

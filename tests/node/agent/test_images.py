@@ -20,7 +20,7 @@ from node.runtime.interface import ImageError, ImageStatus
 from tests.control_plane.virtual_clock import VirtualClock
 from tests.node.agent.conftest import make_pod
 from tests.node.agent.test_pod_worker import World, world
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 __all__ = ["world"]  # the fixture
 

@@ -15,9 +15,9 @@ from control_plane.client.errors import ConnectionFailed
 from node.agent.errors import VolumeError
 from node.agent.volumes import cleanup, local_path
 from node.agent.volumes.local_path import LocalVolumes
-from tests import builders
 from tests.node.agent import whole_agent
-from tests.waiting import eventually
+from tests.support import builders
+from tests.support.waiting import eventually
 
 
 def volume(

@@ -14,7 +14,7 @@ from node.agent.errors import LogError
 from node.agent.log_request import LogOptions, container_id
 from node.runtime.interface import ContainerConfig, ContainerState, ContainerStatus
 from tests.node.agent.conftest import make_pod
-from tests.tables import outcome, parsed
+from tests.support.tables import outcome, parsed
 
 MIB, DAY_S = 1 << 20, 86_400
 

@@ -13,7 +13,7 @@ from node.agent import cri_log, log_reader, log_request
 from node.agent.errors import LogError
 from node.agent.log_request import LogOptions
 from node.runtime.interface import RuntimeError_
-from tests.waiting import eventually, stretched
+from tests.support.waiting import eventually, stretched
 
 
 def line(second: int, text: str, stream: str = "stdout", tag: str = "F") -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from control_plane.client import gvr
 from tests.node.agent.conftest import sidecar
 from tests.node.agent.whole_agent import Node, wanted
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 
 async def test_containers_are_stopped_in_order_and_start_again(node: Node) -> None:

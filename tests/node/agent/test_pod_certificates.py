@@ -22,12 +22,12 @@ from node.agent.errors import VolumeError
 from node.agent.pod_certificates import PodCertificates
 from node.agent.volumes import projected
 from node.agent.volumes.interface import Request, Volume
-from tests.builders import pod
 from tests.control_plane.api.test_pod_certificates import SOURCE, ended, issued
 from tests.control_plane.apiserver.admission.test_pod_certificates import REQUESTS, add_pod
 from tests.control_plane.apiserver.local import Local
-from tests.tables import Clock
-from tests.tiers import later_cases_slow
+from tests.support.builders import pod
+from tests.support.tables import Clock
+from tests.support.tiers import later_cases_slow
 
 POD = "/api/v1/namespaces/default/pods/web?gracePeriodSeconds=0"
 

@@ -12,8 +12,8 @@ from control_plane.api.meta import Object
 from control_plane.client.client import Client
 from control_plane.client.gvr import PODS
 from node.agent.pod_deletion import delete_terminated, is_gone
-from tests.builders import pod
 from tests.control_plane.fakeapi import FakeApi
+from tests.support.builders import pod
 
 
 @pytest.fixture

@@ -21,7 +21,7 @@ from node.agent.pod_worker import PodWorker
 from node.agent.view import Host, Outcome
 from tests.node.agent.conftest import make_pod, sidecar
 from tests.node.agent.doubles import FakeEvents, FakeObjects, FakeProber, FakeRuntime, FakeStatus, FakeVolumes
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 
 class World:

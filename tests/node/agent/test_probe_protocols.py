@@ -18,7 +18,7 @@ from component_base.transport.http2_frames import literal
 from node.agent import handlers, http_get
 from node.agent.handlers import Handlers, Result, Target
 from node.runtime.interface import ExecResult
-from tests.tables import Clock, outcome
+from tests.support.tables import Clock, outcome
 
 TARGET = Target(
     "id",

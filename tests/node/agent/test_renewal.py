@@ -13,7 +13,7 @@ from node.agent.volumes import renewal
 from node.agent.volumes.refresher import Refresher
 from tests.node.agent.test_tokens import WEB, Issuer
 from tests.node.agent.test_volumes import cluster, pod_with  # noqa: F401
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 # ruff: noqa: F811 - the fixture is imported
 SECRET = {"secret": {"secretName": "keys"}}

@@ -18,7 +18,7 @@ from node.runtime.interface import BelowUsage, PodResources, Resources
 from tests.node.agent.conftest import make_pod
 from tests.node.agent.whole_agent import Node
 from tests.node.agent.world import PodWorld
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 NODE = {
     "metadata": {"name": "node-1"},

@@ -16,7 +16,7 @@ from node.agent.node_object import Settings
 from node.agent.static_pods import decode
 from tests.node.agent.doubles import HostNetwork
 from tests.node.agent.test_agent import Node
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 MANIFEST = """
 apiVersion: v1

@@ -14,7 +14,7 @@ from node.agent import status_patch
 from node.agent.status_manager import StatusManager
 from tests.control_plane.fakeapi import FakeApi
 from tests.node.agent.conftest import make_pod
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 RUNNING: Object = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
 

@@ -9,7 +9,7 @@ from control_plane.client import gvr
 from node.agent import container_files
 from node.runtime.interface import ContainerConfig, ContainerState, ContainerStatus, CreateError
 from tests.node.agent.whole_agent import Node, wanted
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 
 async def stops_of(node: Node, annotations: dict[str, str], has_signal: bool) -> list[tuple[bool, bool]]:

@@ -15,7 +15,7 @@ from node.agent.streaming.command import BadOptions, Options, Outcome
 from node.runtime.interface import Streams
 from tests.node.runtime.test_streams import Given
 from tests.node.virtual_time import idle
-from tests.tables import Clock, outcome
+from tests.support.tables import Clock, outcome
 
 
 @pytest.mark.parametrize(

@@ -19,7 +19,7 @@ from node.runtime.interface import DiskUsage, Resources
 from tests.node.agent import whole_agent
 from tests.node.agent.conftest import make_pod
 from tests.node.agent.test_figures import container
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 MIB = 2**20
 

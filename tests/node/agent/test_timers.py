@@ -27,7 +27,7 @@ from node.runtime.interface import DiskUsage
 from tests.node.agent.conftest import make_pod
 from tests.node.agent.test_figures import container
 from tests.node.agent.test_node_status import MACHINE
-from tests.tables import Clock, awaited, parsed
+from tests.support.tables import Clock, awaited, parsed
 
 GIB = 1 << 30
 

@@ -14,8 +14,8 @@ from control_plane.client.errors import ClientError
 from node.agent import times
 from node.agent.errors import VolumeError
 from node.agent.tokens import TokenCache
-from tests.builders import pod
-from tests.tables import Clock, awaited
+from tests.support.builders import pod
+from tests.support.tables import Clock, awaited
 
 WEB = pod("web", namespace="shop", uid="first")
 DOWN = "failed to fetch token: down"

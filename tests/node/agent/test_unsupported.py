@@ -15,7 +15,7 @@ from node.agent.pod_spec import Role
 from tests.node.agent.test_container_status import SPEC, run, view
 from tests.node.agent.test_volumes import Cluster, pod_with
 from tests.node.agent.whole_agent import Node, wanted
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 LABELLED = {"securityContext": {"seLinuxOptions": {"level": "s0"}}}
 RECURSIVE = {

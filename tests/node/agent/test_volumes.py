@@ -21,9 +21,9 @@ from node.agent.volumes import atomic_writer, cleanup, ownership, subpath
 from node.agent.volumes.interface import Services
 from node.agent.volumes.manager import VolumeManager
 from node.agent.volumes.payload import File
-from tests import privileges
 from tests.node.agent.conftest import make_pod
-from tests.tables import outcome
+from tests.support import privileges
+from tests.support.tables import outcome
 
 CONFIG = {"metadata": {"name": "settings"}, "data": {"a": "1", "b": "2"}, "binaryData": {"c": "Aw=="}}
 SECRET = {"metadata": {"name": "keys"}, "data": {"password": "c2VjcmV0"}}

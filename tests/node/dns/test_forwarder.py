@@ -18,7 +18,7 @@ from node.dns.resolver import Resolver
 from node.dns.upstream import SILENCE_S, HostServers, Server, Upstream
 from node.network.namespaces import bound_socket
 from tests.node.dns.cluster import FixedDirectory, alias, lines, resolver
-from tests.tables import Clock
+from tests.support.tables import Clock
 
 NAME = "www.example.com."
 SOA = "example.com. 600 IN SOA ns.example.com. admin.example.com. 1 2 3 4 20"

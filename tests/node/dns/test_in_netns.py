@@ -21,7 +21,7 @@ from node.proxy.service_proxy import ServiceProxy
 from tests.control_plane.fakeapi import FakeApi
 from tests.node.dns.cluster import endpoint, lines, port, service, slice_of
 from tests.node.dns.test_forwarder import NAME, NameServer
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.integration
 

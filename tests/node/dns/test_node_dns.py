@@ -21,7 +21,7 @@ from node.proxy.rules import Listener
 from tests.control_plane.fakeapi import FakeApi
 from tests.node.dns.cluster import endpoint, lines, service, slice_of
 from tests.node.virtual_time import idle
-from tests.tables import Clock
+from tests.support.tables import Clock
 
 USUAL, OF_HOST = "10.96.0.10", "10.244.1.1"
 

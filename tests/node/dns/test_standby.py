@@ -24,7 +24,7 @@ from tests.control_plane.fakeapi import FakeApi
 from tests.node.agent.test_flags import NEEDED, NETNS
 from tests.node.dns.cluster import lines, service
 from tests.node.dns.test_node_dns import OF_HOST, USUAL, framed
-from tests.tables import Clock
+from tests.support.tables import Clock
 
 UDP, TCP = socket.SOCK_DGRAM, socket.SOCK_STREAM
 WEB = "web.shop.svc.cluster.local."

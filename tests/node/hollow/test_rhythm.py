@@ -18,7 +18,7 @@ from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock
 from tests.node.hollow.test_hollow import SPACE, playing, pod, ready
 from tests.node.hollow.test_pod import T0, made
-from tests.tables import Clock
+from tests.support.tables import Clock
 
 
 @pytest.mark.parametrize(

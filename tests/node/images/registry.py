@@ -16,7 +16,7 @@ from typing import Any
 from aiohttp import web
 
 from tests.node.images.build import Image
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 Answer = web.StreamResponse | None
 Interceptor = Callable[[web.Request], Awaitable[Answer]]

@@ -20,7 +20,7 @@ from node.images.store import BUILT, LOADED, Store
 from node.images.unpacker import Unpacker
 from tests.node.images.build import Image, digest, layer
 from tests.node.images.test_engines import saved
-from tests.tables import outcome
+from tests.support.tables import outcome
 
 IMAGE = Image([layer(("a", b"one")), layer(("b", b"two"))], {"Cmd": ["/a"]})
 TAG = "org.opencontainers.image.ref.name"

@@ -12,7 +12,7 @@ from node.images.credentials import Credentials
 from node.images.errors import PullFailed
 from node.images.hosts import Endpoint
 from tests.node.images.test_settings import Answer
-from tests.tables import awaited
+from tests.support.tables import awaited
 
 ENDPOINT = Endpoint("https://r.test/v2", "a", headers=(("X-Key", "configured"),))
 OWN, OF_KEYRING = Credentials("own", "1"), Credentials("keyring", "2")

@@ -15,7 +15,7 @@ from node.images.errors import NotFound, PullFailed
 from node.images.store import Store
 from tests.node.images.build import Image, layer
 from tests.node.images.registry import Registry
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 pytestmark = pytest.mark.slow
 

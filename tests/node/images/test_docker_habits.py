@@ -17,7 +17,7 @@ from node.images.errors import Denied, PullFailed, Unreachable
 from node.images.hosts import Endpoint
 from tests.node.images.build import Image
 from tests.node.images.test_proxies import URL, server
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 HUB, MIRROR = "https://registry-1.docker.io/v2", "https://m.test/v2"
 DAEMON, CLIENT = ".docker/daemon.json", ".docker/config.json"

@@ -28,7 +28,7 @@ from node.runtime.process.images import ImageStore
 from tests.node.images.build import Image, layer
 from tests.node.images.registry import Registry
 from tests.node.images.test_engines import CTR, FakeDocker, saved
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 NAME = "docker.io/library/shop:dev"
 

@@ -17,7 +17,7 @@ from node.images.store import Store
 from node.registry import repositories, server
 from node.registry.repositories import Repositories
 from tests.node.images.build import Image, digest, layer
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 
 class Client:

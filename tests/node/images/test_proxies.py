@@ -12,7 +12,7 @@ import pytest
 from node.images import web
 from node.images.errors import PullFailed, Unreachable
 from node.images.hosts import Endpoint
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 URL, PASSWORD = "https://registry.example/v2/", "made-up-word"
 FAILED = f'failed to do request: Get "{URL}": '

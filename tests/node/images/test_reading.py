@@ -22,7 +22,7 @@ from node.images.errors import Damaged, EngineFailed, ImagesError, PullFailed, U
 from node.images.interface import HeldImage
 from node.images.store import Name, Store, directory
 from tests.node.fake_kernel import Kernel
-from tests.tables import Clock, awaited, outcome
+from tests.support.tables import Clock, awaited, outcome
 
 DATA = bytes(range(251)) * 3
 SKIPPED = b"\x2a\x4d\x18\1\0\0\0x"

@@ -14,7 +14,7 @@ import pytest
 from node.images import web
 from node.images.errors import PullFailed, Unreachable
 from node.images.hosts import Endpoint
-from tests.tables import awaited, outcome
+from tests.support.tables import awaited, outcome
 
 KEY = SimpleNamespace(host="a", port=1, ssl=True, is_ssl=True)
 

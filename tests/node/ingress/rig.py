@@ -15,7 +15,7 @@ from node.ingress.router import Router
 from node.ingress.routes import Destination, Route, Table
 from node.proxy.balancer import Balancer
 from node.proxy.rules import Backend, Rule
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 Talk = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 PORT = 80

@@ -18,7 +18,7 @@ from control_plane.api.meta import Object
 from control_plane.client.gvr import CONFIGMAPS, CUSTOM_RESOURCE_DEFINITIONS, SECRETS
 from node.ingress.certificates import Certificates
 from tests.node.ingress.test_server import GATEWAYS, HTTP_ROUTES, World, definition
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.costly
 

@@ -18,7 +18,7 @@ import pytest
 from node.ingress.routes import Destination, Route, Table
 from node.proxy.rules import Backend
 from tests.node.ingress.rig import Rig, Talker, echo
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 GRPC = Route("grpcroute default/shop", destinations=(Destination("default", "web", 80, http2=True),))
 LARGE = 3 * 1024 * 1024

@@ -18,7 +18,7 @@ from node.ingress.router import Router
 from node.ingress.routes import Table
 from tests.node.ingress.test_from_ingress import SERVICES, ingress, rule
 from tests.node.ingress.test_server import _polite_echo, answered, world  # noqa: F401
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 PASSWORD = "a long secret of more than 16"
 APR1 = "$apr1$abcdefgh$fjElNCDiG9EoflaN1ZrYk."  # by `openssl passwd -apr1`

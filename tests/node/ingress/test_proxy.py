@@ -10,7 +10,7 @@ from node.ingress.proxy import client_side, server_side
 from node.ingress.routes import Changes, Destination, HeaderChanges, NewPath, Route
 from node.proxy.rules import Backend
 from tests.node.ingress.rig import Rig, echo
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 GET = b"GET / HTTP/1.1\r\nHost: shop.localhost\r\n\r\n"
 LARGE = 8 * 1024 * 1024

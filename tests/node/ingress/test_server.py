@@ -30,7 +30,7 @@ from control_plane.client.gvr import (
 from node.ingress.server import IngressServer, Settings
 from tests.control_plane.fakeapi import FakeApi
 from tests.node.ingress.rig import echo
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 GROUP = "gateway.networking.k8s.io"
 GATEWAY_CLASSES = GVR(GROUP, "v1", "gatewayclasses", namespaced=False)

@@ -25,7 +25,7 @@ from tests.control_plane.fakeapi import FakeApi
 from tests.node.dns.cluster import alias, endpoint, port, service, slice_of
 from tests.node.ingress.gateway import build
 from tests.node.ingress.test_server import GATEWAY_CLASSES, GATEWAYS, GROUP, HTTP_ROUTES
-from tests.tables import Clock
+from tests.support.tables import Clock
 
 ADDRESS = "127.64.0.255"
 

@@ -16,7 +16,7 @@ from node.ingress.proxy.server_side import Pool
 from node.proxy.balancer import Balancer
 from node.proxy.rules import Backend, Rule
 from tests.node.virtual_time import idle
-from tests.tables import Clock
+from tests.support.tables import Clock
 
 
 class Wire:

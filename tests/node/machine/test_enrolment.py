@@ -14,8 +14,8 @@ from control_plane.client.gvr import CERTIFICATE_SIGNING_REQUESTS, NODES, PODS, 
 from node.machine import nodes
 from node.machine.enrolment import Enrolment
 from node.machine.nodes import Settings
-from tests import builders
 from tests.control_plane.fakeapi import FakeApi
+from tests.support import builders
 
 CIDR = "10.244.0.0/16"
 

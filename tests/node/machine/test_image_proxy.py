@@ -13,7 +13,7 @@ from certs.kubeconfig import KubeConfig
 from node.images.store import Store
 from node.machine import image_proxy
 from node.machine.image_proxy import ImageProxy
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 GATEWAYS, OFF = ["127.0.0.1", "127.0.0.2"], None
 

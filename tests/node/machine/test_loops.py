@@ -25,7 +25,7 @@ from node.machine.nodes import Settings
 from node.machine.servers import Servers
 from tests.control_plane.fakeapi import FakeApi
 from tests.node.machine.test_enrolment import CIDR, node
-from tests.tables import Clock, awaited, outcome
+from tests.support.tables import Clock, awaited, outcome
 
 OWN = Membership(1, "own", "192.0.2.1", 6443, "192.0.2.2", "10.244.100.0/24", Settings(CIDR, 1450, False, ()))
 

@@ -22,7 +22,7 @@ from node.network.errors import HolderGone, NetworkError, NotPermitted
 from node.network.fabric import Capabilities, Mode
 from node.network.namespaces import HolderClient
 from tests.node.fake_kernel import CHILD, Kernel
-from tests.tables import Clock, awaited, outcome
+from tests.support.tables import Clock, awaited, outcome
 
 
 def test_a_holder_answers_until_it_is_ended_and_has_no_second(

@@ -16,7 +16,7 @@ from node.network.fabric import Fabric
 from node.network.ipv6 import SecondFamily
 from node.network.namespaces import run_in, socket_in
 from node.network.netns import NetnsNetwork
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 RANGES = ("10.244.0.0/16,fd00:10:244::/56", "10.96.0.0/16,fd00:10:96::/112")
 

@@ -22,10 +22,10 @@ from node.network.fabric import Fabric
 from node.network.namespaces import HolderClient, run_in, socket_in, unbound_socket
 from node.network.netns import NetnsNetwork
 from node.network.rtnetlink import SCOPE_HOST, TABLE_LOCAL
-from tests import privileges
 from tests.node.network.iproute import netlink
 from tests.node.runtime.pods import is_alive
-from tests.waiting import eventually, stretched
+from tests.support import privileges
+from tests.support.waiting import eventually, stretched
 
 ROOT = Path(__file__).resolve().parents[3]
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 ROOT = Path(__file__).resolve().parents[3]
 RELAY = """

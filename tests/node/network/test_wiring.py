@@ -22,7 +22,7 @@ from node.network.netns import NetnsNetwork, port_name
 from node.network.overlay import device, peers, relay
 from tests.node.network.fake_netlink import Networks
 from tests.node.network.fake_nftables import Packet
-from tests.tables import Clock, awaited, outcome
+from tests.support.tables import Clock, awaited, outcome
 
 Start = Callable[..., Awaitable[NetnsNetwork]]
 SECOND = ipv6.second_family("fd00:172:30::11", "fd00:10:244:1::/64", ["fd00:10:244::/56"])

@@ -5,7 +5,7 @@ from collections import Counter
 from node.proxy import balancer
 from node.proxy.balancer import Balancer
 from node.proxy.rules import Backend, Rule
-from tests.tables import Clock
+from tests.support.tables import Clock
 
 A, B, C = (Backend(f"10.0.0.{number}", 80) for number in (1, 2, 3))
 

@@ -15,7 +15,7 @@ from node.network.pacing import paced
 from node.proxy import service_proxy, userspace
 from node.proxy.merged import Merged
 from tests.control_plane.fakeapi import FakeApi
-from tests.growth import assert_no_growth, counted_lines
+from tests.support.growth import assert_no_growth, counted_lines
 
 FEW = 5
 

@@ -12,7 +12,7 @@ from node.proxy.balancer import Balancer
 from node.proxy.rules import Backend, Rule
 from node.proxy.shared_listener import SharedListener
 from node.proxy.userspace_tcp import TcpListener
-from tests.waiting import eventually, stretched
+from tests.support.waiting import eventually, stretched
 
 
 @pytest.fixture

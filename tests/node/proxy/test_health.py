@@ -23,7 +23,7 @@ from tests.control_plane.fakeapi import FakeApi
 from tests.node.dns.cluster import endpoint, port, service, slice_of
 from tests.node.network.fake_netlink import Networks
 from tests.node.network.fake_nftables import Packet
-from tests.tables import Clock
+from tests.support.tables import Clock
 
 
 class Node:

@@ -17,7 +17,7 @@ from node.network.namespaces import run_in, socket_in
 from node.network.netns import NetnsNetwork
 from node.proxy.service_proxy import ServiceProxy
 from tests.control_plane.fakeapi import FakeApi
-from tests.waiting import eventually, stretched
+from tests.support.waiting import eventually, stretched
 
 pytestmark = pytest.mark.integration
 

@@ -19,7 +19,7 @@ from node.proxy.refusals import Refusals
 from node.proxy.rules import Backend, Listener, Rule
 from tests.node.network.fake_netlink import Networks
 from tests.node.network.fake_nftables import ACK, Packet
-from tests.tables import Clock
+from tests.support.tables import Clock
 
 FOUR = {"service": "10.96.0.5", "dns": "10.96.0.10", "node": "172.30.0.11", "peer": "172.30.0.12",
         "api": "172.30.0.1", "own": "10.244.1.2", "own2": "10.244.1.3", "far": "10.244.2.2", "far2": "10.244.2.3",

@@ -14,7 +14,7 @@ from node.proxy.balancer import Balancer
 from node.proxy.rules import Backend, Rule
 from node.proxy.userspace_tcp import TcpListener
 from node.proxy.userspace_udp import UdpListener
-from tests.waiting import eventually, stretched
+from tests.support.waiting import eventually, stretched
 
 HERE = "127.0.0.1"
 TIMEOUT_S = 10.0

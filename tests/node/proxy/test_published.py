@@ -13,8 +13,8 @@ from node.network import port_mappings
 from node.network.held_sockets import until_readable
 from node.network.namespaces import bound_socket
 from node.proxy import published
-from tests.ports import free_port
-from tests.waiting import eventually
+from tests.support.ports import free_port
+from tests.support.waiting import eventually
 
 
 @asynccontextmanager

@@ -22,7 +22,7 @@ from node.proxy import host_ports, service_proxy
 from node.proxy.service_proxy import ServiceProxy
 from node.proxy.slices import is_urgent
 from tests.control_plane.fakeapi import FakeApi
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 PORT = 18080
 NETWORK = (

@@ -17,7 +17,7 @@ from node.proxy.local_addresses import LocalAddresses
 from node.proxy.nftables import Nftables
 from node.proxy.rules import Listener, Rule, Where, for_service
 from node.proxy.userspace import Userspace
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 T = TypeVar("T")
 PORT = 8080

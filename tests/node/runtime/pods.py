@@ -8,7 +8,7 @@ from typing import Any
 
 from node.runtime.interface import ContainerConfig, ContainerState, ContainerStatus, SandboxConfig
 from node.runtime.process.runtime import ProcessRuntime
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 
 @dataclass

@@ -31,7 +31,7 @@ from control_plane.client.streams.duplex import SocketDuplex
 from control_plane.client.streams.errors import StreamReset
 from control_plane.client.streams.spdy.session import Session, Stream
 from node.agent.server import KubeletServer
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 HOST = "127.0.0.1"
 COMMAND_CHANNELS = {"stdin": 0, "stdout": 1, "stderr": 2, "error": 3, "resize": 4}

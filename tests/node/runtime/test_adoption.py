@@ -18,7 +18,7 @@ from node.runtime.process.runtime import ProcessRuntime, kill_all
 from node.runtime.process.shim_client import ShimClient
 from tests.node.runtime.no_network import NoNetwork
 from tests.node.runtime.pods import Pods, is_alive, log_text
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 ROOT = Path(__file__).resolve().parents[3]
 

@@ -17,7 +17,7 @@ from node.runtime.process import exec_output, image_files
 from node.runtime.process.exec_output import ExecOutput
 from node.runtime.process.shim.logs import ROTATION_DELAY_S, LogFile
 from node.runtime.process.trash import Trash
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 MIB = 1024 * 1024
 

@@ -24,7 +24,7 @@ from node.runtime.interface import (
     StartError,
 )
 from tests.node.runtime.pods import Pods, is_alive, log_records, log_text
-from tests.waiting import eventually, stretched
+from tests.support.waiting import eventually, stretched
 
 pytestmark = pytest.mark.integration
 

@@ -9,7 +9,7 @@ import pytest
 from node.runtime.process.runtime import ProcessRuntime
 from tests.node.runtime.pods import Pods
 from tests.node.runtime.test_streams import Taken, run
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.integration
 

@@ -21,7 +21,7 @@ from node.runtime.process.images import ImageStore, PullMode
 from node.runtime.process.records import ContainerRecord
 from node.runtime.process.runtime import ProcessRuntime
 from tests.node.runtime.no_network import NoNetwork
-from tests.tables import awaited
+from tests.support.tables import awaited
 
 APP, BASE, ID = "docker.io/library/app:latest", "docker.io/library/busybox:latest", "sha256:" + "a" * 64
 

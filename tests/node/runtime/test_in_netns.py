@@ -15,7 +15,7 @@ from node.network.netns import NetnsNetwork
 from node.runtime.interface import CreateError
 from node.runtime.process.runtime import ProcessRuntime
 from tests.node.runtime.pods import Pods, is_alive
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.integration
 

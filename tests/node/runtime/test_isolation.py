@@ -17,7 +17,7 @@ from node.runtime.process import spec
 from node.runtime.process.runtime import ProcessRuntime
 from tests.node.runtime.no_network import NoNetwork
 from tests.node.runtime.pods import Pods, is_alive, log_text
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.integration, pytest.mark.usefixtures("isolated")]
 # of the host, and not in /tmp, as this checkout may be: that is hidden anyway

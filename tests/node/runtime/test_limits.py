@@ -23,7 +23,7 @@ from node.runtime.process.shim import cgroups
 from node.runtime.process.shim import processes as processes_of_shim
 from node.runtime.process.shim.container import Container
 from tests.node.runtime.pods import Pods
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 MIB = 2**20
 PYTHON = "/usr/bin/python3"

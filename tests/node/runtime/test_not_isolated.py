@@ -23,7 +23,7 @@ from node.runtime.process.shim_client import Spawner
 from tests.node.runtime.no_network import NoNetwork
 from tests.node.runtime.pods import Pods, is_alive, log_text
 from tests.node.runtime.test_streams import Given, Taken
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.costly
 

@@ -9,9 +9,9 @@ import pytest
 
 from node.runtime.interface import MemoryVolume, Mount, SecurityContext
 from node.runtime.process.runtime import ProcessRuntime
-from tests import privileges
 from tests.node.runtime import image_tree
 from tests.node.runtime.pods import Pods
+from tests.support import privileges
 
 pytestmark = pytest.mark.integration
 

@@ -21,7 +21,7 @@ from node.runtime.process import spec
 from node.runtime.process.limits import NO_PLAN, Cpuset, Limiter, weight_of
 from node.runtime.process.set_images import Image
 from node.runtime.process.shim import capabilities
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 HOST = UnpackedImage("", "docker.io/library/x:latest", "", (), {}, 0)
 OCI = {"Entrypoint": ["/entry"], "Cmd": ["default"], "Env": ["A=image", "B=image"]}

@@ -11,7 +11,7 @@ from node.runtime.interface import CreateError
 from node.runtime.process.runtime import ProcessRuntime
 from node.runtime.process.sandbox import Sandbox
 from tests.node.runtime.pods import Pods, is_alive, log_text
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.integration, pytest.mark.usefixtures("isolated")]
 

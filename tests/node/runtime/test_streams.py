@@ -11,7 +11,7 @@ import pytest
 from node.runtime.interface import NotRunning, StartError, Streams, TerminalSize
 from node.runtime.process.runtime import ProcessRuntime
 from tests.node.runtime.pods import Pods, log_text
-from tests.waiting import eventually, stretched
+from tests.support.waiting import eventually, stretched
 
 pytestmark = pytest.mark.integration
 

@@ -26,7 +26,7 @@ from node.agent.streaming import over_spdy, over_websocket
 from node.runtime.process.runtime import ProcessRuntime
 from tests.node.runtime.pods import Pods, log_text
 from tests.node.runtime.stream_path import BINARY, HOST, Client, served
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
 

@@ -19,7 +19,7 @@ from tests.conformance.client import ApiError, Client
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.fakeapi.merging import merge
 from tests.peers.api.comparing import plain
-from tests.waiting import until
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 

@@ -10,7 +10,7 @@ from typing import Any
 from control_plane.api import meta
 from tests.conformance.client import Client, Resource
 from tests.peers.api.comparing import event_form, plain
-from tests.waiting import until
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 

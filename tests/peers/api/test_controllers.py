@@ -12,7 +12,7 @@ from tests.peers.api.comparing import differences
 from tests.peers.api.scenarios import SCENARIOS
 from tests.peers.api.sides import Sides, client_of, controller_manager
 from tests.peers.api.stage import Stage
-from tests.waiting import until
+from tests.support.waiting import until
 
 WORKERS = 6
 AGREE_TIMEOUT_S = 10.0  # events and the last writes of a step come after what the scenario waits for

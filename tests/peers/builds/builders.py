@@ -15,9 +15,9 @@ from node.images.reference import normalise
 from node.images.store import Store
 from tests.cluster.builder import images
 from tests.node.images.build import Image
-from tests.ordinary_user import ROOT
 from tests.peers.builds import contents
 from tests.peers.builds.sandbox import Sandbox, need
+from tests.support.ordinary_user import ROOT
 
 _AS_BUILDCTL = {"--build-arg": "--opt=build-arg:", "--target": "--opt=target=", "--secret": "--secret="}
 _CONTAINERS_CONF = """

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from tests import privileges
-from tests.waiting import until
+from tests.support import privileges
+from tests.support.waiting import until
 
 _NAMESPACES = ("unshare", "--net", "--mount", "--pid", "--fork", "--mount-proc")
 # When its input is closed, this first process ends, and the kernel kills all others.

@@ -13,7 +13,7 @@ import pytest
 from balsa_cluster import Cluster
 from tests.conformance.client import ApiError, Client
 from tests.peers.clients.programs import BUILDS
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.timeout(1800)  # the first build of kube-rs takes minutes
 

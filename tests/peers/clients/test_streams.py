@@ -23,7 +23,7 @@ import pytest
 
 from balsa_cluster import Cluster
 from tests.peers.clients import programs
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 pytestmark = pytest.mark.timeout(1800)  # the first build of kube-rs takes minutes
 

@@ -16,7 +16,7 @@ from tests.peers.api.scenarios import CLAIM, CONTAINERS
 from tests.peers.api.stage import HASH_LABELS, START_TIMEOUT_S
 from tests.peers.controllers.drawing import LABELS, WORKLOADS, Step
 from tests.peers.controllers.mirror import KINDS, OF_ALL_NODES, Mirror
-from tests.waiting import until
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 

@@ -17,7 +17,7 @@ from typing import Any
 from control_plane.api import meta
 from tests.conformance.client import Client
 from tests.peers.api import stage
-from tests.waiting import until
+from tests.support.waiting import until
 
 Object = dict[str, Any]
 

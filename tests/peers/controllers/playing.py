@@ -13,7 +13,7 @@ from tests.peers.controllers import known
 from tests.peers.controllers.actor import Actor
 from tests.peers.controllers.drawing import Step, nodes_for
 from tests.peers.controllers.mirror import Mirror
-from tests.waiting import until
+from tests.support.waiting import until
 
 QUIET_S = 0.5
 """A side is at rest when none of the scenario's objects has changed for so long."""

@@ -19,7 +19,7 @@ from tests.peers.controllers.drawing import WORKLOADS, draw
 from tests.peers.controllers.mirror import mirrored
 from tests.peers.controllers.playing import Players
 from tests.peers.seeds import seeds
-from tests.waiting import until
+from tests.support.waiting import until
 
 MINUTES = float(os.environ.get("BALSA_MINUTES") or 0)
 # Replays and shrinking take many times as long as a scenario.

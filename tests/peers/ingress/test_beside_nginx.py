@@ -21,8 +21,8 @@ from node.proxy.rules import Backend
 from tests.node.ingress.rig import Rig
 from tests.node.ingress.test_nginx import annotated, find_service
 from tests.peers.ingress import ends, known, traffic
-from tests.ports import free_port
-from tests.waiting import stretched, until
+from tests.support.ports import free_port
+from tests.support.waiting import stretched, until
 
 _AT_A_TIME = 12
 _FIELDS = {

@@ -21,9 +21,9 @@ from certs.ca import CertificateAuthority
 from certs.kubeconfig import KubeConfig
 from control_plane.api.kubelet_port import HOST_PORT_ANNOTATION
 from node.runtime.cri.containerd import pause_image, settings
-from tests import privileges
 from tests.conformance.client import Client, Object
-from tests.waiting import until
+from tests.support import privileges
+from tests.support.waiting import until
 
 PROGRAMS = ("kubelet", "containerd", "ctr", "runc", "busybox", "unshare", "nsenter", "ip")
 CNI_FOLDERS = ("/usr/lib/cni", "/opt/cni/bin")

@@ -19,7 +19,7 @@ from tests.peers.kubelet.drawing import SPEC_EDITS, Scenario, Step
 from tests.peers.kubelet.mirror import Mirror
 from tests.peers.kubelet.nodes import Pair, Restarts
 from tests.peers.kubelet.pods import Object
-from tests.waiting import until
+from tests.support.waiting import until
 
 QUIET_S = 7.0
 """A pod is at rest when nothing of it has changed for so long. Its probes have then had their verdict."""

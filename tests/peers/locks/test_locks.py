@@ -23,7 +23,7 @@ from store.client import StoreClient, StoreError, prefix_end
 from tests.chaos.run import Chaos
 from tests.peers import go_programs, seeds
 from tests.peers.locks import contender
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = [
     pytest.mark.skipif(shutil.which("go") is None, reason="go is not installed"),

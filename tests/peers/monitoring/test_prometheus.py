@@ -19,12 +19,12 @@ import pytest
 from certs import tls
 from certs.ca import CertificateAuthority
 from certs.kubeconfig import KubeConfig
-from tests import kubectl as kubectls
 from tests.e2e.conftest import Cluster
-from tests.kubectl import Kubectl
 from tests.peers.monitoring import alerts
 from tests.peers.monitoring.dashboards import DASHBOARDS, MISSING_ON_PURPOSE
-from tests.waiting import stretched, until
+from tests.support import kubectl as kubectls
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import stretched, until
 
 Object = dict[str, Any]
 

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from tests import privileges
 from tests.control_plane.apiserver.harness import MODULES, Harness
 from tests.peers.api.sides import Kubernetes, Sides
 from tests.peers.outbound.backend import ADDRESSES, Backend
+from tests.support import privileges
 
 _CLONE_NEWNET = 0x40000000
 _FLAGS = (

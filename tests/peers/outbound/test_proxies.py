@@ -12,7 +12,7 @@ from tests.peers.api.comparing import plain
 from tests.peers.outbound.backend import ADDRESSES, PLAIN_PORT, TLS_PORT, Reply, client_config
 from tests.peers.outbound.comparing import compare
 from tests.peers.seeds import seeds
-from tests.waiting import until
+from tests.support.waiting import until
 
 _SEGMENTS = (
     "a",

@@ -13,7 +13,7 @@ from tests.peers.outbound import answers, chains
 from tests.peers.outbound.backend import WAYS, Reply, client_config, host_of
 from tests.peers.outbound.comparing import compare
 from tests.peers.seeds import seeds
-from tests.waiting import until
+from tests.support.waiting import until
 
 _ADMISSION = "/apis/admissionregistration.k8s.io/v1"
 _CONFIG_MAPS = "/api/v1/namespaces/default/configmaps?dryRun=All"

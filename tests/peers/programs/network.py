@@ -9,7 +9,7 @@ from pathlib import Path
 
 from balsa_cluster import Cluster
 from node import linux
-from tests import privileges
+from tests.support import privileges
 
 WAIT_S = 180.0
 

@@ -11,7 +11,7 @@ from balsa_cluster import Cluster
 from tests.peers.programs import building
 from tests.peers.programs.installing import install_chart, load_image
 from tests.peers.programs.network import WAIT_S, isolated_cluster
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.timeout(1800)
 

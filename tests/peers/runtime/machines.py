@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from balsa_cluster import Cluster
-from tests import ordinary_user
+from tests.support import ordinary_user
 
 ROOT, ROOTLESS, CONTAINERD = "root", "rootless", "containerd"  # how a cluster is started
 OTHER_GROUP = 4711

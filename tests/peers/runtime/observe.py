@@ -13,7 +13,7 @@ from balsa_cluster import Cluster
 from balsa_cluster.api import Api
 from tests.peers.runtime import images
 from tests.peers.runtime.case import MACHINE, Case, Obj, reporting
-from tests.waiting import until
+from tests.support.waiting import until
 
 AT_A_TIME = 12
 TIMEOUT_S = 180  # for one more pod to come to its end

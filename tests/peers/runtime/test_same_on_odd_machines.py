@@ -16,7 +16,6 @@ from pprint import pformat
 import pytest
 
 from node.runtime.cri.containerd import local
-from tests import ordinary_user
 from tests.peers.runtime import cases_of_images, cases_of_pods, cases_of_volumes, images, machines, observe
 from tests.peers.runtime.case import VARIABLES, WHO, Case, Obj, directory, modes
 from tests.peers.runtime.cases_of_pods import resources, run_in, secured
@@ -31,6 +30,7 @@ from tests.peers.runtime.machines import (
     SHORT_RANGE,
     Machine,
 )
+from tests.support import ordinary_user
 
 pytestmark = pytest.mark.timeout(900)
 PROGRAMS = (*images.PROGRAMS, "setfacl", "localedef", "prlimit", "chrt")

@@ -7,7 +7,7 @@ import pytest
 from cluster.application import collisions, doubts, losses, moves, pruning, releases, routes, uses
 from cluster.commands import application
 from tests.sim.edits.simulation import modelled
-from tests.tiers import later_cases_slow
+from tests.support.tiers import later_cases_slow
 
 pytestmark = pytest.mark.costly
 

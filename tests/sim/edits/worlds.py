@@ -31,7 +31,7 @@ from tests.sim.edits.checks import RESOURCES, Name, State, needs
 from tests.sim.edits.model import Model
 from tests.sim.edits.programs import Programs
 from tests.sim.edits.project import Files
-from tests.waiting import stretched, until
+from tests.support.waiting import stretched, until
 
 
 class Killed(BaseException):

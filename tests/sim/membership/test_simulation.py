@@ -8,7 +8,7 @@ import pytest
 
 from tests.sim.membership import defects
 from tests.sim.membership.simulation import Simulation
-from tests.tiers import later_cases_slow
+from tests.support.tiers import later_cases_slow
 
 SEARCHED = range(3000)
 

@@ -6,7 +6,7 @@ import pytest
 
 from tests.sim.store.scenarios import SCENARIOS
 from tests.sim.store.seeds import assert_holds
-from tests.tiers import later_cases_slow
+from tests.support.tiers import later_cases_slow
 
 SEEDS = 10
 CLIENT_SEEDS = 3

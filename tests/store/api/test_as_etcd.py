@@ -10,9 +10,9 @@ import pytest
 from component_base.program.process import FatalError
 from store.api import config_file, flags, new_cluster
 from store.client import StoreClient
-from tests.ports import free_port
 from tests.store.members import Cluster, client_context_of, running_cluster
-from tests.tables import outcome
+from tests.support.ports import free_port
+from tests.support.tables import outcome
 
 in_process = pytest.mark.usefixtures("in_process")
 FILE = """

@@ -21,11 +21,11 @@ from store.client.errors import PermissionDenied, StoreError
 from store.client.login import Login
 from store.mvcc.messages import PutRequest
 from store.raft.applier import Applier
-from tests.ports import free_port
 from tests.store.api.grpc.peer import Peer, Refused
 from tests.store.members import Cluster, Member, client_context_of, running_cluster
 from tests.store.tls_files import TlsFiles
-from tests.waiting import eventually
+from tests.support.ports import free_port
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.usefixtures("in_process"), pytest.mark.costly]
 

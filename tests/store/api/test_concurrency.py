@@ -17,7 +17,7 @@ from store.auth.errors import InvalidToken
 from store.auth.tokens import TOKEN_TTL_S, digest
 from store.mvcc.errors import LeaseNotFound
 from store.mvcc.messages import CompactionRequest, RangeRequest
-from tests.virtual_time import now
+from tests.support.virtual_time import now
 
 from .doubles import InstantEngine
 

@@ -14,7 +14,7 @@ from store.raft import background, disk
 from store.raft.repair import exchange
 from tests.store.members import running_cluster
 from tests.store.tls_files import TlsFiles
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 # The operations of one snapshot: its creation, its first writes, and the steps that give it its name.
 STEPS = [

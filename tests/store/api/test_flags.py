@@ -9,7 +9,7 @@ import pytest
 from component_base.program.process import FatalError
 from store.api import flags
 from tests.store.members import Cluster
-from tests.tables import outcome
+from tests.support.tables import outcome
 
 CLIENTS = "--cert-file=c --key-file=k --trusted-ca-file=t"
 

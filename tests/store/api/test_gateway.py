@@ -18,7 +18,7 @@ from store.client import NoSpace, StoreClient, StoreError, Unavailable
 from store.client.endpoints import Endpoint
 from tests.store.members import Cluster, running_cluster
 from tests.store.tls_files import TlsFiles
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.usefixtures("in_process")
 

@@ -16,7 +16,7 @@ from store.mvcc.errors import Compacted
 from store.mvcc.messages import PutRequest
 from store.raft.repair import exchange
 from tests.store.members import client_context_of, running_cluster
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.usefixtures("in_process")
 OFTEN = "--corrupt-check-time=2s"

@@ -26,7 +26,7 @@ from store.api.machine import StoreMachine
 from store.api.service import StoreService
 from store.watch import hub as watch_hub
 from store.watch.stream import Spec
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from ..conftest import TlsFiles, balsa_cluster
 from .doubles import InstantEngine

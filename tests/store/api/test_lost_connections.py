@@ -11,7 +11,7 @@ import pytest
 from store.api.grpc.listener import ProtocolSelector
 from store.api.http1 import Server
 from tests.store.members import running_cluster
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.usefixtures("in_process")
 

@@ -14,7 +14,7 @@ from store.client import StoreClient
 from tests.store.api.grpc.peer import Peer
 from tests.store.members import running_cluster
 from tests.store.tls_files import TlsFiles
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 UNARY = {"grpc_type": "unary"}
 BIDI = {"grpc_type": "bidi_stream"}

@@ -21,7 +21,7 @@ from store.client import channel_codec as codec
 from store.mvcc.messages import CompactionRequest
 from store.raft.codec import PROTOCOL_VERSION, SESSIONS_VERSION
 from store.raft.interface import ReadTimeout, Role
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from .doubles import InstantEngine
 

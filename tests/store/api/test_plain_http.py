@@ -13,8 +13,8 @@ import pytest
 
 from component_base.program.process import FatalError
 from store.api import flags
-from tests.ports import free_port
-from tests.waiting import eventually, stretched
+from tests.support.ports import free_port
+from tests.support.waiting import eventually, stretched
 
 from ..conftest import stop_process
 

@@ -13,8 +13,8 @@ import pytest
 
 from store.client import StoreClient, StoreError
 from tests.chaos.cluster import ChaosMember
-from tests.ports import free_port
-from tests.waiting import eventually, stretched
+from tests.support.ports import free_port
+from tests.support.waiting import eventually, stretched
 
 from ..conftest import START_TIMEOUT_S, BalsaCluster, TlsFiles, balsa_cluster, wait_ready
 from .grpc.etcdctl import Etcdctl

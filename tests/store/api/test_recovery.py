@@ -16,7 +16,7 @@ from store.client import StoreClient
 from store.raft.errors import Diverged, EntriesLost
 from tests.store.members import Cluster, ready, running_cluster
 from tests.store.tls_files import TlsFiles
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.usefixtures("in_process")
 

@@ -8,7 +8,7 @@ import pytest
 from component_base.transport.hpack_decoder import BadBlock, HpackDecoder
 from component_base.transport.http_syntax import BadMessage
 from store.api.http1_parser import RequestParser
-from tests.tables import outcome
+from tests.support.tables import outcome
 
 KIB_32, MIB_4 = 32 * 1024, 4 * 1024 * 1024
 START = b"POST /put HTTP/1.1\r\nHost: h\r\n"

@@ -12,7 +12,7 @@ from component_base.program.exits import EXIT_FORGOTTEN
 from store.api import snapshot_command
 from store.raft.interface import Role
 from tests.store.members import Cluster, Member, ready, running_cluster
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.usefixtures("in_process")
 

@@ -16,7 +16,7 @@ from store.api.status_command import size
 from store.client import MemberInfo, StoreClient, Unavailable
 from tests.store.in_memory import MemoryStore, status
 from tests.store.members import running_cluster
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from ..conftest import TlsFiles, balsa_cluster
 from .grpc.etcdctl import Etcdctl

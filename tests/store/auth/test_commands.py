@@ -15,7 +15,7 @@ from store.auth.table import AuthTable
 from store.auth.tokens import TokenTable, digest
 from store.mvcc.messages import Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest
 from tests.store.auth.test_table import table
-from tests.tables import parsed
+from tests.support.tables import parsed
 
 USERS = [m.UserAdd("zoe", b""), m.RoleAdd("zz"), m.RoleAdd("root")]
 USERS += [m.UserGrantRole(user, role) for user in ("zoe", "root") for role in ("root", "r", "zz")]

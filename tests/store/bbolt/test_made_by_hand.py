@@ -10,7 +10,7 @@ import pytest
 from store.bbolt.pages import BadFile, Meta
 from store.bbolt.reader import Reader
 from store.bbolt.writer import NODE_BYTES, Writer
-from tests.tables import outcome
+from tests.support.tables import outcome
 
 SIZE = 512
 ENTRY = (0, b"key", b"value")

@@ -14,7 +14,7 @@ from store.client import Compare, InvalidArgument, Op, OutcomeUnknown, StoreErro
 from store.client import channel_frames as frames
 from store.mvcc import messages as kv
 from tests.store.members import running_cluster
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from ..conftest import balsa_cluster
 

@@ -16,7 +16,7 @@ from store.mvcc.errors import Code
 from store.mvcc.messages import PutRequest
 from tests.store.api.test_service import Fixture
 from tests.store.auth.test_table import table
-from tests.virtual_time import now
+from tests.support.virtual_time import now
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 PUT = codec.encode_call(Op.put(b"a", b"1"))

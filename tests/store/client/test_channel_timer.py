@@ -8,7 +8,7 @@ import pytest
 from store.client import OutcomeUnknown, channel_codec
 from store.client import channel_frames as frames
 from store.client.channel import Channel
-from tests.virtual_time import now
+from tests.support.virtual_time import now
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

@@ -9,7 +9,7 @@ import pytest
 
 from store.client import Compare, Op, OutcomeUnknown, StoreClient
 from store.client.channel_frames import MAX_CALL_BYTES
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from ..conftest import balsa_cluster, needs_etcd, real_etcd
 

@@ -22,7 +22,7 @@ from store.client import (
 from store.client.client import REQUEST_TIMEOUT_S
 from store.client.errors import from_status
 from store.client.login import Login
-from tests.waiting import eventually, stretched
+from tests.support.waiting import eventually, stretched
 
 Handler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Coroutine[None, None, None]]
 

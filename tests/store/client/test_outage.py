@@ -10,7 +10,7 @@ from store.client.endpoints import Endpoints
 from store.client.errors import NoMajority, UnknownWithoutMajority
 from store.client.failover import Failover
 from store.client.outage import Outage
-from tests.virtual_time import block, now
+from tests.support.virtual_time import block, now
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

@@ -14,7 +14,7 @@ from store.client.types import (
     RangeResponse,
     TxnResponse,
 )
-from tests.tables import parsed
+from tests.support.tables import parsed
 
 RENAMING = Renaming({b"/registry": b"/shop"})
 

@@ -15,7 +15,7 @@ from store.client.errors import StoreError, TooManyRequests, Unavailable, from_r
 from store.client.login import Login
 from tests.store.client.test_failover import Member, answer, serving
 from tests.store.conftest import TlsFiles, needs_etcd, real_etcd
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 DEADLINE_S = 10.0
 RENEWED = b'{"result":{"ID":"7","TTL":"9"}}\n'

@@ -21,7 +21,7 @@ from store.client import (
 )
 from tests.store.members import running_cluster
 from tests.store.tls_files import TlsFiles
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 DEADLINE_S = 10.0
 

@@ -13,8 +13,8 @@ from store.client import channel_frames as frames
 from store.client.channel import Channel, Overdue
 from store.client.endpoints import ConnectFailed, Endpoint, Endpoints
 from store.client.errors import Unanswered
-from tests.tables import awaited
-from tests.virtual_time import block
+from tests.support.tables import awaited
+from tests.support.virtual_time import block
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

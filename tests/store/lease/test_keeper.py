@@ -11,7 +11,7 @@ from store.lease.clock import CHECKPOINT_INTERVAL_S
 from store.raft.codec import SESSIONS_VERSION
 from store.raft.interface import OutcomeUnknown
 from tests.store.api.doubles import InstantEngine
-from tests.virtual_time import now
+from tests.support.virtual_time import now
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

@@ -21,7 +21,7 @@ from store.mvcc.store import MvccStore
 from tests.store import scratch_files
 from tests.store.mvcc.test_compression import ALL, history, value
 from tests.store.scratch_files import FILE_BYTES, Ended, flip_bit, open_files, tend
-from tests.tiers import later_cases_slow
+from tests.support.tiers import later_cases_slow
 
 space = scratch_files.space
 

@@ -20,8 +20,8 @@ from store.mvcc.messages import (
 )
 from store.mvcc.sorted_keys import SortedKeys
 from store.mvcc.store import MvccStore
-from tests.growth import counted_lines
 from tests.store.mvcc.test_slices import ALL, each_slice, key
+from tests.support.growth import counted_lines
 
 
 def change(store: MvccStore, draw: random.Random) -> None:
@@ -58,7 +58,7 @@ def test_a_count_in_the_past_holds_while_the_log_grows_and_is_dropped(seed, monk
 
 
 def test_later_pages_at_an_old_revision_look_neither_at_each_key_nor_at_each_change(monkeypatch) -> None:
-    monkeypatch.setattr("tests.growth.SOURCE", str(Path(query.__file__).parent))
+    monkeypatch.setattr("tests.support.growth.SOURCE", str(Path(query.__file__).parent))
     monkeypatch.setattr(log, "_BLOCK_CHANGES", 100)
     monkeypatch.setattr(query, "UNDO_LIMIT", 200)
     store = MvccStore(LeaseTable())

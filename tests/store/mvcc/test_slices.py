@@ -24,7 +24,7 @@ from store.mvcc.slices import Steps, finished
 from store.mvcc.snapshot import MvccView, loading
 from store.mvcc.store import MvccStore
 from store.mvcc.txn import Plan, check_txn, planning
-from tests.growth import counted_lines
+from tests.support.growth import counted_lines
 
 ALL = {"key": b"\0", "range_end": b"\0"}
 KEYS = 24
@@ -228,7 +228,7 @@ WORK = {
 
 @pytest.mark.parametrize("name", WORK)
 def test_no_slice_grows_with_the_store(name: str, monkeypatch) -> None:
-    monkeypatch.setattr("tests.growth.SOURCE", str(Path(slices.__file__).parent))
+    monkeypatch.setattr("tests.support.growth.SOURCE", str(Path(slices.__file__).parent))
 
     def longest(count: int) -> int:
         work, most, goes_on = WORK[name](filled(count)), 0, True

@@ -9,10 +9,10 @@ from typing import Any
 from certs.ca import CertificateAuthority
 from certs.tls import client_context, server_context
 from store.raft import Limits, RaftConfig, RaftNode
-from tests.ports import free_port
 from tests.store.raft.toy import Toy
-from tests.virtual_time import now
-from tests.waiting import eventually
+from tests.support.ports import free_port
+from tests.support.virtual_time import now
+from tests.support.waiting import eventually
 
 DEADLINE_S = 15.0
 

@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Any
 
 from certs.ca import CertificateAuthority
-from tests.ports import free_port
 from tests.store.raft.cluster import write_identity
-from tests.waiting import stretched
+from tests.support.ports import free_port
+from tests.support.waiting import stretched
 
 START_DEADLINE_S = 30.0
 ATTEMPT_TIMEOUT_S = 5.0

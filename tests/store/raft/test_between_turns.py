@@ -10,7 +10,7 @@ import pytest
 from store.raft import FaultyDisk, RaftError, RaftNode
 from tests.store.raft.cluster import Cluster
 from tests.store.raft.simulated import SimulatedCluster
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 
 def slow(node: RaftNode, delay_s: float) -> None:

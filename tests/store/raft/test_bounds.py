@@ -14,7 +14,7 @@ from store.raft.errors import Corrupted, ProtocolError
 from store.raft.interface import RaftError
 from store.raft.proposals import Proposals
 from store.raft.read_index import Reads, Rounds
-from tests.tables import outcome
+from tests.support.tables import outcome
 
 BUSY = "too many requests"
 

@@ -12,7 +12,7 @@ from store.raft.disk import DiskFaults
 from store.raft.engine import RaftNode
 from tests.store.raft.cluster import Cluster
 from tests.store.raft.toy import Toy
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.integration
 

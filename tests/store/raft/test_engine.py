@@ -9,10 +9,10 @@ import pytest
 from store.api.cluster import ClusterService
 from store.api.errors import RequestError
 from store.raft import Member, MembershipError, NotLeader, RaftNode, ReadTimeout, Removed
-from tests.ports import free_port
 from tests.store.raft.cluster import Cluster
-from tests.virtual_time import now
-from tests.waiting import eventually
+from tests.support.ports import free_port
+from tests.support.virtual_time import now
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.usefixtures("virtual_time"), pytest.mark.costly]
 

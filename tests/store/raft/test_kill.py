@@ -16,7 +16,7 @@ import pytest
 from certs.ca import CertificateAuthority
 from tests.store.raft.cluster import DEADLINE_S
 from tests.store.raft.processes import Failed, Processes, Writer
-from tests.waiting import eventually, stretched
+from tests.support.waiting import eventually, stretched
 
 pytestmark = pytest.mark.integration
 

@@ -12,7 +12,7 @@ from store.raft.compaction import LOW_DISK_BYTES
 from store.raft.config import Limits
 from store.raft.snapshot import SnapshotStore, SnapshotWriter
 from tests.store.raft.cluster import Cluster
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.integration
 

@@ -35,7 +35,7 @@ from store.raft.snapshot import SnapshotMeta, SnapshotStore
 from tests.store.raft.memory_disk import MemoryDisk
 from tests.store.raft.simulated import TOKEN, ident, small, url
 from tests.store.raft.toy import Toy
-from tests.virtual_time import now
+from tests.support.virtual_time import now
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 JOIN = Join(7, [Member(1, "B", tuple(url("B")), ()), Member(2, "", tuple(url("A")), ())])

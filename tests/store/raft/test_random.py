@@ -17,7 +17,7 @@ from store.raft.codec import decode
 from store.raft.interface import RaftError
 from tests.store.raft.memory_disk import MemoryDisk, PowerLoss
 from tests.store.raft.simulated import Outcome, SimulatedCluster, ident, small
-from tests.tiers import later_cases_slow
+from tests.support.tiers import later_cases_slow
 
 pytestmark = pytest.mark.costly
 

@@ -14,7 +14,7 @@ from store.raft.repair import exchange
 from store.raft.snapshot import SnapshotWriter
 from store.raft.transport import address
 from tests.store.raft.cluster import Cluster, write_identity
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 WRITES = [b"<write %d>" % number for number in range(6)]

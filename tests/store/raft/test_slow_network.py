@@ -9,7 +9,7 @@ import pytest
 from store.raft import Limits
 from store.raft.read_index import Reads
 from tests.store.raft.simulated import Outcome, SimulatedCluster
-from tests.tiers import later_cases_slow
+from tests.support.tiers import later_cases_slow
 
 
 class SlowCluster(SimulatedCluster):

@@ -18,7 +18,7 @@ from tests.store.raft.cluster import Cluster
 from tests.store.raft.memory_disk import MemoryDisk, PowerLoss
 from tests.store.raft.simulated import SimulatedCluster, ident, small
 from tests.store.raft.toy import Toy
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 DIRECTORY = Path("/snap")
 META = SnapshotMeta(42, 3, Membership.initial({"a": ["https://a:1"]}, "token"))

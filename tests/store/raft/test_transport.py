@@ -17,7 +17,7 @@ from store.raft.codec import encode
 from store.raft.interface import Role
 from store.raft.transport import PROTOCOL_VERSION
 from tests.store.raft.cluster import Cluster, write_identity
-from tests.waiting import eventually, stretched
+from tests.support.waiting import eventually, stretched
 
 pytestmark = pytest.mark.integration
 

@@ -7,7 +7,7 @@ import pytest
 
 from store.raft.interface import Stopped
 from store.raft.turns import Turns
-from tests.virtual_time import now
+from tests.support.virtual_time import now
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

@@ -24,7 +24,7 @@ from store.watch import hub as hub_module
 from store.watch import stream as stream_module
 from store.watch.hub import BROADCAST_ID, WatchHub
 from store.watch.stream import Spec, WatchResponse, WatchStream
-from tests.growth import assert_no_growth, counted_lines
+from tests.support.growth import assert_no_growth, counted_lines
 
 
 class Bench:

@@ -14,7 +14,7 @@ from cluster.commands.store.guard import Guard
 from cluster.errors import ClusterError
 from store.client import StoreError
 from tests.store.members import running_cluster
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 
 def parse(line):

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.etcd import Etcd
-from tests.waiting import until
+from tests.support.etcd import Etcd
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.integration
 

@@ -13,7 +13,7 @@ from control_plane.apiserver.admission.plugin import Dependencies
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.authz.interface import Attributes, Decision
 from tests.control_plane.apiserver.authn.fakes import FakeReader
-from tests.tables import parsed, reparse
+from tests.support.tables import parsed, reparse
 
 ANN = UserInfo("ann")
 CREATE, UPDATE, DELETE = Operation.CREATE, Operation.UPDATE, Operation.DELETE

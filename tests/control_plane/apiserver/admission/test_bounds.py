@@ -15,7 +15,7 @@ from control_plane.apiserver.admission.plugins.node_restriction import NodeRestr
 from control_plane.apiserver.authn.user import UserInfo
 from tests.control_plane.apiserver.admission.helpers import CREATE, DELETE, UPDATE, dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader, obj
-from tests.tables import Clock, awaited, parsed
+from tests.support.tables import Clock, awaited, parsed
 
 
 def broken(kind: str, bound: str, requests: str | None, limits: str | None = None) -> str:

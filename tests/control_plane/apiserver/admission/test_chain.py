@@ -19,7 +19,7 @@ from control_plane.apiserver.authz.interface import Attributes, Decision
 from control_plane.apiserver.authz.rbac import GROUP, RBACAuthorizer
 from tests.control_plane.apiserver.admission.helpers import FakeAuthorizer, dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader, obj
-from tests.tables import awaited
+from tests.support.tables import awaited
 
 OFF = {
     "AlwaysPullImages",

@@ -8,9 +8,9 @@ from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
 from control_plane.apiserver.admission.interface import Operation
 from control_plane.apiserver.admission.plugins.device_admin_access import LABEL, REQUIRED, DeviceAdminAccess
-from tests import builders
 from tests.control_plane.apiserver.admission.helpers import CREATE, DELETE, UPDATE, dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader
+from tests.support import builders
 
 ADMIN = {"name": "r", "exactly": {"deviceClassName": "gpu", "adminAccess": True}}
 PLAIN = {"name": "r", "exactly": {"deviceClassName": "gpu", "adminAccess": False}}

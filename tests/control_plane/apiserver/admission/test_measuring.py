@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from control_plane.apiserver.admission import measuring
-from tests.tables import Clock
+from tests.support.tables import Clock
 
 
 @pytest.mark.parametrize("rejected", ["false", "true"])

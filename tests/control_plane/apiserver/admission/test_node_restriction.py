@@ -10,10 +10,10 @@ from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
 from control_plane.apiserver.admission.plugins.node_restriction import NodeRestriction, forbidden_labels
 from control_plane.apiserver.authn.user import UserInfo
-from tests import builders
 from tests.control_plane.apiserver.admission.helpers import CREATE, DELETE, UPDATE, dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader, obj
-from tests.tables import awaited
+from tests.support import builders
+from tests.support.tables import awaited
 
 NODE = UserInfo("system:node:n1", groups=("system:nodes",))
 OWNER = {"apiVersion": "v1", "kind": "Node", "name": "n1", "uid": "uid-of-n1", "controller": True}

@@ -33,7 +33,6 @@ from control_plane.apiserver.admission.plugins.storage_object_in_use_protection 
     StorageObjectInUseProtection,
 )
 from control_plane.apiserver.admission.plugins.taint_nodes_by_condition import TaintNodesByCondition
-from tests import builders
 from tests.control_plane.apiserver.admission.helpers import (
     CREATE,
     DELETE,
@@ -43,7 +42,8 @@ from tests.control_plane.apiserver.admission.helpers import (
     request,
 )
 from tests.control_plane.apiserver.authn.fakes import FakeReader, WithoutStore, obj
-from tests.tables import awaited
+from tests.support import builders
+from tests.support.tables import awaited
 
 
 class TestNamespaceLifecycle:

@@ -11,10 +11,10 @@ from control_plane.api.meta import Object
 from control_plane.apiserver.admission.plugins import pod_security
 from control_plane.apiserver.admission.plugins.pod_security import PodSecurity, Policy, policies_of
 from control_plane.apiserver.admission.pod_security_standards.levels import applicable, describe, evaluate
-from tests import builders
 from tests.control_plane.apiserver.admission.helpers import CREATE, UPDATE, dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader, WithoutStore, obj
-from tests.tables import awaited
+from tests.support import builders
+from tests.support.tables import awaited
 
 SAFE: Any = {
     "allowPrivilegeEscalation": False,

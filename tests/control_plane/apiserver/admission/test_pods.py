@@ -18,10 +18,10 @@ from control_plane.apiserver.admission.plugins.priority import Priority
 from control_plane.apiserver.admission.plugins.runtime_class import RuntimeClass
 from control_plane.apiserver.admission.plugins.service_account import ServiceAccount
 from control_plane.apiserver.admission.priority_classes import system_priority_classes
-from tests import builders
 from tests.control_plane.apiserver.admission.helpers import UPDATE, dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader, WithoutStore, obj
 from tests.control_plane.apiserver.authz.test_bootstrap import FakeStorage
+from tests.support import builders
 
 MOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
 

@@ -22,9 +22,9 @@ from control_plane.apiserver.admission.plugins.priority import Priority
 from control_plane.apiserver.admission.plugins.service_account import ENFORCE_MOUNTABLE, ServiceAccount
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.authz.interface import Attributes, Decision
-from tests import builders
 from tests.control_plane.apiserver.admission.helpers import CREATE, DELETE, UPDATE, dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader
+from tests.support import builders
 
 
 def named(name: str, metadata: Object | None = None, **fields: Any) -> Object:

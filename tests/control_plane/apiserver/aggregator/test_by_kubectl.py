@@ -10,8 +10,8 @@ import pytest
 from tests.control_plane.apiserver.aggregator.test_http import NAME, registered, server
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.apiserver.sample_server import GROUP, VERSION, SampleServer
-from tests.kubectl import oldest_and_newest
-from tests.waiting import until
+from tests.support.kubectl import oldest_and_newest
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.integration
 

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from control_plane.apiserver.aggregator import documents, remote
-from tests.tables import awaited, parsed
+from tests.support.tables import awaited, parsed
 
 SPEC = {"group": "m.example.com", "version": "v2", "service": {"namespace": "n", "name": "s"}}
 REMOTE = remote.parse(parsed({"metadata": {"name": "v2.m.example.com"}, "spec": SPEC}))

@@ -14,7 +14,7 @@ from control_plane.api.meta import Object
 from control_plane.apiserver.egress import MAX_CONNECTIONS_PER_HOST
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.apiserver.sample_server import DEFINITION, GROUP, ROOT, VERSION, SampleServer
-from tests.waiting import stretched, until
+from tests.support.waiting import stretched, until
 
 pytestmark = pytest.mark.costly
 

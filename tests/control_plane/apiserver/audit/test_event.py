@@ -13,7 +13,7 @@ from control_plane.apiserver.audit.policy import Level, Verdict
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.messages import PROTOBUF, Connection, Request, Response
 from control_plane.apiserver.routes import request_info
-from tests.tables import parsed
+from tests.support.tables import parsed
 
 PODS = "/api/v1/namespaces/ns/pods"
 POD = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web", "namespace": "other"}}

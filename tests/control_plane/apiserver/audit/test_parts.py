@@ -17,7 +17,7 @@ from control_plane.apiserver.audit.log_file import MIB, FileOptions, LogFile
 from control_plane.apiserver.audit.policy import Level, parse
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.authz.interface import Attributes
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 JANE = UserInfo("jane", "", ("developers", "system:authenticated"))
 

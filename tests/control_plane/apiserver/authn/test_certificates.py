@@ -18,7 +18,7 @@ from control_plane.apiserver.authn.x509 import X509Authenticator, load_authoriti
 from tests.certs.hierarchy import SERVER, Issued, issue, needs_openssl
 from tests.control_plane.apiserver.authn.fakes import FakeReader, request
 from tests.control_plane.apiserver.harness import Harness
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 CLUSTER = CertificateAuthority.create("cluster")
 FRONT_PROXY = CertificateAuthority.create("front-proxy")

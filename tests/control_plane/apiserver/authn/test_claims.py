@@ -24,7 +24,7 @@ from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.authn.webhook import WebhookAuthenticator
 from control_plane.apiserver.review_client import ReviewFailed
 from tests.control_plane.apiserver.authn.fakes import FakeReader
-from tests.tables import Clock, awaited, outcome, parsed
+from tests.support.tables import Clock, awaited, outcome, parsed
 
 URL = "https://m.invalid"
 DISCOVERY = "/.well-known/openid-configuration"

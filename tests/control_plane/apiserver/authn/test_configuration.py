@@ -14,7 +14,7 @@ from control_plane.apiserver.authn.interface import Unauthenticated
 from control_plane.apiserver.authn.user import UserInfo
 from tests.control_plane.apiserver.authn.fakes import FakeReader, request
 from tests.control_plane.apiserver.authn.test_claims import DISCOVERY, URL, token, web
-from tests.tables import awaited
+from tests.support.tables import awaited
 
 __all__ = ["web"]
 

@@ -22,7 +22,7 @@ from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.authn.x509 import X509Authenticator
 from control_plane.apiserver.authz.interface import Decision
 from tests.control_plane.apiserver.authn.fakes import request
-from tests.tables import Clock, outcome, parsed
+from tests.support.tables import Clock, outcome, parsed
 
 ANN = UserInfo("ann")
 IN, OUT = "system:authenticated", "system:unauthenticated"

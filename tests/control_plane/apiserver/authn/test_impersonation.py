@@ -11,7 +11,7 @@ from control_plane.apiserver.authn.impersonation import Impersonation, impersona
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.authz.interface import Attributes, Decision
 from tests.control_plane.apiserver.authn.fakes import request
-from tests.tables import awaited
+from tests.support.tables import awaited
 
 ADMIN = UserInfo("admin")
 

@@ -22,7 +22,7 @@ from control_plane.apiserver.authn.token_file import (
 from control_plane.apiserver.authn.union import UnionAuthenticator, with_authenticated_group
 from control_plane.apiserver.authn.user import UserInfo, service_account
 from tests.control_plane.apiserver.authn.fakes import NOW_S, FakeReader, obj, request
-from tests.tables import awaited, outcome, parsed
+from tests.support.tables import awaited, outcome, parsed
 
 MACHINE = "balsa-machine:laptop:" + "5" * 64
 BOOTSTRAP = "mmmmmm.0123456789abcdef"

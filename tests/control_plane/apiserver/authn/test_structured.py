@@ -18,7 +18,7 @@ from control_plane.apiserver.authn.user import UserInfo
 from tests.control_plane.apiserver.authn.test_outside import CLIENT, Issuer
 from tests.control_plane.apiserver.harness import Answer, Harness
 from tests.control_plane.apiserver.webhook_server import WebhookServer
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 def claims(text: str) -> cel.Program:

@@ -24,9 +24,9 @@ from control_plane.apiserver.authn.token_issuer import TokenIssuer, TokenRequest
 from control_plane.apiserver.authn.token_signatures import TokenSignatures, issuer_of
 from control_plane.apiserver.authn.token_usage import TokenUsage
 from store.client.errors import Unavailable
-from tests import builders
 from tests.control_plane.apiserver.authn.fakes import NOW_S, FakeReader, WithoutStore, obj
-from tests.tables import awaited, outcome, parsed
+from tests.support import builders
+from tests.support.tables import awaited, outcome, parsed
 
 KEY, OTHER_KEY = (ec.derive_private_key(each, ec.SECP256R1()) for each in (1234, 5678))
 ROBOT = Reference("robot", "uid-5")

@@ -22,7 +22,7 @@ from control_plane.apiserver.authz.webhook import WebhookAuthorizer, review_of
 from control_plane.apiserver.review_client import ReviewClient, ReviewFailed
 from tests.control_plane.apiserver.authn.fakes import FakeReader
 from tests.control_plane.apiserver.authz.test_escalation import ANN, PODS, SECRETS, cluster, role
-from tests.tables import Clock, parsed
+from tests.support.tables import Clock, parsed
 
 ALLOW, DENY, NO_OPINION = Decision.ALLOW, Decision.DENY, Decision.NO_OPINION
 ASKED = Attributes(ANN, "get", resource="pods")

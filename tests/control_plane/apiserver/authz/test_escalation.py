@@ -14,7 +14,7 @@ from control_plane.apiserver.authz.forbidden import forbidden_error
 from control_plane.apiserver.authz.interface import Attributes, Decision
 from control_plane.apiserver.authz.rbac import GROUP, RBACAuthorizer, aggregate, build_policy
 from tests.control_plane.apiserver.authn.fakes import FakeReader, obj
-from tests.tables import awaited, parsed
+from tests.support.tables import awaited, parsed
 
 ANN = UserInfo("ann", groups=("devs",))
 PODS, SECRETS = "get | core | pods", "get | core | secrets"

@@ -8,9 +8,9 @@ from control_plane.api import pod_references
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.authz.interface import Attributes, Decision
 from control_plane.apiserver.authz.node import NodeAuthorizer, node_name_of
-from tests import builders
 from tests.control_plane.apiserver.authn.fakes import FakeReader, obj
-from tests.tables import parsed
+from tests.support import builders
+from tests.support.tables import parsed
 
 NODE = UserInfo("system:node:mm", groups=("system:nodes",))
 VERBS = parsed(["get", "list", "watch", "create", "update", "patch", "delete", "deletecollection", "approve"])

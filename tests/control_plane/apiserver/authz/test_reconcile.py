@@ -9,7 +9,7 @@ import pytest
 from control_plane.api import errors, names
 from control_plane.apiserver.authz.bootstrap import policy, reconcile
 from control_plane.apiserver.authz.bootstrap.policy import rule
-from tests.tables import parsed
+from tests.support.tables import parsed
 
 METADATA = {"name": "a", "labels": {"k": "default"}, "annotations": {policy.AUTO_UPDATE: "true"}}
 ROLE = {"metadata": METADATA, "rules": [rule("get | core | pods")]}

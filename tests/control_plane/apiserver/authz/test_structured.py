@@ -20,7 +20,7 @@ from control_plane.apiserver.authz.interface import Attributes
 from control_plane.apiserver.authz.webhook import ConditionsFailed, review_of
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.apiserver.webhook_server import WebhookServer
-from tests.waiting import until
+from tests.support.waiting import until
 
 JANE = UserInfo("jane", "", ("devs",), {"scopes": ("read",)})
 PODS = Attributes(JANE, "list", resource="pods", namespace="a", version="v1")

@@ -9,7 +9,7 @@ from control_plane.api.meta import Object
 from tests.control_plane.apiserver.crd.converter import HOST_AND_PORT, HOST_PORT, Converter, plain
 from tests.control_plane.apiserver.crd.samples import definition
 from tests.control_plane.apiserver.harness import Harness
-from tests.waiting import until
+from tests.support.waiting import until
 
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 

@@ -15,7 +15,7 @@ from control_plane.api.meta import Object
 from tests.control_plane.apiserver.crd.conftest import Custom
 from tests.control_plane.apiserver.crd.samples import spec_schema, with_schema
 from tests.control_plane.apiserver.harness import Harness
-from tests.kubectl import for_commands
+from tests.support.kubectl import for_commands
 
 pytestmark = [
     pytest.mark.integration,

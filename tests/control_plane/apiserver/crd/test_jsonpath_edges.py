@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from control_plane.apiserver.crd.jsonpath import JSONPathError, find, simple_path
-from tests.tables import outcome
+from tests.support.tables import outcome
 
 OBJECT = {
     "l": [0, 1, 2, 3, 4],

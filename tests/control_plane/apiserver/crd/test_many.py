@@ -18,7 +18,7 @@ from control_plane.apiserver.crd.served import Served
 from control_plane.apiserver.watch_cache.cache import ResourceCache
 from control_plane.apiserver.watch_cache.entry import Entry
 from tests.control_plane.apiserver.crd.samples import definition
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 
 class Counted(Entry):

@@ -7,7 +7,7 @@ import pytest
 from control_plane.apiserver.crd import number_rules
 from control_plane.apiserver.crd.numbers import shorten
 from control_plane.apiserver.crd.validate import validate
-from tests.tables import parsed
+from tests.support.tables import parsed
 
 INTEGER, NUMBER = {"type": "integer"}, {"type": "number"}
 LIST, TEXT = {"type": "array", "items": INTEGER}, {"type": "string"}

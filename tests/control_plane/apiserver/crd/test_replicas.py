@@ -9,7 +9,7 @@ import pytest
 from tests.control_plane.apiserver.crd.conftest import DEFINITIONS, Custom
 from tests.control_plane.apiserver.crd.samples import cron_tab, definition
 from tests.control_plane.apiserver.harness import Harness
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.integration
 

@@ -9,7 +9,7 @@ from control_plane.apiserver.crd import definition as rules
 from tests.control_plane.api.samples import resource
 from tests.control_plane.apiserver.crd.samples import definition, spec_schema, version, with_schema
 from tests.control_plane.apiserver.crd.test_definition_details import named
-from tests.tables import parsed
+from tests.support.tables import parsed
 
 LIST, MAP, KEYS = (f"x-kubernetes-{each}" for each in ("list-type", "map-type", "list-map-keys"))
 PRESERVE, EMBEDDED = "x-kubernetes-preserve-unknown-fields", "x-kubernetes-embedded-resource"

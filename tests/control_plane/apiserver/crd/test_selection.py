@@ -11,7 +11,7 @@ from tests.control_plane.apiserver.crd.conftest import Custom
 from tests.control_plane.apiserver.crd.converter import HOST_AND_PORT, HOST_PORT, Converter, obj, paths, plain
 from tests.control_plane.apiserver.crd.samples import definition, spec_schema
 from tests.control_plane.apiserver.harness import Harness
-from tests.waiting import until
+from tests.support.waiting import until
 
 MERGE = {"Content-Type": "application/merge-patch+json"}
 TABLE = {"Accept": "application/json;as=Table;v=v1;g=meta.k8s.io"}

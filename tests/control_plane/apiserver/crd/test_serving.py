@@ -11,7 +11,7 @@ import pytest
 from tests.control_plane.apiserver.crd.conftest import DEFINITIONS, Custom
 from tests.control_plane.apiserver.crd.samples import SCHEMA, cron_tab, definition, version
 from tests.control_plane.apiserver.harness import Harness
-from tests.waiting import until
+from tests.support.waiting import until
 
 MERGE = {"Content-Type": "application/merge-patch+json"}
 JSON_PATCH = {"Content-Type": "application/json-patch+json"}

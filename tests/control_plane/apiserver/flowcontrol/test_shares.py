@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from control_plane.apiserver.flowcontrol.levels import Broken, Level, Levels
-from tests.tables import outcome, parsed
+from tests.support.tables import outcome, parsed
 
 
 def limited(name: str, shares: int | None, hand: int = 0, queues: int = 64, **more: int) -> dict:

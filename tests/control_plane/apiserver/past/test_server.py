@@ -19,7 +19,7 @@ from control_plane.apiserver.past import main, readers
 from control_plane.apiserver.past.state import UnreadableState
 from control_plane.journal.catch_up import short_address
 from tests.control_plane.apiserver.local import Local
-from tests.tables import outcome
+from tests.support.tables import outcome
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 NO_PID = -1

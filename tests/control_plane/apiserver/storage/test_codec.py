@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from control_plane.api import protobuf
 from control_plane.apiserver.storage import codec
-from tests import builders
+from tests.support import builders
 
 OBJECT = {
     "kind": "ConfigMap",

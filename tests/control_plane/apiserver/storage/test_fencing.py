@@ -12,9 +12,9 @@ from certs import tls
 from control_plane.api import fencing_token
 from control_plane.apiserver.storage import fencing
 from store.client.types import KeyValue, RangeResponse, TxnResponse
-from tests import builders
 from tests.control_plane.apiserver.local import Local
-from tests.ports import free_port
+from tests.support import builders
+from tests.support.ports import free_port
 
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/default/leases"
 MAPS = "/api/v1/namespaces/default/configmaps"

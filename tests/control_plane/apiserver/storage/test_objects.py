@@ -21,7 +21,7 @@ from store.client.types import (
     RangeResponse,
     TxnResponse,
 )
-from tests import builders
+from tests.support import builders
 
 
 class FakeStore:

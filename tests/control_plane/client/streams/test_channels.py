@@ -14,7 +14,7 @@ from control_plane.client.streams.channels import CODECS, Close, Message
 from control_plane.client.streams.duplex import splice
 from control_plane.client.streams.errors import NotAnUpgrade, ProtocolError
 from tests.control_plane.client.streams.pipes import joined
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 
 @pytest.mark.slow

@@ -7,7 +7,7 @@ import pytest
 from control_plane.client.streams.errors import ProtocolError
 from control_plane.client.streams.spdy import frames as f
 from control_plane.client.streams.spdy.headers import HeaderWriter
-from tests.tables import outcome
+from tests.support.tables import outcome
 
 HEADERS = {"streamtype": "stdin"}
 BLOCK = HeaderWriter().encode(HEADERS)

@@ -12,7 +12,7 @@ from control_plane.client.streams.spdy import session as module
 from control_plane.client.streams.spdy.connection import Connection
 from control_plane.client.streams.spdy.session import Session, Stream
 from tests.control_plane.client.streams.pipes import joined
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 DEADLINE_S = 5
 

@@ -19,7 +19,7 @@ from node.runtime.process.runtime import ProcessRuntime, kill_all
 from tests.node.agent.conftest import make_pod
 from tests.node.agent.whole_agent import Node
 from tests.node.runtime.no_network import NoNetwork
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.integration
 

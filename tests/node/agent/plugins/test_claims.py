@@ -14,7 +14,7 @@ from node.agent.plugins.claims import Claims
 from node.agent.plugins.places import Places
 from tests.node.agent.plugins.claim_driver import NAME, ClaimDriver
 from tests.node.agent.whole_agent import Node, wanted
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.costly
 

@@ -13,7 +13,7 @@ from control_plane.client.rpc import CallFailed
 from node.agent.plugins.places import Places
 from tests.node.agent.plugins.device_plugin import RESOURCE, DevicePlugin
 from tests.node.agent.whole_agent import Node, wanted
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 
 @pytest.fixture

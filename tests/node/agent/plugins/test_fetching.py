@@ -10,7 +10,7 @@ import pytest
 from node.agent.plugins import mounts
 from node.agent.plugins.places import Places
 from tests.node.fake_kernel import Kernel
-from tests.tables import outcome
+from tests.support.tables import outcome
 
 
 @pytest.fixture(autouse=True)

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from node.agent.plugins import mounts
-from tests import privileges
+from tests.support import privileges
 
 ELSEWHERE = """
 import sys

@@ -27,7 +27,7 @@ from node.agent.volumes import csi, ownership
 from node.agent.volumes.interface import Request
 from tests.control_plane.fakeapi import FakeApi
 from tests.node.agent.conftest import make_pod, sidecar
-from tests.tables import Clock, awaited, parsed
+from tests.support.tables import Clock, awaited, parsed
 
 STAGE_UNSTAGE, SINGLE_NODE_MULTI_WRITER, MOUNT_GROUP = 1, 5, 6  # of CSI's NodeServiceCapability
 

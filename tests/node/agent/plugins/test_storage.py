@@ -24,7 +24,7 @@ from node.runtime.interface import Device
 from tests.node.agent.plugins.driver import Refusal, Registrar
 from tests.node.agent.plugins.storage_driver import NAME, StorageDriver
 from tests.node.agent.whole_agent import Node, wanted
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.costly
 

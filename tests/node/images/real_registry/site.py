@@ -22,7 +22,7 @@ import jwt
 from certs.ca import CertificateAuthority
 from node.images.credentials import Credentials
 from tests.node.images.build import Image
-from tests.waiting import TIMEOUT_S, stretched, until
+from tests.support.waiting import TIMEOUT_S, stretched, until
 
 TEMPLATE = Path(__file__).with_name("nginx.conf")
 FIRST, SECOND = Credentials("me", "of-the-first"), Credentials("me", "of-the-second")

@@ -15,7 +15,7 @@ from node.images.pull import Puller
 from tests.node.images.build import Image, layer
 from tests.node.images.real_registry.site import FIRST, PRIVATE, PUBLIC, SECOND, Site
 from tests.node.images.test_hosts import write
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 IMAGE = Image([layer(("name", b"web"))])
 

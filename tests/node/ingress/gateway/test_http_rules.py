@@ -11,7 +11,7 @@ from node.ingress.gateway import http_rules
 from node.ingress.gateway.references import GRPC_ROUTE, HTTP_ROUTE, Grants
 from node.ingress.routes import NewPath, Redirect
 from tests.node.ingress.gateway import build
-from tests.tables import parsed
+from tests.support.tables import parsed
 
 PORTS = [{"port": 80}, {"port": 81, "appProtocol": "kubernetes.io/h2c"}]
 

@@ -32,7 +32,7 @@ from tests.node.network.egress.conftest import (
     greet,
     greeted,
 )
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 
 @pytest.mark.integration

@@ -19,7 +19,7 @@ from node.network.egress.outside import Outside
 from node.network.netfilter.held_packets import Held
 from node.network.overlay import relay
 from tests.node.virtual_time import idle
-from tests.tables import Clock, awaited
+from tests.support.tables import Clock, awaited
 
 POD = ("10.244.1.2", 4000)
 

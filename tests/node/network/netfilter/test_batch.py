@@ -28,7 +28,7 @@ from node.network.netfilter.expressions import (
     verdict,
 )
 from node.network.netfilter.held_packets import HeldPackets
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 pytestmark = pytest.mark.integration
 

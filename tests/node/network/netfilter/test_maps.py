@@ -15,7 +15,7 @@ from node.network.namespaces import run_in
 from node.network.netfilter import flows
 from node.network.netfilter.batch import CHAINS, NUMBER, Batch, Hook, tables
 from node.network.netfilter.expressions import WORDS, destination, destination_port, follow, lead_to
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 pytestmark = pytest.mark.integration
 

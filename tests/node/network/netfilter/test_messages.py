@@ -18,7 +18,7 @@ from node.network.netfilter.batch import ADDRESS, Batch
 from node.network.netfilter.held_packets import Held, HeldPackets
 from tests.node.network.fake_netlink import Netlink, Networks, message
 from tests.node.network.fake_nftables import each_attribute, fields
-from tests.tables import outcome
+from tests.support.tables import outcome
 
 
 @pytest.mark.parametrize(

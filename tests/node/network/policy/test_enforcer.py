@@ -31,7 +31,7 @@ from tests.node.agent.whole_agent import NEVER
 from tests.node.network.fake_netlink import Networks
 from tests.node.network.fake_nftables import ACK, RST, Packet
 from tests.node.proxy.test_packets import FOUR, SIX
-from tests.tables import Clock
+from tests.support.tables import Clock
 
 SERVICES = [ip_network("10.96.0.0/16"), ip_network("fd00:96::/112")]
 FAR = {"podSelector": {"matchLabels": {"app": "far"}}}

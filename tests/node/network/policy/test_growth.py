@@ -12,10 +12,10 @@ from node.ingress.policies import Policies
 from node.network.fabric import Fabric
 from node.network.netfilter import connections
 from node.proxy.rules import Backend
-from tests.growth import assert_no_growth, counted_lines
 from tests.node.network.fake_nftables import RST
 from tests.node.network.policy.test_enforcer import FAR, Node
 from tests.node.proxy.test_packets import FOUR
+from tests.support.growth import assert_no_growth, counted_lines
 
 FEW = 5
 

@@ -11,7 +11,7 @@ from cluster.why.world import World
 from control_plane.api import ingress_classes
 from node.network.policy.model import Pod
 from node.network.policy.table import Table
-from tests import builders
+from tests.support import builders
 
 MACHINE, SERVER, CLIENT = "127.0.0.1", "10.244.0.2", "10.244.0.3"
 CONTROLLER = {

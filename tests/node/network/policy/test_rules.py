@@ -18,7 +18,7 @@ from node.network.policy import rules
 from node.network.policy.model import OPEN, Isolation, Opening, Ports
 from tests.node.network.egress.conftest import connect, datagram_client
 from tests.node.network.test_ipv6 import needs_ipv6, node_of, second_of
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 PORT = 80
 TIMEOUT_S = 10.0

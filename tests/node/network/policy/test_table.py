@@ -13,7 +13,7 @@ from control_plane.api.meta import Object
 from node.network.addresses import of_api_server
 from node.network.policy.model import Pod, what_counts
 from node.network.policy.table import Table
-from tests import builders
+from tests.support import builders
 
 PODS = [f"{namespace}/{pod}" for namespace in "xyz" for pod in "abc"]
 NODE = IPv4Network("172.30.0.0/24")

@@ -31,7 +31,7 @@ from node.runtime.interface import ImageError, RuntimeError_
 from tests.node.fake_kernel import CHILD, Kernel
 from tests.node.images.build import Image, layer
 from tests.node.images.test_packed import load
-from tests.tables import Clock, awaited, outcome
+from tests.support.tables import Clock, awaited, outcome
 
 NETWORK = SimpleNamespace(name="netns", host_netns_path="/netns", lifeline_pid=9)
 

@@ -31,7 +31,7 @@ from node.runtime.interface import (
 )
 from tests.node.runtime.cri.conftest import Node, running
 from tests.node.runtime.pods import Pods, is_alive
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.integration
 

@@ -27,7 +27,7 @@ from node.runtime.interface import MemoryVolume, PodResources, StartError, Strea
 from tests.node.fake_kernel import Kernel
 from tests.node.runtime.no_network import NoNetwork
 from tests.node.runtime.test_streams import Given, Taken
-from tests.tables import Clock, awaited
+from tests.support.tables import Clock, awaited
 
 
 @pytest.fixture

@@ -21,7 +21,7 @@ from node.runtime.interface import ContainerConfig, Mount, Resources, SandboxCon
 from tests.node.runtime.cri.fake_containerd import EXITED, Failure, FakeContainerd
 from tests.node.runtime.no_network import NoNetwork
 from tests.node.virtual_time import idle
-from tests.tables import Clock, awaited
+from tests.support.tables import Clock, awaited
 
 APP = "docker.io/library/app:latest"
 CONTAINER = ContainerConfig("main", 2, APP, [], [], [], "main/2.log")

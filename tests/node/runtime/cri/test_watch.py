@@ -13,7 +13,7 @@ from node.runtime.cri import messages
 from node.runtime.cri.inventory import Inventory
 from node.runtime.cri.service import Refused, Service
 from node.runtime.cri.watch import Watcher
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 grpc = pytest.importorskip("grpc")
 

@@ -23,7 +23,7 @@ from node.runtime.process.shim.memory_watch import MemoryWatch
 from node.runtime.process.shim.output_watch import OutputWatch
 from tests.node.fake_kernel import Kernel
 from tests.node.runtime.shim.specs import spec
-from tests.tables import Clock, outcome
+from tests.support.tables import Clock, outcome
 
 KIB = 1024
 

@@ -18,7 +18,7 @@ from node.runtime.process.shim.server import Shim
 from tests.node.fake_kernel import Kernel
 from tests.node.runtime.shim.specs import POD, spec
 from tests.node.runtime.shim.test_processes import masks
-from tests.tables import Clock
+from tests.support.tables import Clock
 
 Script = Iterator[None]
 

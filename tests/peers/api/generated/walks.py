@@ -24,7 +24,7 @@ from tests.peers.api.generated.drawing import Object, Shape, Steps
 from tests.peers.api.generated.edits import Edit
 from tests.peers.api.generated.pair import Outcome, Pair, Request
 from tests.peers.api.sides import Sides
-from tests.waiting import until
+from tests.support.waiting import until
 
 Report = Callable[[Request, Outcome, Object | None], None]
 

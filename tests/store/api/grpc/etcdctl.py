@@ -8,7 +8,7 @@ import os
 import re
 from dataclasses import dataclass
 
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 from ...conftest import TlsFiles
 

@@ -11,7 +11,7 @@ import h2.connection
 import h2.events
 from aetcd.rpc import rpc_pb2 as pb
 
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 METHODS = {
     method.name: method for service in pb.DESCRIPTOR.services_by_name.values() for method in service.methods

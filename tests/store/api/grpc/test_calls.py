@@ -18,11 +18,11 @@ from store.api.grpc.header_block import TRAILERS_OK
 from store.api.grpc.keepalive import PingPolicy
 from store.api.service import StoreService
 from store.raft import RaftConfig
-from tests.ports import free_port
 from tests.store.api.grpc.peer import Peer, Refused, framed
 from tests.store.api.grpc.test_methods import refusal
 from tests.store.members import Cluster
-from tests.waiting import eventually
+from tests.support.ports import free_port
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.usefixtures("in_process")
 GET = framed(pb.RangeRequest(key=b"k"))

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from tests.waiting import eventually, stretched
+from tests.support.waiting import eventually, stretched
 
 from ...conftest import BalsaCluster, TlsFiles, balsa_cluster, needs_etcd, real_etcd
 from .etcdctl import COMMAND_TIMEOUT_S, Etcdctl, kill, masked, transcript

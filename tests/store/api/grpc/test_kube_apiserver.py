@@ -17,7 +17,7 @@ from aetcd.rpc import rpc_pb2 as pb
 
 from component_base.transport import http2_frames as f
 from store.api.grpc.header_block import literal
-from tests.waiting import stretched
+from tests.support.waiting import stretched
 
 from ...conftest import TlsFiles, balsa_cluster, needs_etcd, real_etcd
 

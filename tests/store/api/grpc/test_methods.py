@@ -9,9 +9,9 @@ import pytest
 from aetcd.rpc import kv_pb2
 from aetcd.rpc import rpc_pb2 as pb
 
-from tests.ports import free_port
 from tests.store.api.grpc.peer import Peer, Refused, framed
 from tests.store.members import Member, ready, running_cluster
+from tests.support.ports import free_port
 
 pytestmark = pytest.mark.usefixtures("in_process")
 

@@ -16,7 +16,7 @@ from aetcd.rpc import rpc_pb2_grpc
 from component_base.transport import http2_frames as f
 from store.api.grpc.call import framed
 from store.api.grpc.header_block import literal
-from tests.waiting import eventually, stretched
+from tests.support.waiting import eventually, stretched
 
 from ...conftest import BalsaCluster, TlsFiles, balsa_cluster
 

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from control_plane.api.meta import Object
-from tests import builders
 from tests.control_plane.apiserver.harness import Answer, Harness
-from tests.waiting import until
+from tests.support import builders
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.costly
 

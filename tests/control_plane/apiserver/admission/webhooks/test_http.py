@@ -13,8 +13,8 @@ from control_plane.api.meta import Object
 from node.dns.names import HOST_NAME
 from tests.control_plane.apiserver.harness import Answer, Harness
 from tests.control_plane.apiserver.webhook_server import WebhookServer, patch
-from tests.ports import free_port
-from tests.waiting import until
+from tests.support.ports import free_port
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.costly
 

@@ -35,7 +35,7 @@ from store.client.types import Op
 from tests.control_plane.apiserver.local import Local
 from tests.control_plane.apiserver.storage.encryption.test_http import SECRETS
 from tests.store.in_memory import MemoryStore
-from tests.tables import outcome
+from tests.support.tables import outcome
 
 PATH, VALUE = b"/registry/secrets/default/a", b'{"kind":"Secret"}'
 

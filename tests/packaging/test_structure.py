@@ -1,0 +1,124 @@
+"""How the modules of the project lean on one another, beyond what .importlinter says."""
+
+from __future__ import annotations
+
+import ast
+import pkgutil
+import re
+import tomllib
+from collections.abc import Iterator
+from graphlib import CycleError, TopologicalSorter
+from pathlib import Path
+
+import grimp
+import pytest
+
+from control_plane.api import version
+from node.runtime.process.runtime import ProcessRuntime
+
+ROOT = Path(__file__).parents[2]
+PACKAGES = ("component_base", "certs", "store", "control_plane", "node", "cluster")
+LARGE_FOLDER_MODULES = 8
+MAPPED = sorted(
+    str(each.parent.relative_to(ROOT))
+    for package in PACKAGES
+    for each in (ROOT / package).rglob("__init__.py")
+    if len(list(each.parent.glob("*.py"))) > LARGE_FOLDER_MODULES
+)
+
+
+@pytest.mark.slow
+def test_no_modules_import_one_another_in_a_circle() -> None:
+    """Imports inside functions and for types count too."""
+    graph = grimp.build_graph(*PACKAGES, "balsa_cluster", cache_dir=None)
+    imports = {module: graph.find_modules_directly_imported_by(module) for module in graph.modules}
+    circle: list[str] = []
+    try:
+        TopologicalSorter(imports).prepare()
+    except CycleError as error:
+        circle = error.args[1]
+    assert circle == []
+
+
+def test_of_all_tests_only_those_of_the_benchmarks_import_them() -> None:
+    """The benchmarks use the tests' harnesses, so the other direction would close a circle."""
+    imports = re.compile(r"^\s*(from|import) (tests\.)?bench\b", re.MULTILINE)
+    files = (each for each in (ROOT / "tests").rglob("*.py") if imports.search(each.read_text()))
+    assert {each.parent for each in files} == {ROOT / "tests/bench"}
+
+
+def test_every_package_says_what_it_is() -> None:
+    inits = [path for package in PACKAGES for path in (ROOT / package).rglob("__init__.py")]
+    assert [path for path in inits if not ast.get_docstring(ast.parse(path.read_text()))] == []
+
+
+@pytest.mark.parametrize("folder", MAPPED)
+def test_the_map_of_a_large_folder_names_everything_in_it(folder: str) -> None:
+    named = set(re.findall(r"\w+", ast.get_docstring(ast.parse((ROOT / folder / "__init__.py").read_text()))))
+    there = {each.name for each in pkgutil.iter_modules([ROOT / folder])} - {"__main__"}
+    assert there - named == set()
+
+
+@pytest.mark.slow
+def test_the_release_of_kubernetes_is_named_in_one_place() -> None:
+    """Docstrings may say which release a rule was taken from."""
+    spelled = re.compile(rf"(?<![\d.]){re.escape(version.RELEASE)}(?!\d)")
+    found = [
+        f"{path.relative_to(ROOT)}:{node.lineno}"
+        for package in PACKAGES
+        for path in (ROOT / package).rglob("*.py")
+        if spelled.search(text := path.read_text())
+        for node in _literals(ast.parse(text))
+        if spelled.search(str(node.value))
+    ]
+    assert found == []
+    pins = re.findall(
+        r'"(?:kubernetes-validate|lightkube-models)==(\d+\.\d+)', (ROOT / "pyproject.toml").read_text()
+    )
+    assert pins == [version.RELEASE] * 2
+
+
+def test_the_built_in_runtime_has_the_version_of_balsa() -> None:
+    assert (
+        ProcessRuntime.version == tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
+    )
+
+
+def _literals(tree: ast.Module) -> list[ast.Constant]:
+    docstrings = {node.value for node in ast.walk(tree) if isinstance(node, ast.Expr)}
+    return [node for node in ast.walk(tree) if isinstance(node, ast.Constant) and node not in docstrings]
+
+
+# Few files have such an attribute or import, and parsing all of them takes seconds.
+MAY_BE_PRIVATE = re.compile(r"\.(?<!\bself\.)_(?!\w*__\b)|import (\([^)]*|.*)\b_")
+
+
+@pytest.mark.slow
+def test_private_names_stay_in_their_module() -> None:
+    found = [
+        f"{path.relative_to(ROOT)}:{line} {name}"
+        for package in PACKAGES
+        for path in sorted((ROOT / package).rglob("*.py"))
+        if MAY_BE_PRIVATE.search(text := path.read_text())
+        for line, name in _foreign_private_names(ast.parse(text))
+    ]
+    assert found == []
+
+
+def _foreign_private_names(tree: ast.Module) -> Iterator[tuple[int, str]]:
+    """Those that are imported, or read from what is imported."""
+    imported = set()
+    for node in ast.walk(tree):
+        if isinstance(node, ast.ImportFrom) and (node.module or "").split(".")[0] in PACKAGES:
+            imported |= {each.asname or each.name for each in node.names}
+            yield from ((node.lineno, each.name) for each in node.names if _is_private(each.name))
+    for node in ast.walk(tree):
+        match node:
+            case ast.Attribute(value=ast.Name(id=owner), attr=name) if owner in imported and _is_private(
+                name
+            ):
+                yield node.lineno, ast.unparse(node)
+
+
+def _is_private(name: str) -> bool:
+    return name.startswith("_") and not name.endswith("__")

@@ -1,0 +1,94 @@
+"""Every environment variable that Balsa reads is classed by whether its value may hold a secret.
+
+For a new one that may, plant a password in `tests/e2e/test_planted_secrets.py`, or in a test that is named here.
+"""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+
+from cluster.machines import autostart
+
+ROOT = Path(__file__).parents[2]
+PACKAGES = ("component_base", "certs", "store", "control_plane", "node", "cluster", "balsa_cluster")
+MAY_HOLD_SECRETS = (
+    "HTTP_PROXY",
+    "HTTPS_PROXY",
+    "DOCKER_HOST",
+    "ETCDCTL_ENDPOINTS",
+    "ETCDCTL_USER",
+    "ETCDCTL_PASSWORD",
+)
+NAME_FILES_WITH_SECRETS = ("DOCKER_CONFIG", "REGISTRY_AUTH_FILE", "KUBECONFIG", "ETCDCTL_KEY")
+HARMLESS = """
+BALSA_AT BALSA_BENCH_NO_FSYNC BALSA_BUILDER BALSA_BUILDER_IMAGE
+BALSA_CLUSTERS BALSA_ENGINES BALSA_FAULTS BALSA_HOME BALSA_IMAGES BALSA_LAUNCHED BALSA_NAME
+BALSA_OFFLINE BALSA_PURE_PYTHON BALSA_QUICK_STOP BALSA_RUN BALSA_SUPERVISOR BALSA_UTF8 BALSA_WATCHDOG
+CNI_COMMAND CNI_CONTAINERID CNI_NETNS COMP_LINE DOCKER_CONTEXT ETCDCTL_CACERT ETCDCTL_CERT HELM_DRIVER HOME
+KIND_CLUSTER_NAME KIND_EXPERIMENTAL_PROVIDER LC_ALL NO_COLOR NO_PROXY PATH PYTEST_XDIST_WORKER SHELL
+SSL_CERT_FILE TERM XDG_CACHE_HOME XDG_CONFIG_HOME XDG_DATA_HOME XDG_RUNTIME_DIR _ARGCOMPLETE container
+no_proxy
+"""
+# These files compute the names that they read.
+COMPUTED = {
+    "balsa_cluster/ambient.py": "it restores what it has set",
+    "balsa_cluster/pytest_plugin.py": "the mark of a sweep",
+    "balsa_cluster/pytest_session.py": "the mark of a sweep",
+    "balsa_cluster/pytest_store.py": "it removes etcdctl's",
+    "cluster/commands/dashboard.py": "whether there is a display",
+    "cluster/commands/env.py": "it prints only the names",
+    "cluster/commands/image/build.py": "a build's arguments: tests/cluster/builder/test_builder.py",
+    "cluster/commands/store/connection.py": "etcdctl's certificates and user, which go only to the store",
+    "cluster/lifecycle/builds.py": "a build's secrets: tests/cluster/builder/test_builder.py",
+    "cluster/machines/autostart.py": "KEPT_VARIABLES, which a unit shows to everybody",
+    "cluster/supervisor/spawn.py": "it restores what it has set",
+    "node/images/web.py": "the proxies: tests/node/images/test_proxies.py",
+    "store/api/flags.py": "etcd's variables become flags, whose errors are masked",
+    "component_base/program/user_directories.py": "directories",
+}
+_READ = re.compile(
+    r"""(?:\benviron(?:ment)?(?:\.get\(|\.pop\(|\[)|\bgetenv\(|\benv\()\s*([\w.]+(?![\w."])|f?"[^"]*")"""
+    r"""|([\w.]+|"\w+") (?:not )?in (?:os\.)?environ(?:ment)?\b(?![.(])"""
+)
+_CONSTANT = re.compile(r'^([A-Z_]+) = "(\w+)"', re.MULTILINE)
+
+
+def _reads() -> tuple[set[str], set[str]]:
+    """Return the names that the source reads, and the files that read a name which is no constant."""
+    texts = {each: each.read_text() for package in PACKAGES for each in (ROOT / package).rglob("*.py")}
+    texts = {
+        path: text
+        for path, text in texts.items()
+        if "environ" in text or "VARIABLE" in text or "getenv" in text
+    }
+    constants = {path: dict(_CONSTANT.findall(text)) for path, text in texts.items()}
+    names, computed = set(), set()
+    for path, text in texts.items():
+        for key in map("".join, _READ.findall(text)):
+            module, _, constant = key.rpartition(".")
+            places = [path] if constant in constants[path] and not module else constants
+            found = {
+                constants[each].get(constant)
+                for each in places
+                if module in ("", each.stem, each.parent.name)
+            }
+            if found := {key.strip('"')} if key.startswith('"') else found - {None}:
+                names |= found
+            else:
+                computed.add(str(path.relative_to(ROOT)))
+    return names, computed
+
+
+@pytest.mark.costly
+def test_every_variable_is_classed() -> None:
+    names, computed = _reads()
+    assert names - {*MAY_HOLD_SECRETS, *NAME_FILES_WITH_SECRETS} - set(HARMLESS.split()) == set()
+    assert {"DOCKER_HOST", "BALSA_HOME", "container"} <= names, "the search finds every way of reading"
+    assert computed - set(COMPUTED) == set()
+
+
+def test_a_systemd_unit_keeps_only_harmless_ones() -> None:
+    assert set(autostart.KEPT_VARIABLES) - set(HARMLESS.split()) == set()

@@ -1,0 +1,55 @@
+"""Root runs a program as an ordinary user with subordinate IDs. Nothing on the machine changes: the ranges are
+mounted over /etc/subuid and /etc/subgid in a mount namespace of that program's own."""
+
+from __future__ import annotations
+
+import os
+import pwd
+import shutil
+import subprocess
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+
+from node import subordinate_ids
+from tests.support import privileges
+
+ROOT = Path(__file__).resolve().parents[2]
+USER = "nobody"
+USUAL_RANGES = ("400000:65536",)
+_MOUNT = 'for each in {files}; do touch $each && mount --bind "$0" $each || exit; done; exec "$@"'
+_TRIAL = "from node import subordinate_ids; raise SystemExit(subordinate_ids.enter_user_namespace() or 0)"
+
+
+def with_ranges(directory: Path, ranges: Sequence[str] = USUAL_RANGES) -> list[str]:
+    """Return the words after which a program finds these ranges, `first:count`, for USER."""
+    (file := directory / "ranges").write_text("".join(f"{USER}:{each}\n" for each in ranges))
+    file.chmod(0o644)
+    return ["unshare", "--mount", "sh", "-c", _MOUNT.format(files=" ".join(subordinate_ids.FILES)), str(file)]
+
+
+def becoming(directory: Path, ranges: Sequence[str] = USUAL_RANGES) -> list[str]:
+    """Return the words after which a program runs as USER, with a home in `directory`, which USER can reach."""
+    entry, home = pwd.getpwnam(USER), directory / "user"
+    home.mkdir(exist_ok=True)
+    os.chown(home, entry.pw_uid, entry.pw_gid)
+    identity = ["setpriv", f"--reuid={entry.pw_uid}", f"--regid={entry.pw_gid}", "--clear-groups"]
+    variables = [f"HOME={home}", f"USER={USER}", f"LOGNAME={USER}"]
+    unset = [f"--unset={each}" for each in os.environ if each.startswith("XDG_")]
+    return [*with_ranges(directory, ranges), *identity, "env", *unset, *variables]
+
+
+def obstacle(directory: Path, programs: Sequence[str] = ()) -> str:
+    """Say why USER cannot run this checkout's clusters, or those of `programs` that root has; else nothing."""
+    if not privileges.may_make_namespaces():
+        return "only a root that may mount can lend subordinate IDs to another user"
+    if missing := [
+        each for each in ("unshare", "setpriv", *subordinate_ids.HELPERS) if not shutil.which(each)
+    ]:
+        return f"{missing[0]} is not installed"
+    checks = [f"test -x '{found}'" for each in programs if (found := shutil.which(each))]
+    script = " && ".join([*checks, f'cd "{ROOT}"', 'exec "$@"'])
+    command = [*becoming(directory), "sh", "-c", script, "sh", sys.executable, "-c", _TRIAL]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    why = (done.stderr.strip().splitlines() or [f"one of {', '.join(programs)} is out of reach"])[-1]
+    return f"the user {USER} cannot run a cluster: {why}" if done.returncode else ""

@@ -1,0 +1,51 @@
+"""The end-to-end tier is divided between an ordinary user and root, and no test is lost or run twice."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+
+import pytest
+
+from tests.support.ordinary_user import ROOT
+from tests.support.rootless_first import NEED_CGROUPS, ROOTLESS, divide
+
+PODS, RESIZE = "tests/e2e/kubectl/test_pods.py", "tests/conformance/node/test_pod_resize.py"
+
+
+def test_what_is_listed_exists() -> None:
+    assert [each for each in (*ROOTLESS, *NEED_CGROUPS) if not (ROOT / each).exists()] == []
+
+
+@pytest.mark.slow
+def test_root_runs_all_that_the_user_does_not() -> None:
+    rootless, others = divide(["-k", "name"])
+    assert rootless[:2] == ["-k", "name"]
+    assert PODS in rootless
+    assert RESIZE not in rootless
+    assert others == ["-k", "name", *(f"--ignore={each}" for each in rootless[2:]), "tests"]
+
+
+@pytest.mark.slow
+def test_a_run_that_would_have_no_test_is_left_out() -> None:
+    assert divide([f"{PODS}::test_a", "-x"]) == (["-x", f"{PODS}::test_a"], None)
+    assert divide([RESIZE]) == (None, [RESIZE])
+    assert divide(["tests/e2e/kubectl"])[1] is None
+    assert divide(["tests/conformance", f"--ignore={RESIZE}"])[1] is None
+    assert divide([f"--ignore={each}" for each in ROOTLESS])[0] is None
+
+
+@pytest.mark.slow
+def test_after_ctrl_c_pytest_has_time_to_stop_its_clusters() -> None:
+    slow = "trap 'sleep 1; echo stopped; exit' INT; echo running; read line"
+    main = (
+        f"import tests.support.rootless_first as it; it.PYTEST = 'sh', '-c', {slow!r}; it.main(['--as=root'])"
+    )
+    command = ["env", "--default-signal=INT", sys.executable, "-c", main]
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with subprocess.Popen(command, cwd=ROOT, process_group=0, **pipes) as wrapper:
+        assert wrapper.stdout.readline() == b"running\n"
+        os.killpg(wrapper.pid, signal.SIGINT)
+        assert wrapper.stdout.read() == b"stopped\n"
