@@ -91,6 +91,7 @@ sources = when(has(bool, 6))(took("self lookup services pod_ips host_ips node sa
 _EVERY_END_IS_A_CRASH = SimpleNamespace(
     pod={"spec": {"containers": []}},
     ended_with_node=(),
+    inherited=(),
     replaced=(),
     was_reset=lambda _: False,
     previous=lambda _: None,
