@@ -201,8 +201,13 @@ class Generator:
             await first_of(stopped, sending, timeout_s=self._pace.warm_up_s)
             began_s, cpu_s, waited_s = monotonic(), time.process_time(), _run_queue_s()
             await first_of(stopped, sending, timeout_s=tally.to_s - began_s)
+            ended_s = monotonic()
+            if self._load.counts_itself and tally.to_s == math.inf:
+                # Without a time limit, the events of the last requests belong to the measurement.
+                await first_of(stopped, finished)
+                ended_s = max(ended_s, tally.last_success_s)
             if stopped.done() or self._sent_by_all >= self._pace.max_requests:
-                tally.end(monotonic())
+                tally.end(ended_s)
             elapsed_s = max(monotonic() - began_s, 1e-3)
             cpu_s, waited_s = time.process_time() - cpu_s, _run_queue_s() - waited_s
             self.ended.set()

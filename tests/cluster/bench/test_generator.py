@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable
 from itertools import pairwise
 from typing import Any
@@ -113,3 +114,19 @@ async def test_a_client_that_is_throttled_slows_down(monkeypatch, code: int, sen
 
     monkeypatch.setattr(generator, "monotonic", asyncio.get_running_loop().time)
     assert (await Generator(Scripted(refuse), Pace(1, 2.51)).run()).sent == sent
+
+
+@pytest.mark.usefixtures("virtual_time")
+async def test_a_fixed_number_of_requests_lasts_until_their_last_event(monkeypatch) -> None:
+    class LateEvent(Scripted):
+        counts_itself = True
+
+        async def settle(self) -> None:
+            await asyncio.sleep(2.05)
+            self.tally.succeed(self.began_s[0], generator.monotonic())
+            await asyncio.sleep(watching.SETTLE_INTERVAL_S)
+
+    monkeypatch.setattr(generator, "monotonic", asyncio.get_running_loop().time)
+    measured = await Generator(LateEvent(lambda _: asyncio.sleep(1)), Pace(1, math.inf, max_requests=1)).run()
+    assert measured.tally.succeeded == 1
+    assert measured.tally.seconds == pytest.approx(3.05)
