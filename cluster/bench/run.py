@@ -11,8 +11,8 @@ import asyncio
 import math
 import os
 import signal
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, replace
 from time import monotonic, time
 from typing import Any
@@ -172,13 +172,36 @@ class Run:
             await self._phase(step, place)
             return
         faults = self._faults()
-        await self._take(step, place, await self._allowance_bytes(place), faults)
+        async with self._reporting_exits(step, faults):
+            await self._take(step, place, await self._allowance_bytes(place), faults)
         if faults:
             await self._recover(step, faults)
         if not self._stop.is_set():
             self._doing = f"{step}: deleting"
             await asyncio.to_thread(self._target.require, isinstance(place, Namespace))
             await place.empty()
+
+    @asynccontextmanager
+    async def _reporting_exits(self, step: Step, faults: Faults | None) -> AsyncIterator[None]:
+        """Name each cluster process that exits during the block, unless a planned fault has targeted it."""
+        before = await self._pids()
+        try:
+            yield
+        finally:
+            if before and not self._stop.is_set() and (after := await self._pids()) is not None:
+                targeted = {name for blow in faults.blows for name in blow.struck} if faults else set()
+                self._outcome.remarks += [
+                    f"{step}: {name} (pid {pid}) exited or was killed during the run."
+                    for name, pid in before.items()
+                    if after.get(name) != pid and name not in targeted
+                ]
+
+    async def _pids(self) -> dict[str, int] | None:
+        """Return the PIDs of the cluster's processes, or None if they are unknown."""
+        if self._target.own:
+            with suppress(ClusterError):
+                return await asyncio.to_thread(self._target.pids)
+        return None
 
     async def _phase(self, step: Step, home: Namespace) -> None:
         self._doing = step.title

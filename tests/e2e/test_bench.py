@@ -82,6 +82,7 @@ def test_processes_share_the_requests_and_their_watchers_see_all_writes(bench: B
     assert puts["succeeded"] == 301
     assert len(puts["generator_cpu_shares"]) == 3
     assert events["samples"] == 5 * 301
+    assert events["succeeded"] == 5 * 301
 
 
 def test_only_concurrent_clients_conflict(bench: Bench) -> None:
@@ -106,6 +107,15 @@ def test_a_dead_worker_fails_the_run_and_leaves_nothing(bench: Bench) -> None:
     assert process.returncode == 1
     assert not process_table.state(survivor)
     assert bench.made() == []
+
+
+def test_a_member_that_is_killed_by_hand_is_named(bench: Bench) -> None:
+    pid = bench.cluster.process("store-2")["pid"]
+    with bench.start("store-put --rate 20 --seconds 3") as process:
+        until(bench.made, "the first key")
+        os.kill(pid, signal.SIGKILL)
+        remarks = json.loads(process.communicate()[0])["remarks"]
+    assert f"store-2 (pid {pid}) exited or was killed" in " ".join(remarks)
 
 
 def test_cluster_load_takes_simulated_nodes_only_and_leaves_nothing(tmp_path: Path) -> None:
@@ -141,7 +151,9 @@ def test_a_fault_is_injected_drawn_and_healed(bench: Bench, tmp_path: Path, proc
     line = (
         f"store-put --rate 50 --seconds 3 --warm-up 0 --fault 'kill store leader' --report {tmp_path}/r.html"
     )
-    (impact,) = bench.run(f"{line} --processes {processes}")["results"][0]["faults"]
+    outcome = bench.run(f"{line} --processes {processes}")
+    assert f"{leader} (pid" not in " ".join(outcome["remarks"])
+    (impact,) = outcome["results"][0]["faults"]
     assert impact["fault"] == f"kill {leader} (the leader)"
     assert impact["fault"] in (tmp_path / "r.html").read_text()
     row = bench.cluster.process(leader)
