@@ -12,15 +12,14 @@ from argparse import Namespace
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from cluster.commands import selection
+from cluster.commands import COMMANDS, selection
 from cluster.commands.hints import as_typed, home_assignment
 from cluster.errors import ClusterError
 from cluster.home import HOME_VARIABLE, NAME_VARIABLE, Home
 from cluster.state import catalog, project, spec_file
 
-# Each of these commands finds its own cluster.
-_MAKING = ("up", "run", "join", "leave", "test-operator", "open")
-_CHANGING = ("revert", "restore", "kill", "pause", "resume", "chaos", "cloud", "bench", "down")
+_MAKING = {command.name for command in COMMANDS if command.finds_own_cluster}
+_CHANGING = {command.name for command in COMMANDS if command.announces_cluster}
 
 
 def choose(command: str, *, is_deleting: bool = False) -> None:

@@ -23,19 +23,12 @@ from component_base.program.flags import RedactingParser
 from component_base.program.redaction import redacted
 
 DISTRIBUTIONS = ("balsa-cluster", "balsa")
-# These replace or end the running cluster, or are not about it.
-_WORKING_IN_A_COPY = ("ls", "up", "run", "test-operator", "doctor")
-_WITHOUT_WARNING = (
-    *selection.ABOUT_ALL,
-    "up",
-    "down",
-    "join",
-    "leave",
-    "run",
-    "test-operator",
-    "open",
-    "env",
-)
+_WORKING_IN_A_COPY = {command.name for command in commands.COMMANDS if command.works_in_copy}
+_WITHOUT_WARNING = {
+    command.name
+    for command in commands.COMMANDS
+    if command.is_global or command.finds_own_cluster or command.ignores_version_skew
+}
 _BY_NAME = {each.name: each for each in commands.COMMANDS}
 
 
@@ -121,7 +114,9 @@ def _fail(text: str, error: Exception) -> int:
 
 def _follow_link(args: argparse.Namespace) -> None:
     """Notice that a project's folder was moved, and keep a copy of it from using the original's cluster."""
-    if args.command_name in ("completion", "envtest", "kind") or getattr(args, "kind", False):
+    # `balsa ls` is global, but it lists the project's cluster too.
+    ignores_project = args.command_name in selection.ABOUT_ALL and args.command_name != "ls"
+    if ignores_project or getattr(args, "kind", False):
         return
     project_link.follow_move(home := Home.find())
     is_deleting = getattr(args, "delete", False)

@@ -6,11 +6,12 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 
+from cluster.commands import COMMANDS
 from cluster.errors import ClusterError
 from cluster.home import HOME_VARIABLE, NAME_VARIABLE, Home
 
 FLAG = "--name"
-ABOUT_ALL = ("ls", "completion", "envtest", "kind")  # commands that are about no single cluster
+ABOUT_ALL = tuple(command.name for command in COMMANDS if command.is_global)
 
 typed_name = ""  # the value of `--name`, which suggested commands need too
 overrules_home = False  # the shell has a $BALSA_HOME, which `select` has replaced

@@ -9,10 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from cluster.commands import COMPONENT_NAMES
+from cluster.commands import COMPONENT_NAMES, STORE_PROGRAMS
 from cluster.components import COMPONENTS
 from cluster.home import Home
 from cluster.state import spec_file
+from store.api import main as store_main
 
 ROOT = Path(__file__).resolve().parents[2]
 PROGRAM = """
@@ -56,7 +57,12 @@ def test_a_frequent_command_does_without_the_slow_imports(tmp_path, words, neede
 
 
 def test_the_help_names_the_components_that_there_are():
-    assert tuple(COMPONENTS) == COMPONENT_NAMES
+    assert tuple(COMPONENTS) == COMPONENT_NAMES, "update COMPONENT_NAMES in cluster/commands/__init__.py"
+
+
+def test_the_help_names_every_program_of_the_store():
+    programs = {*store_main.COMMANDS, "serve"}
+    assert set(STORE_PROGRAMS) == programs, "update STORE_PROGRAMS in cluster/commands/__init__.py"
 
 
 @pytest.mark.parametrize("has_port", [True, False])
