@@ -21,23 +21,17 @@ from cluster.why import (
 )
 from cluster.why.cause import Cause
 from cluster.why.world import KINDS, CannotSee, World
-from control_plane.api import meta
+from control_plane.api import meta, resources
 
+# This maps kubectl's singular and short names, such as "pod" and "po", to their resource.
 SHORT = {
-    "po": "pods", "pod": "pods",
-    "deploy": "deployments", "deployment": "deployments",
-    "rs": "replicasets", "replicaset": "replicasets",
-    "rc": "replicationcontrollers", "replicationcontroller": "replicationcontrollers",
-    "sts": "statefulsets", "statefulset": "statefulsets",
-    "ds": "daemonsets", "daemonset": "daemonsets",
-    "job": "jobs",
-    "cj": "cronjobs", "cronjob": "cronjobs",
-    "pvc": "persistentvolumeclaims", "persistentvolumeclaim": "persistentvolumeclaims",
-    "svc": "services", "service": "services",
-    "ing": "ingresses", "ingress": "ingresses",
-    "ns": "namespaces", "namespace": "namespaces",
-    "no": "nodes", "node": "nodes",
-}  # fmt: skip
+    name: row.resource
+    for rows in resources.TABLE.values()
+    for row in rows
+    if row.resource in KINDS
+    for name in (*row.short.split(","), row.kind.lower())
+    if name
+}
 
 
 class UnknownTarget(ClusterError):
@@ -93,7 +87,7 @@ def explain(world: World, resource: str, name: str) -> Cause:
 
 
 def _not_found_error(world: World, resource: str, name: str) -> UnknownTarget:
-    where = "" if resource in ("nodes", "namespaces") else f" in the namespace {world.namespace}"
+    where = "" if resource in fetch.OUTSIDE else f" in the namespace {world.namespace}"
     known = [meta.name_of(each) for each in world.all(resource)]
     near = difflib.get_close_matches(name, known, n=3)
     hint = f"; there is {', '.join(near)}" if near else ""
