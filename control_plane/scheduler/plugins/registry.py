@@ -33,8 +33,11 @@ from control_plane.scheduler.plugins.volume_binding import VolumeBinding
 from control_plane.scheduler.plugins.volume_restrictions import VolumeRestrictions
 from control_plane.scheduler.plugins.volume_zone import VolumeZone
 
-# plugin and, where it scores, its default weight
-DEFAULT_PLUGINS: tuple[tuple[type[Plugin], int], ...] = (
+_Entry = tuple[type[Plugin], int | None]
+
+# Each entry has a plugin and its weight in the default profile, which is 0 unless the plugin scores nodes.
+# With None in place of the weight, the plugin runs only in the profiles that enable it.
+_REGISTERED: tuple[_Entry, ...] = (
     (SchedulingGates, 0),
     (PrioritySort, 0),
     (NodeUnschedulable, 0),
@@ -61,4 +64,14 @@ DEFAULT_PLUGINS: tuple[tuple[type[Plugin], int], ...] = (
     (NodeDeclaredFeatures, 0),
 )
 
-PLUGINS: dict[str, type[Plugin]] = {plugin.name: plugin for plugin, _ in DEFAULT_PLUGINS}
+
+def _default_profile(entries: tuple[_Entry, ...]) -> tuple[tuple[type[Plugin], int], ...]:
+    return tuple((plugin, weight) for plugin, weight in entries if weight is not None)
+
+
+def _by_name(entries: tuple[_Entry, ...]) -> dict[str, type[Plugin]]:
+    return {plugin.name: plugin for plugin, _ in entries}
+
+
+DEFAULT_PLUGINS = _default_profile(_REGISTERED)
+PLUGINS = _by_name(_REGISTERED)

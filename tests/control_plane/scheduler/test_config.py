@@ -10,6 +10,8 @@ from control_plane.api.meta import Object
 from control_plane.scheduler import config
 from control_plane.scheduler.config import API_VERSION, KIND, ConfigError
 from control_plane.scheduler.framework.profile import Profile
+from control_plane.scheduler.plugins import registry
+from control_plane.scheduler.plugins.node_name import NodeName
 from control_plane.scheduler.plugins.registry import PLUGINS
 from tests.control_plane.scheduler.build import World, names, node, pod
 
@@ -28,6 +30,7 @@ def weights(made: Profile) -> dict[str, int]:
 
 
 def test_defaults_are_kube_schedulers() -> None:
+    hint = "the default profile has changed; register an optional plugin with the weight None"
     made = profile()
     assert weights(made) == {
         "TaintToleration": 3,
@@ -40,7 +43,7 @@ def test_defaults_are_kube_schedulers() -> None:
         "DataLocality": 2,
         "Interference": 2,
         "DynamicResources": 2,
-    }
+    }, hint
     assert names(made.filters) == [
         "NodeUnschedulable",
         "NodeName",
@@ -57,7 +60,7 @@ def test_defaults_are_kube_schedulers() -> None:
         "InterPodAffinity",
         "DynamicResources",
         "NodeDeclaredFeatures",
-    ]
+    ], hint
     assert names(made.local_filters) == names(made.filters)[:6]
 
 
@@ -163,3 +166,19 @@ def test_load_names_the_file(tmp_path: Path) -> None:
 
 def test_every_plugin_is_registered_under_its_own_name() -> None:
     assert all(plugin.name == name for name, plugin in PLUGINS.items())
+
+
+@pytest.mark.parametrize("point", ["multiPoint", "filter"])
+def test_an_optional_plugin_runs_only_where_it_is_enabled(
+    monkeypatch: pytest.MonkeyPatch, point: str
+) -> None:
+    class Extra(NodeName):
+        name = "Extra"
+
+    entries = (*registry._REGISTERED, (Extra, None))
+    monkeypatch.setattr(config, "DEFAULT_PLUGINS", registry._default_profile(entries))
+    plugins = registry._by_name(entries)
+    enabling = config.ProfileConfig(plugins={point: {"enabled": [{"name": "Extra"}]}})
+
+    assert "Extra" not in names(config.build(config.ProfileConfig(), World(), plugins).filters)
+    assert "Extra" in names(config.build(enabling, World(), plugins).filters)

@@ -9,13 +9,9 @@ from control_plane.scheduler.extenders import Extender
 from control_plane.scheduler.plugins.registry import DEFAULT_PLUGINS
 from control_plane.scheduler.plugins.resource_scores import _balance
 
-OUR_OWN = ("Interference", "DataLocality")
-
 
 def test_the_weights_of_the_default_profile() -> None:
-    assert {
-        plugin.name: weight for plugin, weight in DEFAULT_PLUGINS if weight and plugin.name not in OUR_OWN
-    } == {
+    upstream = {
         "TaintToleration": 3,
         "NodeAffinity": 2,
         "NodeResourcesFit": 1,
@@ -25,6 +21,7 @@ def test_the_weights_of_the_default_profile() -> None:
         "ImageLocality": 1,
         "DynamicResources": 2,
     }
+    assert {plugin.name: weight for plugin, weight in DEFAULT_PLUGINS if plugin.name in upstream} == upstream
 
 
 async def test_an_extenders_score_of_ten_is_a_hundred_times_its_weight() -> None:
