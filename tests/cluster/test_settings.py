@@ -78,7 +78,8 @@ def test_a_new_setting_needs_nothing_but_its_declaration(home, capsys, monkeypat
     assert dry_run(capsys, "--reset", "verbosity")[1][0] == "# verbosity: 5 → 2"
 
 
-# A value for each setting that is no number of processes, with what the setting says of itself.
+# These are example values with their expected effects. A new setting needs a row only if it reaches beyond the
+# state directory, or if it takes neither a number nor one of several choices.
 DECLARED = {
     "ports": ("0.0.0.0:8080:80", "reaches"),
     "mounts": ("/etc:/files", "reaches"),
@@ -108,13 +109,28 @@ DECLARED = {
     "etcd-prefix": ("/shop", "shared"),
     **{f"etcd-{each}file": ("/no/file", "shared reaches") for each in ("ca", "cert", "key", "password-")},
     "ingress-controllers": ("0", "saved shared"),
+    "node-cpu": ("5", "saved"),
+    "hostnames": ("5", "saved"),
 }
+
+
+def example_from_declaration(setting):
+    """Return a value other than the setting's default, and the effects that the setting declares."""
+    if isinstance(setting, table.Processes):
+        return "5", "saved"
+    text = next((str(choice) for choice in setting.choices or () if choice != setting.default), "5")
+    effects = {"saved": setting.is_saved, "shared": setting.is_shared}
+    return text, " ".join(name for name, holds in effects.items() if holds)
 
 
 @pytest.mark.parametrize("setting", settings.by_key().values(), ids=lambda each: each.name)
 def test_a_setting_is_saved_adopted_and_asked_about_exactly_if_it_says_so(tmp_path, setting):
-    text, expected = DECLARED.get(setting.name, ("5", "saved"))
-    before, value = spec_file.create(), setting.parse(text)
+    text, expected = DECLARED.get(setting.name) or example_from_declaration(setting)
+    before = spec_file.create()
+    try:
+        value = setting.parse(text)
+    except ValueError:
+        pytest.fail(f"{text!r} is not valid for --{setting.name}; add an example value to DECLARED")
     changed = setting.put(before, value)
     assert setting.get(changed) != setting.get(before)
     adopted = shared_settings.adopted(Home(tmp_path), before, shared_settings.of(changed))
@@ -123,7 +139,7 @@ def test_a_setting_is_saved_adopted_and_asked_about_exactly_if_it_says_so(tmp_pa
         "shared": setting.get(adopted) == setting.get(changed),
         "reaches": bool(settings.risks({setting.key: value})),
     }
-    assert " ".join(name for name, holds in found.items() if holds) == expected
+    assert " ".join(name for name, holds in found.items() if holds) == expected, "see DECLARED in this file"
     assert (setting.is_saved, setting.is_shared) == (found["saved"], found["shared"])
     assert setting.risks(setting.get(before)) == []
 

@@ -15,7 +15,7 @@ from cluster.chaos.schedule import Schedule, Strike
 from cluster.chaos.words import BadPlan
 from cluster.commands import chaos, parser
 from cluster.commands.chaos import EPILOG
-from cluster.faults.kinds import KINDS
+from cluster.faults.kinds import KINDS, MACHINE, TIME_SKIP
 
 SIZES = {"store": 3, "apiserver": 2, "node": 3, "scheduler": 2}
 PROCESSES = {f"{name}-{number + 1}": name for name, size in SIZES.items() for number in range(size)}
@@ -36,25 +36,16 @@ def test_the_seed_decides() -> None:
 
 
 def test_every_kind_comes_and_is_explained() -> None:
-    assert {each.fault.kind for [each] in rounds("--rounds 18")} == set(KINDS) - {
-        "pod-kill",
-        "pod-delete",
-        "pod-pause",
-        "pod-oom",
-        "pod-restart",
-        "token-renew",
-        "secret-renew",
-        "link-cut",
-        "link-delay",
-        "rollout",
-        "drain",
-        "time-skip",
-        "machine-loss",
-        "machine-partition",
+    process_faults = {
+        name
+        for name, kind in KINDS.items()
+        if not (kind.of_pods or kind.is_graceful or kind.component == MACHINE or name == TIME_SKIP)
     }
+    round_count = sum(len(KINDS[name].usual) for name in process_faults)
+    assert {each.fault.kind for [each] in rounds(f"--rounds {round_count}")} == process_faults
     assert [
         kind for kind in KINDS if f"\n  {kind} " not in EPILOG or f"| `{kind}` |" not in FAULTS_PAGE
-    ] == []
+    ] == [], "each fault needs a line in the help and a row in docs/faults.md"
 
 
 def test_listed_faults_come_in_turn() -> None:

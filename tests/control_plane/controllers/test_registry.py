@@ -43,6 +43,6 @@ def test_every_controller_that_kubernetes_has_too_answers_to_its_names() -> None
         "local-path-provisioner",
         "unsupported-storage",
         "ingress-class",
-    }
+    }, "add a controller of Kubernetes to kubernetes_names.NAMES, or list one that only Balsa has here"
     for ours, theirs in kubernetes_names.NAMES.items():
         assert [selected(name) for name in theirs] == [{ours}] * len(theirs)

@@ -7,11 +7,14 @@ from pathlib import Path
 import pytest
 
 from control_plane.api.meta import Object
+from control_plane.api.support.pods import POD
+from control_plane.api.support.table import Acted
 from control_plane.client import gvr
 from node.agent import container_status
 from node.agent.errors import VolumeError
 from node.agent.handlers import Handlers, Target, of_hook
 from node.agent.pod_spec import Role
+from node.agent.volumes.registry import PLUGINS
 from tests.node.agent.test_container_status import SPEC, run, view
 from tests.node.agent.test_volumes import Cluster, pod_with
 from tests.node.agent.whole_agent import Node, wanted
@@ -115,3 +118,12 @@ async def test_what_a_persistent_volume_asks_of_its_mount(
 async def test_an_unknown_medium_is_no_plain_directory(tmp_path: Path) -> None:
     with pytest.raises(VolumeError, match='medium "HugePages" is not supported'):
         await Cluster(tmp_path).mount({"emptyDir": {"medium": "HugePages"}})
+
+
+def test_exactly_the_volume_types_with_a_plugin_are_supported() -> None:
+    """The control plane cannot import the node's registry, so its support table names the types again."""
+    volume_fields = POD.fields["spec"].fields["volumes"].fields
+    supported = {name for name, entry in volume_fields.items() if isinstance(entry, Acted)} - {"name"}
+    assert supported == set(PLUGINS), (
+        "update _VOLUME in control_plane/api/support/pods.py, and IN_TREE_VOLUMES in storage.py"
+    )
