@@ -11,7 +11,9 @@ The other modules implement, on top of today's code, the released names that it 
     by package       api, apiserver, cluster, sweep, node, store, network_policy
     CEL              cel, cel_costs, cel_trees
     wire formats     wire, wire_http2, ingress_streams
-    without callers  unused_control_plane, unused_node, dataclass_cache, deferred_events, constants
+    chaos runs       chaos_history, chaos_load
+    optimisations    dataclass_cache, deferred_events, free_pages, once_per_template
+    without callers  unused_cluster, unused_control_plane, unused_node, constants
 
 Today's code uses nothing from here but `hook`, and runs without the import hook.
 """

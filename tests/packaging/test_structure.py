@@ -21,7 +21,7 @@ PACKAGES = ("component_base", "certs", "store", "control_plane", "node", "cluste
 LARGE_FOLDER_MODULES = 8
 MAPPED = sorted(
     str(each.parent.relative_to(ROOT))
-    for package in PACKAGES
+    for package in (*PACKAGES, "balsa_compat")
     for each in (ROOT / package).rglob("__init__.py")
     if len(list(each.parent.glob("*.py"))) > LARGE_FOLDER_MODULES
 )
@@ -56,7 +56,7 @@ def test_every_package_says_what_it_is() -> None:
 def test_the_map_of_a_large_folder_names_everything_in_it(folder: str) -> None:
     named = set(re.findall(r"\w+", ast.get_docstring(ast.parse((ROOT / folder / "__init__.py").read_text()))))
     there = {each.name for each in pkgutil.iter_modules([ROOT / folder])} - {"__main__"}
-    assert there - named == set()
+    assert there - named == set(), f"add these modules to the docstring of {folder}/__init__.py"
 
 
 @pytest.mark.slow
