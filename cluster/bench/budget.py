@@ -39,4 +39,5 @@ class Budget:
 
 
 def exceeded(allowance_bytes: int) -> str:
-    return f"more than {allowance_bytes / MIB:,.3g} MiB, which could fill the store; --max-write allows more"
+    size = f"{allowance_bytes / MIB:,.3g} MiB"
+    return f"more than {size}, which could fill the store; raise the limit with --max-write"

@@ -131,7 +131,9 @@ def regressions(found: Sequence[Row], tolerated: float) -> Iterator[str]:
     """Describe each row that has lost more than this share of its baseline's throughput, unless that is noise."""
     for row in gated(found):
         if (loss := _loss(row, tolerated)) and not _may_be_noise(row):
-            doubt = " There are too few repeats to put that down to noise." if row.is_noise is None else ""
+            doubt = (
+                " There are too few repeats to test whether that is noise." if row.is_noise is None else ""
+            )
             yield f"{row} has {loss}; --max-regression allows {tolerated * 100:g}%.{doubt}"
 
 

@@ -57,7 +57,7 @@ def remark(members: Mapping[str, Role], choice: str) -> str:
     order = (
         "beginning with the leader" if Role.LEADER in members.values() else "none of which reported leading"
     )
-    return f"The store's clients were spread over all members, {order}; --members changes that."
+    return f"The store's clients were spread over all members, {order}; see --members."
 
 
 async def _role(member: Server) -> Role:

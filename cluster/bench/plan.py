@@ -86,9 +86,9 @@ WORKLOADS = {
     "store-put": Workload("write a key", STORE, kinds=(), objects=10_000),
     "store-range": Workload("read a key", STORE, kinds=(), objects=1000),
     STORE_MIX: _store(
-        f"read a key, write one or scan {SCAN_KEYS}, at random", objects=10_000, distribution=UNIFORM
+        f"read a key, write a key or scan {SCAN_KEYS} keys, at random", objects=10_000, distribution=UNIFORM
     ),
-    "store-txn": _store("compare a key's revision and write it, as an API server does", objects=1000),
+    "store-txn": _store("write a key in a transaction that never conflicts; see store-cas", objects=1000),
     "store-cas": _store(
         "read a key, then write it unless it has changed; counts conflicts", objects=100, distribution=UNIFORM
     ),
@@ -96,10 +96,10 @@ WORKLOADS = {
     "store-lease": _store("grant a lease, attach a key, keep it alive, revoke it"),
     "store-renew": _store("renew leases, on one stream for each client", objects=1000, has_size=False),
     **{name: _ycsb(name) for name in YCSB_PERCENTAGES},
-    "api-create": Workload("create a pod of 3 KiB, which no scheduler takes"),
+    "api-create": Workload("create a pod of 3 KiB, which is never scheduled"),
     "api-get": Workload("read a pod", encodings=ENCODINGS, objects=50),
     "api-list": Workload(
-        "list 1,000 pods; the first list is timed apart", API, ENCODINGS, objects=1000, clients=1
+        "list 1,000 pods; the first list is timed separately", API, ENCODINGS, objects=1000, clients=1
     ),
     "api-patch": Workload("change an annotation of a pod, by a strategic merge patch", objects=50),
     "api-apply": Workload("change a paused Deployment, by server-side apply", kinds=(), objects=50),
@@ -223,7 +223,7 @@ def steps(names: Sequence[str], choices: Choices, sides: Sequence[str] = (STORE,
     }
     for option, is_used in used.items():
         if getattr(choices, option) and not is_used:
-            raise BadUsage(f"--{option.replace('_', '-')} means nothing for {', '.join(chosen)}")
+            raise BadUsage(f"--{option.replace('_', '-')} does not apply to {', '.join(chosen)}")
     for planned in found:
         if planned.connections and planned.encoding == JSON:
             raise BadUsage("--connections needs gRPC, so it cannot be combined with --encoding json")

@@ -321,7 +321,7 @@ def decode(data: bytes, name: str) -> Outcome:
             raise BadUsage(f"{name} has format {written}, and this version of Balsa reads 1 to 3")
         outcome = msgspec.convert(document, Outcome)
     except (ValueError, KeyError, TypeError, RecursionError, msgspec.ValidationError) as error:
-        raise BadUsage(f"{name} is not what `balsa bench --save` writes") from error
+        raise BadUsage(f"{name} was not written by `balsa bench --save`") from error
     if unknown := {each.step.workload for each in outcome.results} - WORKLOADS.keys():
         raise BadUsage(f"{name} has the workload {min(unknown)!r}, which this version of Balsa lacks")
     return outcome

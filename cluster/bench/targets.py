@@ -160,7 +160,7 @@ def _url(address: str, scheme: str) -> str:
             return url.replace(parts.netloc, parts.netloc.rpartition("@")[2], 1)
     except ValueError:
         pass
-    raise BadUsage(f"{url if '@' in url else address!r} is no address such as https://127.0.0.1:2379")
+    raise BadUsage(f"{url if '@' in url else address!r} is not an address such as https://127.0.0.1:2379")
 
 
 def _with_credentials(config: KubeConfig, directory: Path) -> KubeConfig:

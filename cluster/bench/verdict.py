@@ -38,7 +38,8 @@ def of(outcome: Outcome) -> Verdict:
     doubts = _distinct_doubts(results)
     if outcome.was_busy:
         doubts.append(
-            f"This machine was busy at the start: a load of {outcome.load_average:.1f} on {outcome.cores} cores."
+            "This machine was busy at the start, "
+            f"with a load average of {outcome.load_average:.1f} on {outcome.cores} cores."
         )
     impacts = [impact for each in results for impact in each.faults]
     if outcome.interrupted:
@@ -178,10 +179,10 @@ def _doubts(result: Result) -> Iterator[str]:
     if is_behind(result):
         yield (
             f"the rate was not reached: {result.unsent:,} requests were due and never sent. "
-            "It takes more --clients, or is more than the target can do"
+            "Use more --clients, or a lower --rate if the target is saturated"
         )
     for each in result.compared.differences if result.compared else ():
-        yield f"the ratio compares unlike runs: {each}"
+        yield f"the runs had different conditions: {each}"
     for impact in result.faults:
         if _ended_before_election(impact, result):
             yield (
@@ -196,7 +197,7 @@ def _doubts(result: Result) -> Iterator[str]:
     if result.faults and MISSING in result.errors:
         yield f"{result.errors[MISSING]:,} events had not reached their watchers by the end"
     if result.latency_ms and not result.succeeded and not result.step.phase:
-        yield "no answer came within the time; it takes more --seconds"
+        yield "no response arrived during the measurement; increase --seconds"
 
 
 def _ended_before_election(impact: Impact, result: Result) -> bool:

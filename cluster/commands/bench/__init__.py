@@ -23,7 +23,7 @@ _MAX_REPEATS, _MAX_PROCESSES, _MAX_REQUESTS = 100, 64, 10**9
 UNITS = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3}
 WORKLOADS = "\n".join(f"  {name:<13}{each.help}" for name, each in plan.WORKLOADS.items())
 EPILOG = f"""\
-workloads (without one: {", ".join(plan.TOUR)}, in about 30 s):
+workloads (default: {", ".join(plan.TOUR)}, which take about 30 s):
 {WORKLOADS}
 
 examples:
@@ -38,84 +38,133 @@ examples:
   balsa bench api-watch --kind configmap --encoding json --watchers 100
   balsa up --hollow-nodes 1000; balsa bench cluster-load --pods 30000 --report load.html
 
-exit status: 0 measured, 1 requests failed, an objective or --max-regression was missed, or something is left, 2
-wrong usage, 130 interrupted
+exit status:
+  0    the benchmark succeeded
+  1    the run or its cleanup failed, requests failed, or an objective or --max-regression was not met
+  2    the arguments are invalid
+  130  the run was interrupted
 """
 
 
 def arguments(parser: ArgumentParser) -> None:
     parser.epilog, parser.formatter_class = EPILOG, RawDescriptionHelpFormatter
-    parser.add_argument("workloads", nargs="*", metavar="WORKLOAD", help="see below")
-    parser.add_argument("--list", action="store_true", help="describe the workloads")
     parser.add_argument(
-        "--clean", action="store_true", help="remove what killed runs have left, and measure nothing"
+        "workloads", nargs="*", metavar="WORKLOAD", help="workloads to run; --list describes them"
     )
+    parser.add_argument("--list", action="store_true", help="describe the workloads")
+    parser.add_argument("--clean", action="store_true", help="remove the data left by killed runs, and exit")
     _load_arguments(parser)
-    output.add_flag(results := parser.add_argument_group("the results"), "text")
+    output.add_flag(results := parser.add_argument_group("output"), "text")
     add = results.add_argument
     add("--report", metavar="FILE", help="write an HTML report with charts")
     add("--save", metavar="FILE", help="write the results as JSON, for --compare")
     add("--csv", metavar="FILE", help="write the table as CSV")
     add = parser.add_argument_group("comparisons").add_argument
     text = (
-        "measure a new cluster for each value: of a setting of balsa up (stores=1,3,5), a component's flag "
-        "(store.election-timeout=300,1000), disk-delay=0,5ms, network-delay=0,5ms or fsync=on,off; repeatable"
+        "measure a temporary cluster for each value. SETTING is a balsa up setting (stores=1,3,5), "
+        "a component's flag (store.election-timeout=300,1000), disk-delay=0,5ms, "
+        "network-delay=0,5ms or fsync=on,off; repeatable"
     )
     add("--vary", action="append", default=[], metavar="SETTING=V,...", help=text)
     text = "measure N times, and show the median and the spread"
     add("--repeat", type=_number(int, 1, _MAX_REPEATS), default=1, metavar="N", help=text)
-    text = "show the results beside saved ones; repeatable"
+    text = "compare the results with a file written by --save; repeatable"
     add("--compare", action="append", default=[], metavar="FILE", help=text)
-    add("--saved", nargs="+", default=[], metavar="FILE", help="compare saved results, and measure nothing")
-    text = "fail if a throughput falls by more than this and that is not noise, or on errors or missing rows"
+    add("--saved", nargs="+", default=[], metavar="FILE", help="compare saved results without measuring")
+    text = (
+        "fail if throughput drops by more than this percentage, or if either run failed. "
+        "A drop that may be noise only causes a warning"
+    )
     add("--max-regression", type=_percent, metavar="PERCENT", help=text)
-    add = parser.add_argument_group("another target than your cluster; no variable chooses one").add_argument
-    add("--kubeconfig", metavar="FILE", help="measure the Kubernetes of this file")
-    add("--context", metavar="NAME", help="its context (default: the current one)")
-    add("--endpoints", type=_list(str), metavar="URL,...", help="measure this etcd")
-    add("--cacert", metavar="FILE", help="its certificate authority, as for etcdctl")
-    add("--cert", metavar="FILE", help="a client certificate for it")
-    add("--key", metavar="FILE", help="the key of that certificate")
-    add("--user", metavar="NAME[:PASSWORD]", help="its user; without the password, that is asked for")
+    add = parser.add_argument_group(
+        "other clusters; only these flags select an external cluster"
+    ).add_argument
+    add("--kubeconfig", metavar="FILE", help="measure the Kubernetes cluster in this kubeconfig")
+    add("--context", metavar="NAME", help="kubeconfig context (default: the current context)")
+    add("--endpoints", type=_list(str), metavar="URL,...", help="measure the etcd cluster at these URLs")
+    add("--cacert", metavar="FILE", help="CA certificate for --endpoints, as in etcdctl")
+    add("--cert", metavar="FILE", help="client certificate for --endpoints")
+    add("--key", metavar="FILE", help="private key for --cert")
+    add("--user", metavar="NAME[:PASSWORD]", help="etcd user; prompts for the password if you omit it")
 
 
 def _load_arguments(parser: ArgumentParser) -> None:
     add = parser.add_argument_group(
-        "the load; where a flag takes a list, such as 1,16,64, each value is measured"
+        "load; each value in a list, such as 1,16,64, is measured separately"
     ).add_argument
     counts, rate = _list(_number(int, 1, MAX_CLIENTS)), _number(float, 0.01, MAX_RATE)
     encodings, kinds = _list(_choice(plan.ENCODINGS)), _list(_choice(plan.KINDS))
     sizes, distributions = _list(_bytes(MAX_SIZE_BYTES)), _list(_choice(plan.DISTRIBUTIONS))
     processes, members = _number(int, 1, _MAX_PROCESSES), _list(_choice(plan.MEMBERS))
     for flag, parse, metavar, text in (
-        ("--clients", counts, "N,...", "clients, each with one request at a time (default: 16 or 1)"),
-        ("--connections", counts, "N,...", "that a store's clients share (default: one for each client)"),
-        ("--members", members, "M,...", "of the store that get the load: all (default), leader or followers"),
-        ("--seconds", _seconds(0.1), "N", "of each measurement (default: 10; 15 with a fault)"),
-        ("--warm-up", _seconds(0), "N", "seconds before it, not counted (default: a fifth, up to 2)"),
+        (
+            "--clients",
+            counts,
+            "N,...",
+            "concurrent clients, each sending one request at a time (default: 16 for most workloads)",
+        ),
+        ("--connections", counts, "N,...", "connections to the store (default: one per client)"),
+        ("--members", members, "M,...", "store members to use: all (default), leader or followers"),
+        ("--seconds", _seconds(0.1), "N", "duration of each measurement (default: 10; 15 with a fault)"),
+        (
+            "--warm-up",
+            _seconds(0),
+            "N",
+            "seconds of load before measuring (default: a fifth of --seconds, at most 2)",
+        ),
         ("--requests", _number(int, 1, _MAX_REQUESTS), "N", "send exactly N requests, without a time limit"),
-        ("--processes", processes, "N", "of the load generator (default: by the load, up to half the cores)"),
-        ("--rate", _list(rate), "N,...", "send N per second; latency counts from when due"),
+        (
+            "--processes",
+            processes,
+            "N",
+            "load generator processes (default: depends on the load, at most half of the cores)",
+        ),
+        (
+            "--rate",
+            _list(rate),
+            "N,...",
+            "send N requests per second, and measure latency from each request's scheduled time",
+        ),
         ("--encoding", encodings, "E,...", "protobuf (default), json or table"),
-        ("--kind", kinds, "K,...", "of the objects: pod (default) or configmap"),
-        ("--size", sizes, "BYTES,...", "of a value (default: 256; YCSB: 1000) or an object, as 16KiB"),
-        ("--key-size", _list(_key_size), "BYTES,...", f"of a store's keys, at least {plan.MIN_KEY_BYTES}"),
-        ("--objects", _number(int, 1, MAX_OBJECTS), "N", "how many are read, listed or changed"),
-        ("--consistency", _list(_consistency), "C,...", "of reads: linearizable (default) or serializable"),
-        ("--mix", _list(_mix), "R:W:S,...", f"reads, writes and scans of store-mix (default: {plan.MIX})"),
+        ("--kind", kinds, "K,...", "kind of API object: pod (default) or configmap"),
+        (
+            "--size",
+            sizes,
+            "BYTES,...",
+            "size of a value or API object, such as 16KiB (default for values: 256; YCSB: 1000)",
+        ),
+        ("--key-size", _list(_key_size), "BYTES,...", f"size of a store key, at least {plan.MIN_KEY_BYTES}"),
+        ("--objects", _number(int, 1, MAX_OBJECTS), "N", "number of keys, leases or API objects to use"),
+        (
+            "--consistency",
+            _list(_consistency),
+            "C,...",
+            "read consistency: linearizable (default) or serializable",
+        ),
+        (
+            "--mix",
+            _list(_mix),
+            "R:W:S,...",
+            f"ratio of reads, writes and scans in store-mix (default: {plan.MIX})",
+        ),
         (
             "--distribution",
             distributions,
             "D,...",
-            "of random keys: uniform (default outside YCSB), zipfian or latest",
+            "distribution of random keys: uniform (default outside YCSB), zipfian or latest",
         ),
-        ("--pods", _number(int, 1, MAX_OBJECTS), "N", "of cluster-load (default: 3,000)"),
-        ("--watchers", counts, "N,...", "of a watch workload, whose clients write (default: 10)"),
-        ("--image", str, "IMAGE", "of pod-start (default: Kubernetes' pause image)"),
-        ("--max-write", _bytes(MAX_WRITE_BYTES), "BYTES", "end a measurement there (default: 256MiB)"),
+        ("--pods", _number(int, 1, MAX_OBJECTS), "N", "number of pods in cluster-load (default: 3,000)"),
+        ("--watchers", counts, "N,...", "watchers in store-watch and api-watch (default: 10)"),
+        ("--image", str, "IMAGE", "image for pod-start (default: Kubernetes' pause image)"),
+        (
+            "--max-write",
+            _bytes(MAX_WRITE_BYTES),
+            "BYTES",
+            "stop a measurement after it has written this much data (default: 256MiB)",
+        ),
     ):
         add(flag, type=parse, metavar=metavar, help=text)
-    text = "a fault of balsa chaos, such as 'kill store leader'; repeatable"
+    text = "inject a fault as balsa chaos does, such as 'kill store leader'; repeatable"
     add("--fault", action="append", default=[], help=text)
 
 
@@ -145,7 +194,7 @@ def _list(parse: Callable[[str], T]) -> Callable[[str], list[T]]:
 def _choice(choices: tuple[str, ...]) -> Callable[[str], str]:
     def parse(text: str) -> str:
         if text.lower() not in choices:
-            raise ArgumentTypeError(f"{text!r} is none of {', '.join(choices)}")
+            raise ArgumentTypeError(f"{text!r} is not one of {', '.join(choices)}")
         return text.lower()
 
     return parse
@@ -158,14 +207,14 @@ def _consistency(text: str) -> str:
 
 def _key_size(text: str) -> int:
     if (size := _bytes(MAX_SIZE_BYTES)(text)) < plan.MIN_KEY_BYTES:
-        raise ArgumentTypeError(f"a key needs at least {plan.MIN_KEY_BYTES} bytes, because it names its run")
+        raise ArgumentTypeError(f"a key needs at least {plan.MIN_KEY_BYTES} bytes, to hold the run's prefix")
     return size
 
 
 def _mix(text: str) -> str:
     found = re.fullmatch(r"([0-9]{1,6}):([0-9]{1,6})(?::([0-9]{1,6}))?", text)
     if not found or not any(weights := [int(each) for each in found.groups("0")]):
-        raise ArgumentTypeError(f"{text!r} is no READS:WRITES:SCANS, such as {plan.MIX}")
+        raise ArgumentTypeError(f"{text!r} is not in the form READS:WRITES:SCANS, such as {plan.MIX}")
     return ":".join(map(str, weights))
 
 
@@ -177,7 +226,7 @@ def _number(kind: type[int] | type[float], least: float, most: float) -> Callabl
             value = math.nan
         if not least <= value <= most:
             raise ArgumentTypeError(
-                f"{text!r} is no {'whole ' if kind is int else ''}number from {least:g} to {most:,}"
+                f"{text!r} is not a {'whole ' if kind is int else ''}number from {least:g} to {most:,}"
             )
         return value
 
@@ -197,7 +246,9 @@ def _bytes(most: int) -> Callable[[str], int]:
         found = re.fullmatch(r"([0-9]{1,15}) ?(?:([kmg])i?)?b?", text.lower())
         size = int(found[1]) * UNITS[found[2] or ""] if found else 0
         if not 0 < size <= most:
-            raise ArgumentTypeError(f"{text!r} is no size such as 256 or 16KiB, up to {most // 1024**2:,}MiB")
+            raise ArgumentTypeError(
+                f"{text!r} is not a size such as 256 or 16KiB, up to {most // 1024**2:,}MiB"
+            )
         return size
 
     return parse

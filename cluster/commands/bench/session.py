@@ -101,7 +101,9 @@ def measure(args: Namespace) -> int:
 def compare_saved(args: Namespace) -> int:
     """Compare saved results, and return the exit status. Raises BadUsage."""
     if args.workloads or args.vary or args.fault or args.clean or args.save or args.repeat > 1:
-        raise BadUsage("--saved measures nothing, so it takes only --report, --csv, --max-regression and -o")
+        raise BadUsage(
+            "--saved does not run a benchmark, so it accepts only --report, --csv, --max-regression and -o"
+        )
     runs = {name: _saved(name) for name in (*args.compare, *args.saved)}
     if empty := [name for name, each in runs.items() if not each.results]:
         raise BadUsage(f"{empty[0]} has no result")
@@ -171,7 +173,7 @@ def clean(args: Namespace) -> int:
         return len(left)
 
     if args.workloads or args.fault:
-        raise BadUsage("--clean measures nothing, so it takes no workload and no fault")
+        raise BadUsage("--clean cannot be combined with a workload or --fault")
     if not uvloop.run(remove_all(_target(args))):
         print("no run has left anything")
     return 0
@@ -248,14 +250,16 @@ def _settings(args: Namespace) -> Settings:
     steps = plan.steps(args.workloads, choices, _sides(args))
     if args.fault and (args.kubeconfig or args.endpoints):
         raise BadUsage(
-            "--fault strikes your own cluster only, so it goes with neither --kubeconfig nor --endpoints"
+            "--fault needs your own cluster, so it cannot be combined with --kubeconfig or --endpoints"
         )
     if args.vary and (args.kubeconfig or args.endpoints):
         raise BadUsage(
-            "--vary starts clusters of its own, so it goes with neither --kubeconfig nor --endpoints"
+            "--vary starts temporary clusters, so it cannot be combined with --kubeconfig or --endpoints"
         )
     if args.fault and plan.CLUSTER_LOAD in args.workloads:
-        raise BadUsage("cluster-load takes no --fault; `balsa kill` and `balsa chaos` can run beside it")
+        raise BadUsage(
+            "cluster-load does not support --fault; run `balsa kill` or `balsa chaos` alongside it"
+        )
     if (args.requests or args.processes) and plan.CLUSTER_LOAD in args.workloads:
         raise BadUsage("cluster-load does not take --requests or --processes")
     if args.requests and (args.seconds or args.warm_up or args.fault):

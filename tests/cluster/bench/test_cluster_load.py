@@ -103,7 +103,7 @@ def test_the_steps_are_its_phases() -> None:
     ("name", "choices"), [("api-get", Choices(pods=5)), ("cluster-load", Choices(rate=5))]
 )
 def test_options_of_other_workloads_are_refused(name: str, choices: Choices) -> None:
-    with pytest.raises(BadUsage, match="means nothing"):
+    with pytest.raises(BadUsage, match="does not apply"):
         plan.steps([name], choices)
 
 

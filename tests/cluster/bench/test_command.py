@@ -238,7 +238,7 @@ def test_faults_that_do_not_strike_or_do_not_end(sim, own):
     assert sim.balsa(f"bench store-put {flags}").splitlines()[-3:-1] == [
         (
             "store-put, 1 client ended after 0.0 s, or it would have written more than 0.0195 MiB, "
-            "which could fill the store; --max-write allows more."
+            "which could fill the store; raise the limit with --max-write."
         ),
         "The measurement ended before a fault was injected.",
     ]

@@ -105,14 +105,14 @@ CASES = {
         RATE | {"unsent": 31},
         (
             "Measured without errors, but read the figures with care. the rate was not reached: 31 "
-            "requests were due and never sent. It takes more --clients, or is more than the target can do."
+            "requests were due and never sent. Use more --clients, or a lower --rate if the target is saturated."
         ),
     ),
     "only late answers": (
         {"succeeded": 0},
         (
-            "Measured without errors, but read the figures with care. no answer came within the time; "
-            "it takes more --seconds."
+            "Measured without errors, but read the figures with care. "
+            "no response arrived during the measurement; increase --seconds."
         ),
     ),
     "no answers": ({"latency_ms": {}}, "Requests failed. nothing succeeded."),

@@ -22,32 +22,32 @@ def test_a_run_never_fills_the_store(sim, servers):
     servers.sizes = (50e6, 8_000_000)
     assert last_lines("store-put --warm-up 0") == (
         "store-put, 1,048,576 B, 2 clients ended after 0.2 s, or it would have written more than "
-        "10 MiB, which could fill the store; --max-write allows more.\n"
+        "10 MiB, which could fill the store; raise the limit with --max-write.\n"
         "About 10 MiB stay in the store's history until it is compacted.\n"
     )
     assert last_lines("store-txn --objects 3 --max-write 8MiB --warm-up 0") == (
         "store-txn, 1,048,576 B, 3 objects, 2 clients ended after 0.1 s, or it would have written "
-        "more than 8 MiB, which could fill the store; --max-write allows more.\n"
+        "more than 8 MiB, which could fill the store; raise the limit with --max-write.\n"
         "About 7 MiB stay in the store's history until it is compacted.\n"
     )
     assert sim.balsa(f"bench store-range --size 1MiB --objects 11 {ETCD}") == (
         "The run did not end as planned.\n"
         "store-range, 1,048,576 B, 11 objects, 16 clients: it would write more than 10 MiB, which "
-        "could fill the store; --max-write allows more.\n"
+        "could fill the store; raise the limit with --max-write.\n"
         "exit 1\n"
     )
     servers.sizes = (0, 2**31 - 2**21)
     assert sim.balsa(f"bench store-put --size 1MiB {ETCD}") == (
         "The run did not end as planned.\n"
         "store-put, 1,048,576 B, 16 clients: it would write more than 0.5 MiB, which could fill "
-        "the store; --max-write allows more.\n"
+        "the store; raise the limit with --max-write.\n"
         "exit 1\n"
     )
     servers.refusals["Status"] = Failed("unimplemented")
     assert sim.balsa(f"bench store-range --size 1MiB --objects 256 {ETCD}") == (
         "The run did not end as planned.\n"
         "store-range, 1,048,576 B, 256 objects, 16 clients: it would write more than 256 MiB, "
-        "which could fill the store; --max-write allows more.\n"
+        "which could fill the store; raise the limit with --max-write.\n"
         "exit 1\n"
     )
 
@@ -79,7 +79,7 @@ def test_a_long_run_shows_its_progress_and_ends_at_a_signal(sim, servers, monkey
         store-put, at 3/s          1        3.02   30.1 ms         -   70.0 ms       0  --rate
 
         The run was interrupted.
-        This machine was busy at the start: a load of 3.0 on 2 cores.
+        This machine was busy at the start, with a load average of 3.0 on 2 cores.
         exit 130
     """)
     assert servers.keys == {}
