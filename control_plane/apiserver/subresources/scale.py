@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from copy import deepcopy
 
 from control_plane.api import errors, meta, schema, strategy
+from control_plane.api.decode import DecodeError
 from control_plane.api.differences import DifferenceWarning
 from control_plane.api.meta import Object
 from control_plane.api.registry import Resource
@@ -81,9 +83,10 @@ async def _apply_scale(ctx: Context, patch_body: bytes, options: WriteOptions) -
     server_side.check_manager(options)
     write.check_identity(ctx, {"metadata": {**config.get("metadata", {})}})
     sent_spec = config.get("spec")
-    sent = deepcopy(config)
+    unknown: list[str] = []
+    with suppress(DecodeError):  # `checked` reports it.
+        _, unknown = body.converted(ctx, config, SCALE_GVK)
     config = body.checked(ctx, config, SCALE_GVK, options.field_validation, [])
-    _, unknown = body.normalized(ctx, sent, SCALE_GVK)
     if unknown:
         ctx.warn(DifferenceWarning("Kubernetes refuses a server-side apply of a Scale with unknown fields"))
     if sent_spec and sent_spec.get("replicas") == 0:

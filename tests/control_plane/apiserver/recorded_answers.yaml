@@ -679,6 +679,17 @@ apps/v1 DaemonSet:
   - 'shows {"f:annotations": {}}'
 
 apps/v1 Deployment:
+- with: {spec: {replicas: 2}}
+  via: scale
+  apply: {apiVersion: autoscaling/v1, kind: Scale, spec: {replicas: 2.0}}
+  look: spec.replicas
+  answer:
+  - 'shows 2'
+- with: {spec: {replicas: 1}}
+  via: scale
+  apply: {apiVersion: autoscaling/v1, kind: Scale, spec: {replicas: 4294967299}}
+  answer:
+  - '409 Apply failed with 1 conflict: …'
 - strategic: {spec: {replicas: 4294967298}}
   look: spec.replicas
   answer: [shows 2]
