@@ -93,9 +93,14 @@ class EventCorrelator:
             self._sweep(now_s)
         about = _about(event)
         combined = self._combine(event, about, now_s)
-        message = "" if combined else event["message"]
-        verdict = self._count(hash((about, event["type"], event["reason"], message, combined)), event)
+        identity = "" if combined else self._identity(event)
+        verdict = self._count(hash((about, event["type"], event["reason"], identity, combined)), event)
         return verdict if self._allowed(hash((about, event["type"])), now_s) else Verdict(None)
+
+    def _identity(self, event: Object) -> Hashable:
+        """Return what an event's repeats share, besides their object, type and reason."""
+        message: str = event["message"]
+        return message
 
     def _sweep(self, now_s: float) -> None:
         """Forget the entries that are by now as good as new ones."""
@@ -144,8 +149,13 @@ class EventCorrelator:
 class SeriesCorrelator(EventCorrelator):
     """Gives events the form of the events.k8s.io API, which has an `eventTime` and counts repeats in a `series`.
 
-    The message of such an event cannot change, so similar events are not combined.
+    The message of such an event cannot change, so similar events are not combined. A series lasts while the
+    object's resourceVersion stays the same, and keeps its first message.
     """
+
+    def _identity(self, event: Object) -> Hashable:
+        version = event["involvedObject"].get("resourceVersion")
+        return version, event.get("action"), *event.get("related", {}).values()
 
     def _combine(self, event: Object, about: Hashable, now_s: float) -> bool:
         return False

@@ -232,3 +232,16 @@ async def test_a_series_has_only_the_times_of_the_events_api() -> None:
     assert event["reportingInstance"] == "default-scheduler-host"
     assert not event.get("lastTimestamp")
     assert "count" not in event
+
+
+async def test_a_series_lasts_while_the_resource_version_stays() -> None:
+    world = World()
+    recorder = events.SeriesRecorder(world.api.client(clock=world.clock), "default-scheduler", "host")
+    for version, message in (("1", "no room"), ("2", "no room"), ("2", "no nodes")):
+        pod = POD | {"metadata": POD["metadata"] | {"resourceVersion": version}}
+        recorder.event(pod, WARNING, "FailedScheduling", message, action="Scheduling")
+        await world.clock.advance(1)
+    first, second = world.stored()
+    assert "series" not in first
+    assert second["series"]["count"] == 2
+    assert second["message"] == "no room"
