@@ -62,6 +62,8 @@ def setup(verbosity: int, form: str) -> None:
     root = logging.getLogger()
     root.handlers[:] = [handler]
     ours = logging.DEBUG if verbosity >= DEBUG_VERBOSITY else logging.INFO
+    if verbosity < 0:
+        ours = logging.WARNING if verbosity == -1 else logging.ERROR
     for name, level in (("", ours), ("asyncio", logging.WARNING), ("pysyncobj", logging.WARNING)):
         if logging.getLogger(name).level != level:  # setting it writes to every logger, which forks share
             logging.getLogger(name).setLevel(level)

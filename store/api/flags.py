@@ -21,7 +21,8 @@ from store.mvcc.txn import MAX_TXN_OPS
 from store.raft.disk import OsDisk
 from store.raft.storage import has_log, is_newly_restored
 
-_LOG_LEVELS = ("debug", "info", "warn", "error", "panic", "fatal")
+# These are the verbosities of etcd's levels. Errors are always logged, since one of them says why a member exits.
+_LOG_LEVELS = {"debug": 4, "info": 2, "warn": -1, "error": -2, "panic": -2, "fatal": -2}
 _LARGEST_REQUEST_BYTES = 10 * 1024 * 1024  # what etcd recommends at most
 _CLIENT_URL = "https://127.0.0.1:2379"
 _TEXT = """\
@@ -94,7 +95,7 @@ def _other_flags_of_etcd(parser: Parser) -> None:
         type=_verbosity,
         default=argparse.SUPPRESS,
         metavar="|".join(_LOG_LEVELS),
-        help="etcd's name for -v; debug includes debug messages, and the others do not",
+        help="least severe messages to log; errors are always logged",
     )
     add(
         "--logger",
@@ -106,7 +107,7 @@ def _other_flags_of_etcd(parser: Parser) -> None:
 def _verbosity(level: str) -> int:
     if level not in _LOG_LEVELS:
         raise argparse.ArgumentTypeError(f"{level!r} is none of {', '.join(_LOG_LEVELS)}")
-    return 4 if level == "debug" else 2
+    return _LOG_LEVELS[level]
 
 
 def _member_flags(parser: Parser) -> None:

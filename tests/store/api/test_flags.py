@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import logging
 import socket
 
 import pytest
 
+from component_base.program import logs
 from component_base.program.process import FatalError
 from store.api import flags
 from tests.store.members import Cluster
@@ -112,7 +114,18 @@ def test_etcds_variables_are_flags_that_the_command_line_overrides() -> None:
     more = {"ETCD_LOG_LEVEL": "debug", "ETCD_LOGGER": "zap", "ETCD_AUTH_TOKEN_TTL": "9"}
     args = flags.parser().parse([*flags.of_environment(variables | more), "--name=b"])
     assert (str(args.data_dir), args.name, args.v, args.auth_token_ttl) == ("/d", "b", 4, 9)
-    assert parse("--log-level=warn").v == parse("").v
+    assert parse("--log-level=info").v == parse("").v
+
+
+@pytest.mark.parametrize(
+    ("name", "level"), [("warn", logging.WARNING), ("error", logging.ERROR), ("fatal", logging.ERROR)]
+)
+def test_a_log_level_hides_less_severe_messages(name, level, monkeypatch, caplog):
+    root = logging.getLogger()
+    monkeypatch.setattr(root, "handlers", [])
+    with caplog.at_level(logging.INFO):  # This restores the level afterwards.
+        logs.setup(parse(f"--log-level={name}").v, "text")
+        assert root.level == level
 
 
 def test_only_flags_that_override_a_variable_are_reported():
