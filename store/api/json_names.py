@@ -63,7 +63,11 @@ def _rewrite(kind: type, document: dict[str, Any]) -> dict[str, Any]:
 def _value(hint: Any, value: Any) -> Any:
     origin = get_origin(hint)
     if origin is list and isinstance(value, list):
-        return [_value(get_args(hint)[0], each) for each in value]
+        (item_hint,) = get_args(hint)
+        items = [_value(item_hint, item) for item in value]
+        if get_origin(item_hint) is Literal:  # etcd ignores a watch filter whose number has no name.
+            return [item for item in items if type(item) is not int]
+        return items
     if origin is Literal and isinstance(value, int) and not isinstance(value, bool):
         names = get_args(hint)  # in the order of their numbers
         return names[value] if 0 <= value < len(names) else value

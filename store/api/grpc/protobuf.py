@@ -25,18 +25,18 @@ class Field:
     def __init__(self, name: str, hint: Any) -> None:
         self.name = name
         self.repeated = get_origin(hint) is list
-        self.wire, self.read = _reader(get_args(hint)[0] if self.repeated else hint)
+        self.wire, self.read = _reader(get_args(hint)[0] if self.repeated else hint, self.repeated)
         inner = (get_args(hint) or (hint,))[0]
         self.kind = inner if isinstance(inner, type) and issubclass(inner, msgspec.Struct) else None
 
 
-def _reader(hint: Any) -> tuple[int, Reader]:
+def _reader(hint: Any, is_repeated: bool) -> tuple[int, Reader]:
     options = [each for each in get_args(hint) if each is not type(None)]
     if get_origin(hint) is Annotated:
         unsigned = any(isinstance(each, msgspec.Meta) and each.ge == 0 for each in options)
         return (VARINT, _as_it_is) if unsigned else (VARINT, _signed)
     if get_origin(hint) is Literal:
-        return VARINT, _enumeration(options)
+        return VARINT, _enumeration(options, is_repeated)
     if options and type(None) in get_args(hint):
         hint = options[0]
     if hint is bytes:
@@ -60,9 +60,11 @@ def _as_it_is(value: Any, depth: int) -> Any:
     return value
 
 
-def _enumeration(names: list[str]) -> Reader:
+def _enumeration(names: list[str], is_repeated: bool) -> Reader:
     def reader(value: int, depth: int) -> str:
         if value >= len(names):
+            if is_repeated:  # etcd ignores a watch filter whose number has no name.
+                return str(value)
             raise Malformed("unknown value of an enumeration")
         return names[value]
 

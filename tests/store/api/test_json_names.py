@@ -36,6 +36,7 @@ ACCEPTED: dict[str, tuple[type[Request], bytes, Request]] = {
     ),
     "unknown fields": (RangeRequest, b'{"key":"YQ==","later":{"a":[1]}}', RangeRequest(key=b"a")),
     "upper case fields": (m.LeaseGrantRequest, b'{"TTL":"5","ID":7}', m.LeaseGrantRequest(5, 7)),
+    "undefined filter": (m.WatchCreateRequest, b'{"filters":[7,0]}', m.WatchCreateRequest(filters=["NOPUT"])),
     "repeated enumeration": (
         m.WatchCreateRequest,
         b'{"filters":[1]}',

@@ -347,3 +347,8 @@ def test_nesting_is_bounded() -> None:
         data = encode.message_field(2, op)
     with pytest.raises(Malformed, match="deep"):
         read(kv.TxnRequest, data)
+
+
+def test_an_undefined_watch_filter_is_accepted() -> None:
+    sent = pb.WatchCreateRequest(filters=[7, 1]).SerializeToString()
+    assert read(m.WatchCreateRequest, sent).filters == ["7", "NODELETE"]
