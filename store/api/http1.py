@@ -196,7 +196,7 @@ class HttpConnection(asyncio.Protocol):
     def _on_event(self, event: Event) -> None:
         match event:
             case Request() if event.path in self._server.application.streams:
-                self._stream = Stream(self)
+                self._stream = Stream(self, is_chunked=not event.is_http_10)
                 self._task = self._loop.create_task(self._run_stream(event, self._stream))
             case Request() if event.headers.get(b"upgrade") in self._server.upgrades:
                 self._upgrade(event.headers[b"upgrade"])
@@ -252,7 +252,9 @@ class HttpConnection(asyncio.Protocol):
             self._stream = None
         if self._transport is None:
             return
-        if stream.lost.is_set() or not stream.ended or not request.keep_alive or self._server.stopping:
+        # HTTP/1.0 has no chunks, so only the end of the connection can end the stream.
+        keep_alive = request.keep_alive and not request.is_http_10
+        if stream.lost.is_set() or not stream.ended or not keep_alive or self._server.stopping:
             self._transport.close()
             return
         self._next()
@@ -321,8 +323,9 @@ class HttpConnection(asyncio.Protocol):
 class Stream:
     """A request whose body is read and whose answer is written piece by piece, both ways at once."""
 
-    def __init__(self, connection: HttpConnection) -> None:
+    def __init__(self, connection: HttpConnection, is_chunked: bool = True) -> None:
         self._connection = connection
+        self._is_chunked = is_chunked
         self._started = False
         self._early: list[bytes] = []  # pieces that came before the handler attached itself
         self._on_body: Callable[[bytes], None] = self._early.append
@@ -356,10 +359,10 @@ class Stream:
         """Send one chunk of a streamed HTTP response, and wait while the client is slow. Raises
         ConnectionResetError when the client has gone.
         """
-        piece = chunk(data)
+        piece = chunk(data) if self._is_chunked else data
         if not self._started:
             self._started = True
-            piece = head(200, self.content_type, None) + piece
+            piece = self._head() + piece
         await self._connection.write(piece)
 
     async def refuse(self, response: Response) -> None:
@@ -372,6 +375,11 @@ class Stream:
 
     async def finish(self) -> None:
         if not self.lost.is_set():
-            start = b"" if self._started else head(200, self.content_type, None)
+            start = b"" if self._started else self._head()
             with contextlib.suppress(ConnectionResetError):
-                await self._connection.write(start + LAST_CHUNK)
+                await self._connection.write(start + LAST_CHUNK if self._is_chunked else start)
+
+    def _head(self) -> bytes:
+        if self._is_chunked:
+            return head(200, self.content_type, None)
+        return _head_start(200, self.content_type, keep_alive=False) + b"\r\n"

@@ -25,6 +25,7 @@ class Request:
     keep_alive: bool = True
     query: bytes = b""
     length: int = 0  # the body's length as the head declares it, or CHUNKED
+    is_http_10: bool = False
 
 
 @dataclass(slots=True)
@@ -135,7 +136,16 @@ def parse_head(raw: bytes) -> Request:
             if len(_heads) >= MAX_CACHED_HEADS:
                 _heads.clear()
             _heads[raw] = known
-    return Request(known.method, known.path, known.headers, b"", known.keep_alive, known.query, known.length)
+    return Request(
+        known.method,
+        known.path,
+        known.headers,
+        b"",
+        known.keep_alive,
+        known.query,
+        known.length,
+        known.is_http_10,
+    )
 
 
 def _parse_head(raw: bytes) -> Request:
@@ -143,4 +153,6 @@ def _parse_head(raw: bytes) -> Request:
     path, _, query = head.target.partition(b"?")
     if path.startswith(b"/v3beta/"):  # etcd still serves it, and clients such as etcd3gw use it
         path = path.replace(b"beta", b"", 1)
-    return Request(head.method, path, head.headers, b"", head.keeps_alive(), query, head.length or 0)
+    return Request(
+        head.method, path, head.headers, b"", head.keeps_alive(), query, head.length or 0, head.is_http_10
+    )

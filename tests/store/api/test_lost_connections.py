@@ -77,3 +77,14 @@ async def test_the_kernel_probes_a_silent_client():
         transport = Mock(get_extra_info={"socket": accepted}.get)
         ProtocolSelector(Server(Mock(), max_connections=1), Mock()).connection_made(transport)
         assert accepted.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
+
+
+@pytest.mark.parametrize("header", [b"", b"Connection: keep-alive\r\n"])
+async def test_a_stream_to_an_http_10_client_ends_with_the_connection(cluster, header):
+    context = cluster.tls.client_context()
+    reader, writer = await asyncio.open_connection("127.0.0.1", cluster.members[0].port, ssl=context)
+    writer.write(b'POST /v3/lease/keepalive HTTP/1.0\r\n%bContent-Length: 8\r\n\r\n{"ID":7}' % header)
+    head, _, body = (await asyncio.wait_for(reader.read(), 5)).partition(b"\r\n\r\n")
+    writer.close()
+    assert b"Transfer-Encoding" not in head
+    assert orjson.loads(body)["result"]["ID"] == "7"
