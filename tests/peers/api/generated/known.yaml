@@ -88,6 +88,8 @@ version:
 
 # An earlier release accepted these requests, so Balsa still does, with a warning.
 warned:
+  - why: a token of blanks is invalid; Kubernetes takes it for none, and answers that the anonymous user is authenticated
+    line: '^TokenReview create\S* (warning .*a token of blanks.*|object\.status\.(authenticated: True ≠ absent|error: absent ≠ invalid bearer token))$'
   - why: Balsa has always selected them by status.replicas
     line: '^ReplicaSet list (code 400 ≠ 200|message): "status.replicas" is not a known field selector'
   - why: Balsa merges into a field that holds any JSON
@@ -130,6 +132,8 @@ by chance:
     line: '^StatefulSet \S+ (cause|text) spec\.template\.spec\.volumes\[[01]\]\.(name|persistentVolumeClaim\.claimName) FieldValue(Required|Invalid)'
 
 on purpose:
+  - why: a dry run checks the range of a node port; in Kubernetes only the real request does
+    line: '^Service \S+ code 20\d ≠ 422: spec\.(ports\[\d+\]\.nodePort|healthCheckNodePort) .*provided port is not in the valid range'
   - why: Balsa brings a default storage class, as most clusters do; the bare kube-apiserver has none
     line: '^PersistentVolumeClaim create\S* object\.spec\.storageClassName: absent ≠ standard$'
 
@@ -168,10 +172,6 @@ gaps:
     last: true
   - why: the keys of managed fields are in the order of structured-merge-diff; in a custom object Kubernetes sorts them as texts
     line: '^Thing \S+ object\.managedFields\[[^]]*\] in order: '
-  - why: a dry run checks the range of a node port; in Kubernetes only the real request does
-    line: '^Service \S+ code 20\d ≠ 422: spec\.(ports\[\d+\]\.nodePort|healthCheckNodePort) .*provided port is not in the valid range'
-  - why: a token of blanks is invalid; Kubernetes takes it for none, and answers that the anonymous user is authenticated
-    line: '^TokenReview create\S* (warning .*a token of blanks.*|object\.status\.(authenticated: True ≠ absent|error: absent ≠ invalid bearer token))$'
   - why: of several mistakes in an applied configuration, Balsa may name fewer, or name them in another order
     line: ' apply\S* message: failed to create typed patch object [^≠]*: errors:.* ≠ failed to '
 
