@@ -52,7 +52,8 @@ def test_no_row_and_no_component_is_left_out() -> None:
 
 
 def test_the_client_and_its_verdict_import_nothing_of_balsa() -> None:
-    ours = r"^\s*(?:from|import) (balsa_|certs|cluster|component_base|control_plane|node|store|tests(?!\.failover))"
+    packages = "balsa_|certs|cluster|component_base|control_plane|node|store"
+    ours = rf"^\s*(?:from|import) ({packages}|tests(?!\.support\.failover))"
     for module in (matrix, user, verdict):
         assert not re.findall(ours, Path(module.__file__).read_text(), re.MULTILINE)
 
