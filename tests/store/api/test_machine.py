@@ -4,13 +4,15 @@ import pytest
 
 from store.api import commands as c
 from store.api.leases import LeaseKeeper
-from store.api.machine import StoreMachine
+from store.api.machine import LEASES_PER_CHUNK, StoreMachine, _lease_groups
 from store.auth import errors
 from store.auth import messages as auth
+from store.lease.table import Lease
 from store.mvcc import errors as kv_errors
 from store.mvcc.messages import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 from store.mvcc.snapshot import CHUNK_BYTES, Damaged
 from store.raft.codec import LATEST_VERSION
+from store.watch.stream import Spec
 from tests.store.mvcc.test_requests import ops, txn
 
 OWN, FOREIGN = 1, 2  # leases
@@ -170,3 +172,39 @@ def test_leases_with_many_bytes_of_keys_are_spread_over_several_chunks(machine):
     assert max(map(len, chunks)) < 2 * CHUNK_BYTES
     (restored := new_machine()).restore(chunks)
     assert list(restored.leases) == list(machine.leases)
+
+
+def test_a_chunk_of_leases_ends_at_the_limit_of_their_number():
+    leases = [Lease(lease_id, 60) for lease_id in range(LEASES_PER_CHUNK + 1)]
+    assert [len(group) for group in _lease_groups(leases)] == [LEASES_PER_CHUNK, 1]
+
+
+def test_a_chunk_of_leases_ends_at_the_limit_of_their_size():
+    leases = [Lease(lease_id, 60, keys={bytes(CHUNK_BYTES // 2)}) for lease_id in range(3)]
+    assert [len(group) for group in _lease_groups(leases)] == [2, 1]
+
+
+def test_stamps_are_not_agreed_before_the_switch_to_conditions(machine):
+    machine._raise_version(c.CONDITIONS_VERSION - 1)
+    assert not machine.leases.has_agreed_stamps
+    (restored := new_machine()).restore(machine.snapshot().chunks())
+    assert not restored.leases.has_agreed_stamps
+
+
+def test_a_renewal_needs_a_user_after_the_switch_to_conditions(guarded):
+    assert not isinstance(apply(guarded, c.LeaseRenew(OWN)), Exception)
+    assert isinstance(apply(guarded, c.EnableConditions(), c.LeaseRenew(OWN)), errors.UserEmpty)
+
+
+def test_a_grant_needs_no_user_after_the_switch_to_conditions(guarded):
+    apply(guarded, c.EnableConditions(), c.LeaseGrant(3, 60))
+    assert guarded.leases.exists(3)
+
+
+def test_only_a_change_of_users_or_roles_pauses_an_unconfirmed_watcher(guarded):
+    stream = guarded.hub.open_stream(lambda: None)
+    guarded.hub.mark_unconfirmed(guarded.hub.create(stream, Spec(b"a", b"z"), 0, False))
+    assert isinstance(apply(guarded, by(guarded, "root", auth.Enable())), auth.AuthResult)
+    assert not stream.paused
+    apply(guarded, by(guarded, "root", auth.RoleAdd("another")))
+    assert stream.paused

@@ -180,8 +180,10 @@ async def test_a_stopped_members_log_is_replayed_only_beyond_its_snapshot(
     assert (machine.store.revision, status.snapshot_index > 0) == (revision, True)
 
 
-async def test_a_backup_of_a_directory_has_no_compacted_values(tls, tmp_path):
+async def test_a_backup_of_a_directory_has_no_compacted_values(tls, tmp_path, monkeypatch):
+    monkeypatch.setattr("store.api.snapshot_command.RELEASE_STEP", 1)
     async with running_cluster(tmp_path, tls, 1) as cluster, cluster.client() as client:
+        await client.put(b"released in the first step", b"")
         await client.put(b"k", b"an overwritten value")
         await client.compact((await client.put(b"k", b"the present value")).revision)
     assert run("snapshot", "save", str(tmp_path / "backup"), "--data-dir", str(tmp_path / "m1")) == 0

@@ -9,12 +9,13 @@ from unittest.mock import Mock
 
 import pytest
 
-from store.api import main, new_cluster, recovery, snapshot_command, snapshot_file
+from store.api import etcd_restore, main, new_cluster, recovery, snapshot_command, snapshot_file
 from store.mvcc.messages import RangeRequest
+from store.raft import origin
 from store.raft.disk import OsDisk
 from store.raft.entry import Kind, pack_change
 from store.raft.interface import Member
-from store.raft.membership import Change, Operation
+from store.raft.membership import Change, Membership, Operation
 from tests.store.stopped import MEMBERS, put, write_log, write_snapshot
 
 
@@ -109,3 +110,22 @@ def test_a_backup_warns_that_the_whole_log_is_missing(without_log: Path, capsys)
 
 def test_a_directory_without_its_log_fails_verification(without_log: Path) -> None:
     assert main.main(["verify", str(without_log)]) == 1
+
+
+def test_forcing_a_new_cluster_leaves_a_restored_lone_member_as_it_is_under_any_name(tmp_path: Path) -> None:
+    members = Membership.initial({"default": ["https://127.0.0.1:1"]}, "token")
+    snapshot_command.write_member(tmp_path, etcd_restore.of_values({b"key": b""}, 1), members)
+    new_cluster.prepare(tmp_path, "m1", is_forced=True)
+    assert not (tmp_path / "member.former-1").exists()
+
+
+def test_forcing_a_new_cluster_finds_the_member_by_its_id(tmp_path: Path) -> None:
+    renamed = Member(MEMBERS.by_name("m1").id, "renamed", (), ())
+    write_log(tmp_path, [(pack_change(1, 1, Change(Operation.PUBLISH, renamed)), 1)], commit=2)
+    new_cluster.prepare(tmp_path, "m1", is_forced=True)
+    assert (tmp_path / "member.former-1").is_dir()
+
+
+def test_a_directory_that_is_written_without_a_seed_keeps_the_cluster_id_of_its_flags(tmp_path: Path) -> None:
+    snapshot_command.write_member(tmp_path, etcd_restore.of_values({}, 1), MEMBERS)
+    assert origin.cluster_id(OsDisk(), tmp_path / "member", MEMBERS.cluster_id) == MEMBERS.cluster_id

@@ -171,3 +171,12 @@ async def test_a_refused_change_of_a_password_does_not_show_whether_the_user_exi
     service.machine.auth = table()
     with pytest.raises(e.UserEmpty):
         await service.auth.change_password("stranger", "new")
+
+
+async def test_a_password_can_be_changed(service, root):
+    await change_password(root, password="new")
+    assert await service.auth.authenticate("root", "new")
+
+
+async def test_an_anonymous_caller_needs_no_user_while_authentication_is_off(service):
+    assert (await service.on_behalf_of("").lease_list()).ids == []

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 from collections.abc import Callable
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -216,3 +218,24 @@ async def test_an_applied_write_is_found_after_the_store_was_restored_to_an_earl
     store.revision = FIRST
     store.instead = [store.apply]
     assert await store.fence.write(CREATE, 5) == t.TxnResponse(FIRST + 1, True, [])
+
+
+async def test_writes_that_begin_together_share_one_read_of_the_revision() -> None:
+    store = Store()
+    fence = Fence(b"fence", repeat := AsyncMock(wraps=store.repeat), store.once)
+    await asyncio.gather(fence.write(CREATE, 5), fence.write(DELETE, 5))
+    repeat.assert_awaited_once()
+
+
+@pytest.mark.parametrize("error", [Unavailable, asyncio.CancelledError])
+async def test_a_read_that_fails_after_its_caller_has_left_is_not_reported(monkeypatch, error) -> None:
+    async def fail(_: t.Operation) -> None:
+        await asyncio.sleep(1)
+        raise error("no answer")
+
+    monkeypatch.setattr(asyncio.get_running_loop(), "call_exception_handler", report := Mock())
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(Fence(b"fence", fail, fail).write(CREATE, 5), 0.5)
+    await asyncio.sleep(1)
+    gc.collect()
+    report.assert_not_called()

@@ -148,3 +148,15 @@ async def test_a_login_that_fails_has_sent_nothing_else():
     with pytest.raises(InvalidArgument):
         await token.get(answering(InvalidArgument("etcdserver: authentication failed")))
     assert await token.get(answering(InvalidArgument("etcdserver: authentication is not enabled"))) == b""
+
+
+async def test_calls_that_ask_for_a_new_token_together_share_one_login():
+    answers = [b'{"token": "%d"}' % number for number in (1, 2, 3)]
+
+    async def post(*_):
+        return await asyncio.sleep(0.1, answers.pop(0))
+
+    token = Token(Login("ann", "secret"))
+    await token.get(post)
+    headers = await asyncio.gather(token.get(post, is_renewed=True), token.get(post, is_renewed=True))
+    assert headers == [b"Authorization: 2\r\n"] * 2

@@ -379,3 +379,21 @@ async def test_a_failover_between_fragments_neither_loses_nor_repeats_an_event()
     async with watching(failing, Member(unfinished + line(result=events(8, 9)))) as it:
         await asyncio.sleep(0.1)
     assert [event.kv.mod_revision for event in it.got[1].events] == [8, 8, 9]
+
+
+async def test_a_watch_that_needs_fragments_does_not_ask_for_frames() -> None:
+    first, second = Member(CREATED + line(error=TOO_LARGE), b"balsa"), Member(server=b"balsa")
+    async with watching(first, second):
+        await asyncio.sleep(0.1)
+    assert WATCH_TYPE.encode() in first.received
+    assert b'"fragment":true' in second.received
+    assert WATCH_TYPE.encode() not in second.received
+
+
+async def test_the_beginning_of_a_line_that_is_too_long_is_not_decoded(monkeypatch) -> None:
+    monkeypatch.setattr("component_base.transport.http_connection.MAX_STREAM_LINE_BYTES", 1000)
+    async with watching(first := Member(), Member()) as it:
+        await asyncio.sleep(0.1)
+        first.streams[0].write(line(result=events(8)).rstrip().ljust(2000))
+        await asyncio.sleep(0.1)
+    assert not any(response.events for response in it.got)

@@ -5,9 +5,10 @@ from __future__ import annotations
 import pytest
 
 from store.lease.table import LeaseTable
-from store.mvcc.errors import KeyNotFound, LeaseNotFound
+from store.mvcc.errors import KeyNotFound, LeaseNotFound, TooManyOps
 from store.mvcc.messages import PutRequest, RequestOp, TxnRequest
 from store.mvcc.store import MvccStore
+from store.mvcc.txn import MAX_NESTING, check_txn
 
 
 def test_a_put_checks_its_lease_first_and_a_transaction_its_key() -> None:
@@ -16,3 +17,12 @@ def test_a_put_checks_its_lease_first_and_a_transaction_its_key() -> None:
         store.put(put)
     with pytest.raises(KeyNotFound):
         store.txn(TxnRequest(success=[RequestOp(request_put=put)]))
+
+
+def test_nesting_is_limited_however_many_operations_are_allowed() -> None:
+    request = TxnRequest()
+    for _ in range(MAX_NESTING):
+        request = TxnRequest(success=[RequestOp(request_txn=request)])
+    check_txn(request, max_ops=1000)
+    with pytest.raises(TooManyOps):
+        check_txn(TxnRequest(success=[RequestOp(request_txn=request)]), max_ops=1000)

@@ -89,3 +89,14 @@ def test_a_compaction_at_a_deletion_frees_keys_that_are_older_than_the_last_comp
     release(store)
     assert store.size_bytes == 0
     assert len(store.history(store.revision, 10)) == 5, "a watch can still start at the deletion"
+
+
+def test_a_compaction_at_a_revision_without_changes_empties_the_log() -> None:
+    store = MvccStore(LeaseTable())
+    store.put(PutRequest(b"key"))
+    store.revision = 10  # A restore can raise the revision like this.
+    for revision in (2, 10):
+        store.compact(CompactionRequest(revision))
+        while store.release_some(100):
+            pass
+    assert not store.log.slice(0, 1)

@@ -5,10 +5,13 @@ import ssl
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
+import msgpack
 import pytest
 
 from store.raft import Member, record
+from store.raft.codec import encode
 from store.raft.errors import Corrupted, NewerFormat
 from store.raft.repair import exchange
 from store.raft.repair.repairer import Repairer
@@ -102,3 +105,23 @@ async def test_nobody_is_asked_without_tls():
             is None
         )
     assert callers == []
+
+
+PEER = Member(2, "B", ("https://B:2380",), ())
+
+
+async def test_no_connection_is_attempted_without_tls(monkeypatch):
+    monkeypatch.setattr(asyncio, "open_connection", connect := AsyncMock(side_effect=OSError))
+    await exchange.ask_hash(None, 7, PEER, 1, False)
+    connect.assert_not_called()
+
+
+async def test_a_request_for_a_hash_neither_asks_for_the_members_nor_checks_them(monkeypatch):
+    reader, writer = asyncio.StreamReader(), Mock()
+    monkeypatch.setattr(asyncio, "open_connection", AsyncMock(return_value=(reader, writer)))
+    reader.feed_data(
+        encode({"type": "members_reply", "cluster_id": 7, "members": msgpack.packb([]), "index": 1})
+    )
+    reader.feed_data(encode({"type": "hash_reply", "member_id": PEER.id, "hash": 42}))
+    assert await exchange.ask_hash(TLS, 7, PEER, 1, False) == 42
+    writer.write.assert_called_once()

@@ -119,6 +119,7 @@ STRANGE = 99  # a data id that member 1 does not know
 REFUSALS = {
     "one stranger": ({}, [(2, FORGOTTEN, STRANGE)], False),
     "one stranger that has removed it": ({}, [(2, REMOVED, STRANGE)], False),
+    "a peer whose data ID is not given": ({}, [(2, FORGOTTEN)], True),
     "a peer that it knows": ({}, [(2, FORGOTTEN, THEIRS)], True),
     "a peer that it knows has removed it": ({}, [(2, REMOVED, THEIRS)], True),
     "so many that no quorum is left": ({}, [(2, FORGOTTEN, STRANGE), (3, FORGOTTEN, STRANGE)], True),
@@ -165,3 +166,54 @@ def test_a_member_of_another_cluster_ends_only_an_empty_one_with_the_same_flags(
     own = Own(members(1, 2), founded=is_founded)
     own.greeter.met_other_cluster(hello)
     assert bool(own.expelled) is ends
+
+
+@pytest.mark.parametrize(("joined", "index"), [(False, 0), (True, 1)])
+def test_only_a_joiner_has_an_index_at_which_it_joined(joined, index):
+    assert Own(members(1, 2), joined=joined).greeter.joined_at == index
+
+
+@pytest.mark.parametrize(("callback", "cause"), [("on_deferred", LATER), ("on_doubt", FORGOTTEN)])
+@pytest.mark.parametrize("verdict", Verdict)
+def test_only_members_are_reported_and_only_for_the_matching_verdict(callback, cause, verdict):
+    own, reported = Own(members(1, 2, 3)), []
+    setattr(own.greeter, callback, reported.append)
+    for peer in (2, 4):
+        own.greeter.told(peer, verdict, STRANGE)
+    assert [member.id for member in reported] == ([2] if verdict is cause else [])
+
+
+@pytest.mark.parametrize(
+    ("theirs", "ends"),
+    [
+        pytest.param(members(1, 2, 3, own=OTHER), True, id="other data"),
+        pytest.param(members(1, 2, 3, own=OWN), False, id="the same data"),
+        pytest.param(members(1, 2, 3), False, id="no data"),
+        pytest.param(members(2, 3), False, id="not listed"),
+    ],
+)
+def test_a_strangers_members_end_this_one_only_if_they_list_it_with_other_data(theirs, ends):
+    own = Own(members(1, 2, 3))
+    own.greeter.reconsider(2, theirs.sorted())
+    assert bool(own.expelled) is ends
+
+
+def test_an_acceptance_from_before_the_peer_was_a_member_does_not_count():
+    own = Own(members(1, 2), founded=False)
+    own.greeter.told(3, KNOWN)
+    own.greeter.adopt(members(1, 2, 3))
+    assert own.greeter.awaited == ["b", "c"]
+
+
+def test_a_refusal_from_before_the_peer_was_a_voter_does_not_count():
+    own = Own(members(1, 2))
+    own.greeter.told(3, FORGOTTEN, STRANGE)
+    own.greeter.adopt(members(1, 2, 3))
+    own.greeter.told(2, FORGOTTEN, STRANGE)
+    assert not own.expelled
+
+
+def test_a_member_that_is_no_longer_listed_believes_an_outsider():
+    own = Own(members(2, 3))
+    own.greeter.told(4, FORGOTTEN, STRANGE)
+    assert own.expelled

@@ -69,3 +69,11 @@ def test_it_takes_no_snapshot_before_its_log_has_reached_its_members():
 def test_it_tells_the_next_joiner_the_index_of_its_members_and_not_that_of_its_log():
     _, joiner, history = join_after()
     assert joiner.core.applied < joiner.replica.greeter.applied == max(history)
+
+
+def test_it_can_take_a_snapshot_as_soon_as_its_log_has_reached_its_members():
+    cluster, joiner, history = join_after()
+    joiner.publish = lambda: None
+    cluster.run(2)
+    assert joiner.core.applied == max(history)
+    assert joiner.replica.can_snapshot

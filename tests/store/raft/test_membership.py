@@ -274,3 +274,12 @@ def test_concurrent_additions_with_long_urls_leave_the_snapshot_readable() -> No
     leader.take_snapshot()
     restarted = cluster.boot("A", cluster.kill("A"))
     assert restarted.replica.membership == leader.replica.membership
+
+
+@pytest.mark.parametrize("operation", [Operation.REFUSE, Operation.ADD])
+def test_a_replayed_refusal_or_addition_leaves_a_known_member_unchanged(operation: Operation) -> None:
+    assert MEMBERS.replay(Change(operation, replace(member("A"), name=""))) == MEMBERS
+
+
+def test_a_replayed_addition_adds_an_unknown_member() -> None:
+    assert ident("X") in MEMBERS.replay(Change(Operation.ADD, member("X"))).members

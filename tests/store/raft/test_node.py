@@ -6,6 +6,7 @@ import random
 import ssl
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -95,8 +96,8 @@ class Directory:
         self.started.append(node)
         return node
 
-    async def lead(self):
-        node = await self.start("ABC", election_timeout_s=5)
+    async def lead(self, **settings):
+        node = await self.start("ABC", election_timeout_s=5, **settings)
         node.transport.connect("BC")
         await node.propose(b"first")
         await asyncio.sleep(0.5)
@@ -327,3 +328,93 @@ async def test_a_member_whose_snapshot_does_not_list_it_ends_as_removed(tmp_path
     await (node := RaftNode(on_a_real_disk(tmp_path), Toy(), clock=now)).start()
     assert type(await node.wait_stopped()) is Removed
     await node.stop()
+
+
+async def test_a_joiner_waits_for_the_earlier_entries_until_it_is_removed(directory):
+    node = await directory.start("AB", existing=True, join=replace(JOIN, index=5))
+    waiting = asyncio.create_task(node.begun())
+    await asyncio.sleep(1)
+    assert not waiting.done()
+    node.transport.receiver.greeter.told(1, Verdict.REMOVED)
+    await asyncio.wait_for(waiting, 5)
+
+
+async def test_a_member_does_not_publish_again_what_its_snapshot_has(directory):
+    node = await directory.start(snapshot_count=1)
+    await asyncio.sleep(2)
+    last_index = node.status().last_index
+    await node.stop()
+    node = await directory.start()
+    await asyncio.sleep(2)
+    assert node.status().last_index == last_index + 1  # Each term begins with an empty entry.
+
+
+CLIENT_TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+A, B, C = (Member(ident(name), name, tuple(url(name)), ()) for name in "ABC")
+
+
+@pytest.fixture
+def who_is_there(monkeypatch):
+    """Replace the request for a peer's members. The peer lists only B."""
+    monkeypatch.setattr(engine, "who_is_there", request := AsyncMock(return_value=Join(7, [B])))
+    return request
+
+
+async def test_a_refusing_peer_is_asked_for_its_members_once_at_a_time(directory, who_is_there):
+    greeter = (await directory.start("ABC", client_tls=CLIENT_TLS)).transport.receiver.greeter
+    for count in (1, 2):
+        greeter.on_doubt(C)
+        greeter.on_doubt(C)
+        await asyncio.sleep(0.1)
+        assert who_is_there.await_count == count
+
+
+async def test_a_stopped_member_asks_no_peer_for_its_members(directory, who_is_there):
+    node = await directory.start("ABC", client_tls=CLIENT_TLS)
+    await node.stop()
+    node.transport.receiver.greeter.on_doubt(C)
+    await asyncio.sleep(0.1)
+    who_is_there.assert_not_called()
+
+
+async def test_no_peer_is_asked_for_its_members_without_tls(directory, who_is_there):
+    greeter = (await directory.lead()).transport.receiver.greeter
+    greeter.on_doubt(B)
+    greeter.on_deferred(C)
+    await asyncio.sleep(6)
+    who_is_there.assert_not_called()
+
+
+async def test_a_follower_does_not_ask_a_peer_that_does_not_know_it(directory, who_is_there):
+    node = await directory.start("ABC", client_tls=CLIENT_TLS)
+    await node._hand_over_if_unknown(C)
+    who_is_there.assert_not_called()
+
+
+@pytest.mark.parametrize(
+    "obstacle", [None, "known by now", "another handover", "heir disconnected", "heir silent", "deposed"]
+)
+async def test_an_unknown_leader_hands_over_unless_there_is_an_obstacle(directory, who_is_there, obstacle):
+    node = await directory.lead(client_tls=CLIENT_TLS)
+    node.transfer_leadership = AsyncMock()
+
+    async def answer(*_):
+        match obstacle:
+            case "known by now":
+                return Join(7, [A, B])
+            case "another handover":
+                node._replica.transfer(C.id, now() + 5)
+            case "heir disconnected":
+                node.transport.disconnect("B")
+                await asyncio.sleep(0.01)
+            case "heir silent":
+                node.transport.connected.remove(B.id)
+                await asyncio.sleep(6)
+            case "deposed":
+                node._replica.step_down()
+        return Join(7, [B])
+
+    who_is_there.side_effect = answer
+    await node._hand_over_if_unknown(C)
+    heirs = [call.args[0] for call in node.transfer_leadership.await_args_list]
+    assert heirs == ([] if obstacle else [B.id])

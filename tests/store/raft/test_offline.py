@@ -159,3 +159,23 @@ def test_a_log_is_whole_without_a_mark_and_when_it_has_reached_the_floor_of_one(
     assert member.read().damage is None
     member.disk.remove(path)
     assert member.read().damage is None
+
+
+def test_a_gap_between_the_snapshot_and_the_entries_is_damage():
+    remains = Stopped(has_snapshot=True).read()
+    del remains.state.entries[:-2]
+    with pytest.raises(Corrupted, match="ends at entry 2, but the log goes on with entry 8"):
+        remains.log()
+
+
+def test_an_empty_log_that_begins_after_the_snapshot_is_left_out():
+    remains = Stopped(has_snapshot=True).read()
+    del remains.state.entries[:-1]
+    assert remains.log() == [(b"", 2, 1)]
+
+
+def test_an_unreadable_log_beside_a_snapshot_is_not_reported_as_missing():
+    member = Stopped(has_snapshot=True)
+    member.lose_what_was_promised()
+    member.disk.corrupt(member.segments[0], 0)
+    assert member.read(up_to_damage=True).damage.path == member.segments[0]

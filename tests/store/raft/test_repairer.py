@@ -198,3 +198,19 @@ def test_it_asks_a_member_that_has_moved_at_its_new_url_although_the_flags_have_
     meta = SnapshotMeta(3, 1, Membership({**member.members.members, moved.id: moved}))
     member.running.member.storage.snapshots.write(meta).finish()
     assert member.damage().repairer.peers == {"B": ["https://moved:2380", "https://B:2380"]}
+
+
+def listing_with_data(name):
+    return Membership({ident(name): Member(ident(name), name, (), (), data_id=99)})
+
+
+def test_data_that_a_peer_has_published_meanwhile_is_no_sign_of_another_cluster():
+    assert not Damaged().damage().repairer.is_other_cluster(listing_with_data("B"))
+
+
+def test_a_member_compares_its_own_data_only_if_it_has_an_identity():
+    member = Damaged().damage()
+    assert member.repairer.is_other_cluster(listing_with_data("A"))
+    for name in ("identity", "spare/identity"):
+        member.disk.remove(Path("/A/member", name))
+    assert not Repairer(member.config, member.disk).is_other_cluster(listing_with_data("A"))

@@ -208,3 +208,31 @@ def test_no_snapshot_is_due_before_its_time_or_in_the_middle_of_an_entry(followe
     assert follower.replica.snapshot_due
     follower.replica._applier._unfinished = 3, (), iter(())
     assert not follower.replica.snapshot_due
+
+
+def test_the_status_has_the_term_of_the_last_applied_entry(leader):
+    assert leader.replica.status().applied_term == 1
+
+
+def test_a_lost_leader_counts_as_recent_for_one_election_timeout(follower):
+    follower.run(0.5)
+    follower.hear("C", "stale", term=5)
+    follower.turn(0.75)
+    assert follower.replica.status().had_leader_recently
+    follower.turn(0.25)
+    assert not follower.replica.status().had_leader_recently
+
+
+def test_a_peer_that_reconnects_before_its_first_answer_is_not_sent_the_whole_log(follower):
+    follower.append(X, X)
+    follower.win()
+    follower.disconnect("B")
+    sent = follower.connect("B") + follower.run(0.25)
+    assert min(fields(sent, "B", "append_entries", "prevLogIdx")) >= 3
+
+
+def test_a_candidate_keeps_the_timeout_that_it_drew_for_its_election(follower):
+    timeouts_s = [1.25, 1.75]
+    follower.core.draw_timeout = lambda: timeouts_s.pop(0)
+    follower.core.campaign()
+    assert follower.core.election_at == follower.now + 1.25

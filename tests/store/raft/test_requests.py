@@ -1,11 +1,14 @@
 """Which proposals, changes of members and reads a leader takes, and when. Its peers are played by the test."""
 
+from dataclasses import replace
+
 import pytest
 
 from store.raft import Limits
 from store.raft.entry import Kind, unpack_change, unpack_commands
-from store.raft.membership import Operation
+from store.raft.membership import MAX_URL_BYTES, Change, Operation
 from tests.store.raft.scripted import Scripted, change, fields, learner_added, to
+from tests.store.raft.simulated import url
 
 ADD, PROMOTE, REMOVE, PUBLISH = Operation.ADD, Operation.PROMOTE, Operation.REMOVE, Operation.PUBLISH
 NOT_IN_SYNC = "can only promote a learner member which is in sync with leader"
@@ -268,3 +271,20 @@ def test_a_leader_sends_one_message_for_a_round_of_reads_and_none_without_a_read
     assert leader.turn() == []
     leader.member.read()
     assert [to(leader.turn(), "append_entries") for _ in range(2)] == ["BC", ""]
+
+
+def test_an_open_round_of_reads_is_reported_as_begun_only_once(leader):
+    leader.member.read()
+    assert [leader.replica.requests.read(leader.now, False, 0) for _ in range(2)] == [True, False]
+
+
+def test_the_peer_urls_in_a_removal_are_not_checked(leader):
+    member = replace(change(REMOVE, "C").member, peer_urls=tuple(url("B")))
+    assert commit(leader, Change(REMOVE, member)) == ""
+
+
+@pytest.mark.parametrize(("excess_bytes", "refusal"), [(0, ""), (1, "request is too large")])
+def test_the_peer_urls_of_all_members_may_fill_their_limit(leader, excess_bytes, refusal):
+    free_bytes = MAX_URL_BYTES - len("".join(url("A") + url("B")))
+    member = replace(change(Operation.UPDATE, "C").member, peer_urls=("x" * (free_bytes + excess_bytes),))
+    assert commit(leader, Change(Operation.UPDATE, member)) == refusal

@@ -3,6 +3,7 @@
 import struct
 import zlib
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 import zstandard
@@ -141,3 +142,10 @@ def test_a_file_is_kept_until_its_last_reader_is_closed():
         reader.close()
         list(store.pruning(newest))
         assert store.all() == left
+
+
+def test_a_finished_file_is_closed_only_once():
+    with SnapshotStore(MemoryDisk(), DIRECTORY).write(META) as writer:
+        file = writer._file = Mock(wraps=writer._file)
+        writer.finish()
+    file.close.assert_called_once()

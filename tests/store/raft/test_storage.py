@@ -12,8 +12,9 @@ from store.raft import Join, Member, RaftConfig, WrongMember, offline, small_fil
 from store.raft.disk import OsDisk
 from store.raft.errors import Corrupted, Forgotten, StorageError
 from store.raft.membership import Membership
+from store.raft.repair import scrub
 from store.raft.snapshot import SnapshotMeta, SnapshotStore
-from store.raft.storage import is_unused, open_storage
+from store.raft.storage import RESTORED_INDEX, RESTORED_TERM, is_newly_restored, is_unused, open_storage
 from tests.store.raft.memory_disk import MemoryDisk
 from tests.store.raft.simulated import SimulatedCluster, small, url
 
@@ -235,3 +236,25 @@ def test_an_empty_log_of_an_earlier_release_may_be_that_of_an_emptied_member():
     open_storage(CONFIG, disk := MemoryDisk())
     without_identity(disk)
     assert not open_storage(CONFIG, disk).identity.founded
+
+
+def test_a_compacted_log_with_its_snapshot_passes_the_scrub():
+    member = Stopped(snapshots=True)
+    assert sum(scrub.steps(member.disk, member.start())) > 0
+
+
+def restored_disk():
+    disk, meta = MemoryDisk(), SnapshotMeta(RESTORED_INDEX, RESTORED_TERM, Membership({}))
+    SnapshotStore(disk, Path("/A/member/snap")).write(meta).finish()
+    return disk
+
+
+def test_a_newly_restored_directory_needs_no_log():
+    assert offline.read(restored_disk(), Path("/A")).damage is None
+
+
+def test_a_directory_with_an_identity_is_not_newly_restored():
+    disk = restored_disk()
+    assert is_newly_restored(Path("/A"), disk)
+    disk.create(Path("/A/member/identity"))
+    assert not is_newly_restored(Path("/A"), disk)

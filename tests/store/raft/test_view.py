@@ -137,3 +137,9 @@ def test_a_member_without_a_name_goes_by_its_id() -> None:
 def test_a_member_that_knows_no_leader_names_none() -> None:
     seen = SimulatedCluster("AB").members["A"].replica.view()
     assert (seen.leader, seen.vote) == ("", "")
+
+
+def test_a_new_leader_is_logged_with_its_cluster(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.INFO, "store.raft")
+    Events(lambda: 0.0, cluster_id=0xAB).add("leader", term=2)
+    assert vars(caplog.records[-1])["pairs"] == {"term": 2, "cluster": "ab"}

@@ -426,3 +426,35 @@ def test_a_compaction_adds_nothing_to_a_full_outbox(bench: Bench, monkeypatch) -
     bench.compact(2)
     bench.hub.notify([])
     assert told(bench.drain()) == ["created", "created", "+busy@2"]
+
+
+def test_a_canceled_watcher_is_not_canceled_again_by_a_refusal(bench: Bench) -> None:
+    watcher = bench.hub.create(bench.stream, Spec(b"a", b"c"), 0, False)
+    bench.hub.cancel(bench.stream, watcher.id)
+    bench.hub.mark_unconfirmed(watcher)
+    bench.hub.confirm(watcher, "permission denied")
+    assert told(bench.drain()) == ["created", "canceled 0"]
+
+
+def test_a_watcher_that_is_confirmed_without_a_pause_gets_each_event_once(bench: Bench) -> None:
+    watcher = bench.hub.create(bench.stream, Spec(b"a", b"c"), 0, False)
+    bench.hub.mark_unconfirmed(watcher)
+    bench.put(b"a")
+    bench.hub.confirm(watcher, "")
+    assert told(bench.drain()) == ["created", "+a@2"]
+
+
+def test_a_watcher_that_is_paused_twice_misses_no_event(bench: Bench) -> None:
+    watcher = bench.hub.create(bench.stream, Spec(b"a", b"c"), 0, False)
+    bench.hub.mark_unconfirmed(watcher)
+    for key in (b"a", b"b"):
+        bench.hub.pause_unconfirmed()
+        bench.put(key)
+    assert told(bench.drain()) == ["created"]
+    bench.hub.confirm(watcher, "")
+    assert told(bench.drain()) == ["+a@2", "+b@3"]
+
+
+def test_a_new_store_does_not_wake_an_idle_stream(bench: Bench) -> None:
+    bench.hub.reset(MvccStore(LeaseTable()))
+    assert bench.woken == 0
