@@ -15,7 +15,6 @@ its own annotation until the volume is marked.
 from __future__ import annotations
 
 import asyncio
-import os
 from collections.abc import Awaitable, Callable, Set
 from pathlib import Path
 
@@ -176,7 +175,7 @@ class LocalVolumes:
     async def _remove_directory(self, name: str, volume: Object) -> None:
         """Remove a volume's directory, but not one that was retained from an earlier volume of the same name."""
         directory = _directory_under(volume, self._root) or moved(volume, self._root)
-        if directory and directory.name == name and os.path.lexists(directory):
+        if directory and directory.name == name:
             await asyncio.to_thread(cleanup.remove, directory)
 
     async def _publish_volume_names(self, dropped: Set[str], added: Set[str] = frozenset()) -> None:
