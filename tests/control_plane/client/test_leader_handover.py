@@ -7,9 +7,9 @@ import asyncio
 import pytest
 
 from control_plane.api import fencing_token
-from control_plane.client.errors import LeadershipLost
+from control_plane.client.errors import LeadershipLost, NotLeading
 from control_plane.client.events import EventRecorder
-from control_plane.client.fence import FencedTransport
+from control_plane.client.fence import LEADING, FencedTransport, confirm_term
 from control_plane.client.gvr import CONFIGMAPS, LEASES
 from control_plane.client.leader_flags import elector_from, release_for_dead
 from control_plane.client.types import Response
@@ -193,3 +193,30 @@ async def test_an_event_of_a_leader_carries_its_token(world):
     await world.start("a", work=record)
     tokens = [headers.get(fencing_token.HEADER) for target, headers in world.sent if "/events" in target]
     assert tokens == [fencing_token.of(world.lease)]
+
+
+async def test_the_lease_of_a_dead_leader_is_released_in_any_term(world):
+    world.api.update(LEASES, world.lease | {"spec": world.lease["spec"] | {"leaseTransitions": 3}})
+    await world.release()
+    assert not world.lease["spec"].get("holderIdentity")
+
+
+async def test_a_task_without_a_term_has_nothing_to_confirm(world):
+    await confirm_term(world.client)
+    assert world.sent == []
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+async def test_a_term_is_confirmed_only_while_it_lasts(world, is_deleted):
+    async def work():
+        token = fencing_token.of(world.lease)
+        LEADING.set(lambda: token)
+        await confirm_term(world.client)
+        if is_deleted:
+            world.api.delete(LEASES, "kube-scheduler", "kube-system")
+        else:
+            world.api.update(LEASES, world.lease | {"spec": {"holderIdentity": "b"}})
+        with pytest.raises(NotLeading):
+            await confirm_term(world.client)
+
+    await asyncio.create_task(work())  # The token stays in the context of this task.

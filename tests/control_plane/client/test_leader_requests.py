@@ -265,3 +265,38 @@ async def test_an_error_of_work_that_is_being_ended_is_not_reported(a, caplog):
     await asyncio.sleep(0)
     gc.collect()
     assert "while ending" not in caplog.text
+
+
+LATER = "2999-01-01T00:00:00.000000Z"
+
+
+@pytest.mark.parametrize("change", [{"acquireTime": LATER}, {"leaseTransitions": 1}])
+async def test_either_sign_of_a_later_term_stops_a_holder(a, change):
+    await a.lead()
+    a.write("a", **a.record | change)
+    with pytest.raises(LeadershipLost):
+        await asyncio.wait_for(a.task, 30)
+
+
+@pytest.mark.parametrize(("successor", "leads_at_once"), [("a", False), ("b", True)])
+async def test_a_lease_in_its_own_name_has_to_expire_only_after_a_loss_to_a_namesake(
+    a, successor, leads_at_once
+):
+    await a.lead()
+    a.write(successor, leaseTransitions=1)
+    with pytest.raises(LeadershipLost):
+        await asyncio.wait_for(a.task, 30)
+    a.write("a", leaseTransitions=2)
+    a.task = asyncio.create_task(a.elector.run(forever))
+    await asyncio.sleep(1)
+    assert a.elector.may_write() is leads_at_once
+
+
+async def test_a_lease_that_is_created_again_begins_a_new_term(a):
+    a.write("", leaseTransitions=4)
+    await a.lead()
+    a.api.delete(LEASES, "lock", "ns")
+    await a.stop()
+    a.task = asyncio.create_task(a.elector.run(forever))
+    await asyncio.sleep(1)
+    assert a.record["leaseTransitions"] == 0

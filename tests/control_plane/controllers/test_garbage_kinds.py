@@ -10,7 +10,7 @@ import pytest
 
 from control_plane.api import errors
 from control_plane.client.errors import ConnectionFailed
-from control_plane.client.gvr import EVENTS, GVR, JOBS, PODS, SECRETS
+from control_plane.client.gvr import EVENTS, GVR, JOBS, NAMESPACES, PODS, SECRETS
 from control_plane.controllers.garbage_collector.loop import MAX_STARTING, GarbageCollector
 from tests.control_plane.controllers.stepping import Stepper
 from tests.control_plane.controllers.test_garbage_steps import FOREGROUND, VERBS, job, watching
@@ -241,3 +241,51 @@ async def test_a_finalizer_is_removed_later_if_its_resource_was_briefly_not_serv
         loop.add(JOBS, job(**FOREGROUND))
         loop.fail_next(lambda method, _: method == "PATCH", errors.path_not_found)
         assert await loop.step("uid-web") == "NotFound", "only an error makes the worker try again"
+
+
+async def test_an_owner_of_a_kind_that_cannot_be_read_is_not_taken_for_gone() -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        await discovered(loop, POD, (SECRETS, "Secret", "create"))
+        owner = job() | {"apiVersion": "v1", "kind": "Secret"}
+        loop.add(PODS, builders.pod("p", namespace="default", uid="p", owner=owner))
+        with suppress(ConnectionFailed):
+            await loop.step("p")
+        assert loop.names(PODS) == ["p"]
+
+
+@pytest.mark.parametrize(
+    ("version", "kind", "path"), [("batch/v2", "Job", "/apis/batch/v2"), ("v2", "Pod", "/api/v2")]
+)
+async def test_a_failed_lookup_of_the_version_of_an_owner_gives_no_warning(
+    version: str, kind: str, path: str
+) -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        owner = job() | {"apiVersion": version, "kind": kind}
+        loop.add(PODS, builders.pod("p", namespace="default", uid="p", owner=owner))
+        loop.fail_next(lambda _, target: "/v2" in target, lambda: errors.StatusError(403, "Forbidden", "no"))
+        await loop.step("p")
+        assert [request.path for request in loop.requests("GET", "/v2")] == [path]
+        assert loop.event_reasons == []
+
+
+async def test_a_reference_to_an_absent_owner_is_removed_before_every_kind_is_listed() -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        owners = [builders.owner_reference(owner) for owner in (job(), job("gone"))]
+        loop.add(JOBS, job(), job("middle", ownerReferences=owners))
+        await discovered(loop, POD, JOB, SECRET)
+        await loop.step("uid-middle")
+        assert loop.writes == ["PATCH jobs middle"]
+
+
+async def test_a_namespace_that_was_replaced_is_not_taken_for_a_missing_one() -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await loop.controller.context.informers.informer(NAMESPACES).wait_synced()
+        await discovered(loop, (NAMESPACES, "Namespace", VERBS))
+        loop.add(NAMESPACES, builders.namespace("shop", uid="shop", metadata=FOREGROUND))
+        replaced = errors.conflict("", "namespaces", "shop", "Precondition failed: UID in precondition: shop")
+        loop.fail_next(lambda method, _: method == "PATCH", lambda: replaced)
+        assert await loop.step("shop") is None
+        assert loop.writes == ["PATCH namespaces shop"]

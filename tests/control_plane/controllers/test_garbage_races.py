@@ -338,3 +338,25 @@ async def test_constant_updates_do_not_hold_up_the_orphaning_of_a_built_in_objec
         loop.handle = after_an_update
         assert await loop.step("orphan:uid-web") == answer
         assert owners_of(loop) == owners
+
+
+async def test_a_waiting_owner_is_read_only_once_for_a_dependent() -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        loop.add(JOBS, job(**FOREGROUND))
+        loop.add(PODS, pod("p", job()))
+        await loop.step("uid-p")
+        assert reads(loop).count("web") == 1
+
+
+@pytest.mark.parametrize("after_a_conflict", [False, True])
+async def test_a_refused_orphaning_fails_with_the_refusal(after_a_conflict: bool) -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        loop.add(JOBS, job(**ORPHANING))
+        loop.add(PODS, pod("p", job()))
+        if after_a_conflict:
+            loop.fail_next(lambda method, _: method == "PATCH", lambda: errors.conflict("", "pods", "p"))
+        loop.fail_next(lambda method, _: method == "PATCH", lambda: StatusError(403, "Forbidden", "no"))
+        assert await loop.step("orphan:uid-web") == "Forbidden"
+        assert owners_of(loop) == ["web"]

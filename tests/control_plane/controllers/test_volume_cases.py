@@ -259,8 +259,13 @@ async def test_a_volume_is_not_deleted_by_an_outdated_reclaim_policy() -> None:
 
 @pytest.mark.parametrize(
     ("volume_phase", "spec", "wait_s"),
-    [("Available", {"claimRef": None}, 0), ("Failed", {}, 0), ("Available", {}, None)],
-    ids=["freed by hand", "failed", "about to be bound"],
+    [
+        ("Available", {"claimRef": None}, 0),
+        ("Failed", {}, 0),
+        ("Available", {}, None),
+        ("Released", {"claimRef": None}, None),
+    ],
+    ids=["freed by hand", "failed", "about to be bound", "still released"],
 )
 def test_a_deleted_volume_waits_for_its_node_only_if_it_will_be_released(volume_phase, spec, wait_s) -> None:
     deleted = local_volume(metadata=DELETING, spec=spec, status={"phase": volume_phase})

@@ -241,3 +241,19 @@ async def test_no_volume_is_made_after_the_class_got_another_provisioner() -> No
         loop.edit(STORAGE_CLASSES, "local", provisioner="kubernetes.io/no-provisioner")
         await loop.step()
         assert loop.names(VOLUMES) == []
+
+
+async def test_a_new_class_does_not_wake_the_claims_of_another() -> None:
+    async with provisioner() as loop:
+        loop.add(CLAIMS, claim())
+        await loop.woken()
+        loop.add(STORAGE_CLASSES, object_named("other", provisioner=local_path.PROVISIONER))
+        assert await loop.woken() == []
+
+
+async def test_the_deletion_of_a_released_volume_wakes_no_claim() -> None:
+    async with provisioner() as loop:
+        loop.add(VOLUMES, volume("Released", metadata={"finalizers": None}))
+        await loop.woken()
+        loop.drop(VOLUMES, NAME)
+        assert await loop.woken() == [NAME]

@@ -2,6 +2,8 @@ from __future__ import annotations
 
 import errno
 import os
+import sys
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from unittest import mock
@@ -83,13 +85,40 @@ def test_a_failure_that_no_permission_cures_is_named(tmp_path: Path, call: str) 
         remove(tmp_path)
 
 
-def test_a_tree_that_is_deeper_than_the_stack_is_removed(tmp_path: Path) -> None:
+def test_a_busy_directory_is_reported(tmp_path: Path) -> None:
+    with (
+        mock.patch.object(os, "rmdir", side_effect=OSError(errno.EBUSY, "Device or resource busy")),
+        pytest.raises(VolumeError, match="busy"),
+    ):
+        remove(tmp_path)
+
+
+@pytest.fixture
+def deepest(tmp_path: Path) -> Iterator[Path]:
+    """Yield the last directory of a volume that is deeper than the stack.
+
+    The recursion limit is lowered meanwhile, so that the tree can still be cleaned up after a failed test.
+    """
+    (directory := tmp_path / "volume").mkdir()
+    for _ in range(400):
+        (directory := directory / "d").mkdir()
+    usual_limit = sys.getrecursionlimit()
+    sys.setrecursionlimit(350)
+    yield directory
+    sys.setrecursionlimit(usual_limit)
+
+
+def test_a_tree_that_is_deeper_than_the_stack_is_removed(tmp_path: Path, deepest: Path) -> None:
     (kept := tmp_path / "outside/kept").mkdir(parents=True)
-    (deepest := tmp_path / "volume").mkdir()
-    for _ in range(1100):
-        (deepest := deepest / "d").mkdir()
     (deepest / "link").symlink_to(kept.parent)
     deepest.chmod(0)
     remove_without_capabilities(tmp_path / "volume")
     assert not (tmp_path / "volume").exists()
     assert kept.is_dir()
+
+
+@pytest.mark.usefixtures("deepest")
+def test_a_deep_writable_tree_is_removed_even_if_its_modes_cannot_be_changed(tmp_path: Path) -> None:
+    with mock.patch.object(os, "chmod", side_effect=OSError(errno.EPERM, "Operation not permitted")):
+        remove(tmp_path / "volume")
+    assert not (tmp_path / "volume").exists()

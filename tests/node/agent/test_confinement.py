@@ -131,3 +131,10 @@ def test_apparmor(
 def test_the_runtime_is_told_the_user(tmp_path):
     found = confinement.security_context({"spec": {}}, {}, 1234, confinement.SeccompProfiles(tmp_path))
     assert found.run_as_user == 1234
+
+
+def test_the_groups_of_volumes_are_added_unless_the_pod_has_them() -> None:
+    pod = make_pod(securityContext={"supplementalGroups": [5], "fsGroup": 6})
+    profiles = SeccompProfiles(Path("/node/seccomp"), False)
+    context = confinement.security_context(pod, pod["spec"]["containers"][0], None, profiles, [5, 6, 7])
+    assert context.supplemental_groups == (5, 6, 7)

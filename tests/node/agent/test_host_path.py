@@ -15,7 +15,7 @@ from control_plane.api.meta import Object
 from node.agent import container_files
 from node.agent.errors import VolumeError
 from node.agent.plugins.places import Places
-from node.agent.volumes import host_mounts, host_path, node_paths
+from node.agent.volumes import host_mounts, host_path, node_paths, path_record
 from node.agent.volumes.interface import Volume
 from node.agent.volumes.manager import VolumeManager
 from node.agent.volumes.node_paths import NodePaths
@@ -396,3 +396,15 @@ async def test_an_interrupted_change_of_the_group_is_finished(
             await cluster.manager.set_up(pod)
     await cluster.manager.set_up(pod)
     assert owned(key) == (2000, 0o660)
+
+
+def test_a_link_to_the_target_of_a_writable_mount_is_not_redirected(places: Places, tmp_path: Path) -> None:
+    """Pods have already used the machine's directory through this link, and must find their data again."""
+    source, target, link = (tmp_path / name for name in ("source", "target", "link"))
+    source.mkdir()
+    target.mkdir()
+    link.symlink_to(target)
+    places.root.mkdir(exist_ok=True)
+    path_record.add(places.root, str(target), "machine")
+    mounted = host_mounts.parse(f"{source}:{target}", tmp_path)
+    assert NodePaths(places, mounted=mounted).find(str(link)).path == link

@@ -247,3 +247,12 @@ async def test_a_directory_that_cannot_be_removed_holds_up_no_other(
     with pytest.raises(VolumeError, match="not permitted"):
         await LocalVolumes(tmp_path, read, lambda: "a,b", report, SystemClock()).look()
     report.assert_awaited_once_with("a")
+
+
+async def test_a_volume_that_points_to_the_directory_of_another_does_not_delete_it(tmp_path: Path) -> None:
+    (other := tmp_path / "other").mkdir()
+    released = volume(str(other))
+    released["metadata"]["name"] = "v"
+    read = AsyncMock(side_effect={"v": released}.get)
+    await LocalVolumes(tmp_path, read, lambda: "v", AsyncMock(), SystemClock()).look()
+    assert other.is_dir()

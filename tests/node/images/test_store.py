@@ -100,3 +100,16 @@ def test_concurrent_pulls_leave_no_private_image_public(
     with ThreadPoolExecutor(len(names)) as threads:
         list(threads.map(finish_pull, names))
     assert {store.pulled_with(IMAGE, name) for name in names} == {("secret",)}
+
+
+@pytest.mark.parametrize("exists", [True, False])
+def test_a_use_that_begins_during_a_removal_leaves_the_image_as_it_was(
+    store: Store, monkeypatch, exists: bool
+) -> None:
+    if exists:
+        store.save(IMAGE, {}, [], 0)
+    before, answers = store.document(IMAGE), iter([set(), {IMAGE}])
+    monkeypatch.setattr(uses, "in_use", lambda _: next(answers))
+    with pytest.raises(InUse):
+        store.remove_unused(IMAGE)
+    assert store.document(IMAGE) == before

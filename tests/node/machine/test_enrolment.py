@@ -269,3 +269,8 @@ def test_a_control_plane_machine_stays_a_peer_while_its_node_is_being_deleted():
     server, deleted = machines.Server("b", "192.0.2.2", 1), node("b", "10.244.99.0/24", "192.0.2.2")
     deleted["metadata"] |= {"deletionTimestamp": meta.now_rfc3339(), "finalizers": ["example.com/hold"]}
     assert [peer.address for peer in nodes.peers([deleted], CIDR, [], [server])] == [server.address]
+
+
+def test_a_node_without_a_range_is_not_the_holder_of_one() -> None:
+    known = [builders.node("new"), builders.node("holder", podCIDR="10.244.1.0/24")]
+    assert nodes.other_holder(known, "joining", "10.244.1.0/24") == "holder"

@@ -33,6 +33,7 @@ from control_plane.apiserver.admission.plugins.storage_object_in_use_protection 
     StorageObjectInUseProtection,
 )
 from control_plane.apiserver.admission.plugins.taint_nodes_by_condition import TaintNodesByCondition
+from control_plane.apiserver.storage.parents import UNCHECKED, Replaced
 from tests.control_plane.apiserver.admission.helpers import (
     CREATE,
     DELETE,
@@ -412,3 +413,25 @@ async def test_only_a_changed_status_of_a_pods_request_needs_a_signer(status: di
         "podcertificaterequests.certificates.k8s.io/status", old | {"status": status}, UPDATE, old=old
     )
     assert bool(await awaited(StatusError, CertificateSigning(dependencies()).validate(asked))) is is_refused
+
+
+@pytest.mark.parametrize(("version", "revision"), [("7", 7), ("", UNCHECKED)])
+async def test_a_create_depends_on_the_namespace_that_first_admitted_it(version: str, revision: int) -> None:
+    creation = request("pods", builders.pod())
+    for seen in (version, "8"):
+        reader = FakeReader(namespaces=[builders.namespace("ns", metadata={"resourceVersion": seen})])
+        await NamespaceLifecycle(dependencies(reader)).mutate(creation)
+    assert creation.namespace_parent.revision == revision
+
+
+async def test_only_the_same_active_namespace_passes_the_check_at_the_write() -> None:
+    admitted, creation = builders.namespace("ns", uid="first"), request("pods", builders.pod())
+    await NamespaceLifecycle(dependencies(FakeReader(namespaces=[admitted]))).mutate(creation)
+    check = creation.namespace_parent.check
+    check(admitted)
+    with pytest.raises(StatusError, match="not found"):
+        check(None)
+    with pytest.raises(StatusError, match="being terminated"):
+        check(admitted | {"status": {"phase": "Terminating"}})
+    with pytest.raises(Replaced):
+        check(builders.namespace("ns", uid="second"))

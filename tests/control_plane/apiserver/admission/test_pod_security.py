@@ -367,3 +367,17 @@ async def test_old_standards_warn_of_an_unconfined_seccomp_annotation(
     creation = request("pods", builders.pod(annotations={key: "unconfined"}))
     await PodSecurity(dependencies(reader)).validate(creation)
     assert any(key in warning for warning in creation.warnings) is is_warned
+
+
+@pytest.mark.parametrize(
+    ("level", "profile"), [("privileged", "unconfined"), ("baseline", "runtime/default")]
+)
+async def test_a_seccomp_annotation_that_an_old_standard_allows_gets_no_warning(
+    level: str, profile: str
+) -> None:
+    reader = FakeReader(namespaces=[namespace(enforce=level, enforce_version="v1.18", audit="baseline")])
+    creation = request(
+        "pods", builders.pod(annotations={"seccomp.security.alpha.kubernetes.io/pod": profile})
+    )
+    await PodSecurity(dependencies(reader)).validate(creation)
+    assert creation.warnings == []

@@ -136,6 +136,10 @@ class TestServiceAccount:
             'pods "web" is forbidden: error looking up service account ns/none: serviceaccount "none" not found'
         )
 
+    async def test_an_account_name_with_a_slash_is_refused(self) -> None:
+        with pytest.raises(StatusError, match='invalid resource name "a/b"'):
+            await admit(self.plugin(), pod(serviceAccountName="a/b"))
+
     async def test_a_new_namespaces_default_account_is_awaited(self) -> None:
         reader = FakeReader()
         waits: list[float] = []

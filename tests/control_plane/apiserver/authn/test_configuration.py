@@ -207,3 +207,7 @@ async def test_a_rule_without_its_list_is_still_enforced(web, field: str) -> Non
     (authenticator,) = load(document(issuer() | {field: {"expression": "false"}})).issuers
     with pytest.raises(Unauthenticated, match="validation expression 'false' failed"):
         await authenticator.authenticate_token(token(), ())
+
+
+def test_an_empty_mapping_is_not_taken_for_a_rule() -> None:
+    assert problems(document(issuer() | {"claimValidationRules": {}})) == []

@@ -110,3 +110,9 @@ async def test_an_undecodable_token_is_refused(header: tuple[str, str]) -> None:
     authenticator = BearerAuthenticator([TokenFileAuthenticator([("token", ANN)])])
     with pytest.raises(Unauthenticated):
         await authenticator.authenticate(request([header]))
+
+
+async def test_a_token_need_not_be_ascii() -> None:
+    authenticator = BearerAuthenticator([TokenFileAuthenticator([("clé", ANN)])])
+    result = await authenticator.authenticate_token("clé", ())
+    assert result.user.name == "ann"

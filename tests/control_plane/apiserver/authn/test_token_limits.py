@@ -204,6 +204,7 @@ async def test_a_token_marked_invalid_is_refused_but_its_use_is_noted() -> None:
     data, labels = {"token": base64.b64encode(token.encode()).decode()}, {INVALID_SINCE: "2020-01-01"}
     secret = obj("s", "ns", data=data, metadata={"labels": labels})
     reader = FakeReader(serviceaccounts=[ACCOUNT], secrets=[secret])
+    assert "has been marked invalid" in await verdict(token, reader)
     assert "has been marked invalid" in await verdict(token, reader, TokenUsage(writer, lambda: NOW_S))
     await writes_end()
     assert [meta.labels(written) for written in writer.written] == [labels | {LAST_USED: day(NOW_S)}]

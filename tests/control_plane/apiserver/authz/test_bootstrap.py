@@ -235,3 +235,21 @@ async def test_the_leader_locking_roles_grant_leases(account: str) -> None:
     rules = (await authorizer()).rules_for(controller(account), "kube-system")
     election = policy.rule("create get list update watch | coordination.k8s.io | leases leasecandidates")
     assert uncovered(rules, [election]) == []
+
+
+async def test_a_binding_is_deleted_only_in_the_version_that_was_read() -> None:
+    versions = []
+
+    class ConditionalStorage(FakeStorage):
+        async def delete(
+            self, group: str, resource: str, namespace: str, name: str, version: str = ""
+        ) -> None:
+            versions.append(version)
+            await super().delete(group, resource, namespace, name)
+
+    storage = ConditionalStorage()
+    wanted = {"apiVersion": policy.API_VERSION, "metadata": {"name": "b"}, "roleRef": {"name": "view"}}
+    stored = wanted | {"metadata": {"name": "b", "resourceVersion": "7"}, "roleRef": {"name": "edit"}}
+    await storage.create(GROUP, "clusterrolebindings", stored)
+    await ensure(storage, "clusterrolebindings", wanted)
+    assert versions == ["7"]

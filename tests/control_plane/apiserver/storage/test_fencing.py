@@ -126,3 +126,4 @@ def test_a_late_write_does_not_reach_an_aggregated_server(api):
     api.patch(f"{LEASES}/aggregated", {"spec": {"holderIdentity": "b"}})
     assert api.request("DELETE", path, None, headers).status == 409
     assert reached.count("DELETE") == 1
+    assert api.request("DELETE", path).status == 200, "a write without a token is not fenced"

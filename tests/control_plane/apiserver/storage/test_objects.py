@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Sequence
 from typing import Any
 
@@ -10,7 +11,9 @@ import pytest
 from control_plane.api.registry import Registry, Resource
 from control_plane.apiserver import metrics
 from control_plane.apiserver.storage.leases import MAX_KEYS_PER_LEASE, EventLeases
-from control_plane.apiserver.storage.objects import Also, AlsoFailed, Changed, Objects
+from control_plane.apiserver.storage.objects import Also, AlsoFailed, Changed, Objects, with_parents
+from control_plane.apiserver.storage.parents import Parent
+from store.client import StoreClient
 from store.client.types import (
     Compare,
     DeleteOp,
@@ -21,6 +24,7 @@ from store.client.types import (
     RangeResponse,
     TxnResponse,
 )
+from tests.store.in_memory import MemoryStore
 from tests.support import builders
 
 
@@ -169,3 +173,41 @@ async def test_each_write_is_counted_as_what_it_is(stored: Objects, resource: Re
     created = await stored.create(resource, "ns", "a", obj())
     await stored.remove(resource, "ns", "a", await stored.swap(resource, "ns", "a", created, obj()))
     assert [labels[0] for labels in metrics.STORE_REQUESTS.values] == ["create", "update", "delete"]
+
+
+def test_a_write_without_parents_gets_no_further_condition() -> None:
+    assert with_parents(None, []) is None
+
+
+def test_the_condition_on_a_parent_is_added_to_the_rest_of_a_transaction() -> None:
+    parent = Parent("", "namespaces", "ns", lambda _: None, 7)
+    is_unchanged, is_free = Compare.mod_revision(parent.key, "=", 7), Compare.mod_revision(b"ip", "=", 0)
+    reserve = [PutOp(b"ip", b"")]
+    assert with_parents(None, [parent]) == Also([is_unchanged])
+    assert with_parents(Also([is_free], reserve), [parent]) == Also([is_free, is_unchanged], reserve)
+
+
+async def test_a_recheck_follows_the_parent_in_the_store(store: FakeStore, stored: Objects) -> None:
+    checked = []
+    parent = Parent("", "namespaces", "ns", checked.append, 6)
+    store.kvs[parent.key] = KeyValue(
+        parent.key, json.dumps(builders.namespace("ns")).encode(), mod_revision=7
+    )
+    assert await stored.recheck([parent])
+    assert checked[-1]["metadata"]["name"] == "ns"
+    assert parent.revision == 7
+    assert not await stored.recheck([parent])
+    del store.kvs[parent.key]
+    assert await stored.recheck([parent])
+    assert checked[-1] is None
+    assert parent.revision == 0
+
+
+async def test_the_last_write_of_a_resource_is_that_of_its_newest_object(monkeypatch) -> None:
+    memory, client = MemoryStore(monkeypatch), StoreClient(["http://127.0.0.1:1"])
+    objects = Objects(client, EventLeases(client))
+    assert await objects.last_written("", "namespaces") == 0
+    memory.put({"/registry/namespaces/a": "{}", "/registry/namespaces/c": "{}"})
+    newest = await client.put(b"/registry/namespaces/b", b"{}")
+    memory.put({"/registry/pods/a/p": "{}"})
+    assert await objects.last_written("", "namespaces") == newest.revision

@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterator
 from concurrent import futures
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import grpc
 import pytest
@@ -412,3 +414,83 @@ def test_a_reload_waits_until_its_new_service_is_healthy(tmp_path: Path, monkeyp
         api.wait(2 * RETRY_S)
         api.create(SECRETS, {"metadata": {"name": "b"}})
         assert api.stored("secrets/default/b").startswith(b"k8s:enc:kms:v2:k:")
+
+
+async def encrypted_with(key_id: str) -> bytes:
+    service = FakeService()
+    service.key_id = key_id
+    writer = provider(service, [0.0])
+    await writer.refresh()
+    return writer.encrypt(VALUE, PATH)
+
+
+@pytest.mark.parametrize(("waited_s", "is_retried"), [(RETRY_S - 1, False), (RETRY_S, True)])
+async def test_a_refused_seed_is_requested_again_only_after_a_delay(
+    waited_s: float, is_retried: bool
+) -> None:
+    service, now = RetiringService(), [0.0]
+    reader, stored = provider(service, now), await encrypted_with("retired")
+    await reader.prepare(stored)
+    service.key_id, now[0] = "retired", waited_s
+    await reader.prepare(stored)
+    assert reader.take_recovery() is is_retried
+
+
+async def test_a_seed_that_was_never_refused_is_no_recovery() -> None:
+    reader = provider(FakeService(), [0.0])
+    await reader.prepare(await encrypted_with("key-1"))
+    assert not reader.take_recovery()
+
+
+async def test_a_refusal_by_an_unhealthy_service_counts_as_an_outage() -> None:
+    service, stored = RetiringService(), await encrypted_with("retired")
+    service.health = "starting"
+    with pytest.raises(Unavailable):
+        await provider(service, [0.0]).prepare(stored)
+
+
+@pytest.mark.parametrize(("limit", "calls"), [(1, ["decrypt"]), (2, [])])
+async def test_the_oldest_refusal_is_forgotten_beyond_the_limit(
+    monkeypatch, limit: int, calls: list[str]
+) -> None:
+    monkeypatch.setattr("control_plane.apiserver.storage.encryption.kms.MAX_SEEDS", limit)
+    service = RetiringService()
+    reader, oldest = provider(service, [0.0]), await encrypted_with("oldest")
+    await reader.prepare(oldest)
+    await reader.prepare(await encrypted_with("older"))
+    service.key_id = "oldest"
+    await reader.prepare(oldest)
+    assert service.calls == calls
+
+
+@pytest.mark.usefixtures("virtual_time")
+@pytest.mark.parametrize(("failing", "waits"), [("old", False), ("new", True)])
+async def test_only_a_new_service_holds_up_a_reload(
+    tmp_path: Path, monkeypatch, caplog, failing: str, waits: bool
+) -> None:
+    def configure(*names: str) -> None:
+        document = {"apiVersion": configuration.API_VERSION, "kind": configuration.KIND}
+        providers = [
+            {"kms": {"apiVersion": "v2", "name": name, "endpoint": f"unix://{tmp_path}/{name}"}}
+            for name in names
+        ]
+        path.write_text(
+            yaml.safe_dump(document | {"resources": [{"resources": ["secrets"], "providers": providers}]})
+        )
+
+    def connect(endpoint: str, _timeout_s: float) -> FakeService:
+        service = FakeService()
+        service.health = "down" if endpoint.endswith(failing) else "ok"
+        return service
+
+    monkeypatch.setattr("control_plane.apiserver.storage.encryption.kms.GrpcService", connect)
+    path, refill = tmp_path / "encryption.yaml", AsyncMock()
+    configure("old")
+    encryption = reload.Encryption(path)
+    configure("new", "old")
+    with suppress(TimeoutError):
+        await asyncio.wait_for(encryption.run(refill), 4 * reload.RELOAD_INTERVAL_S)
+    in_use = {service.name for service in encryption.values.transformers.services}
+    assert in_use == ({"old"} if waits else {"new", "old"})
+    assert ("a new configuration waits" in caplog.text) is waits
+    refill.assert_not_called()

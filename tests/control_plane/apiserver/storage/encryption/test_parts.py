@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from base64 import b64encode
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -29,6 +30,7 @@ from store.client.types import (
     RangeResponse,
     TxnResponse,
 )
+from tests.store.in_memory import MemoryStore
 
 PATH = b"/registry/secrets/default/a"
 VALUE = b'{"apiVersion":"v1","kind":"Secret","data":{"a":"Y29ycmVjdCBob3JzZQ=="}}'
@@ -316,3 +318,22 @@ def test_a_service_that_has_not_answered_makes_the_server_unhealthy(tmp_path: Pa
 def test_a_rule_behind_a_wildcard_is_warned_of(earlier: str, is_masked: bool, caplog) -> None:
     load(yaml.safe_dump(configuration(([earlier], [IDENTITY]), (["secrets"], [aesgcm()]))).encode())
     assert ("masked" in caplog.text) is is_masked
+
+
+@pytest.mark.parametrize(("value", "is_noted"), [(VALUE, False), (b"k8s:enc:aesgcm:v1:k:", True)])
+def test_a_resource_without_keys_is_noted_only_if_it_is_encrypted(value: bytes, is_noted: bool) -> None:
+    known = values()
+    known.decrypted(KeyValue(b"/registry/pods/ns/a", value))
+    assert known.has_unconfigured is is_noted
+
+
+@pytest.mark.usefixtures("virtual_time")
+async def test_a_recheck_ends_at_the_first_value_that_is_still_unreadable(monkeypatch) -> None:
+    deleted, repaired, lost, later = (PATH + name for name in (b"1", b"2", b"3", b"4"))
+    MemoryStore(monkeypatch).put({repaired.decode(): "{}", lost.decode(): "k8s:enc:lost"})
+    known = values()
+    known.unreadable.update((deleted, repaired, lost, later))
+    store = client.EncryptingClient(["http://127.0.0.1:1"], None, known)
+    with suppress(TimeoutError):
+        await asyncio.wait_for(store.keep_rechecking(), 1.5 * client._RECHECK_S)
+    assert known.unreadable == {lost, later}
