@@ -29,6 +29,8 @@ _FULL_OPERATIONS = 5000  # about a minute's, so that a violation is told soon
 _ANNOUNCE_S = 20.0  # an outage that lasts so long is told before its end
 _AWAY = (absences.PAUSED, absences.STOPPED, absences.CUT_OFF)
 _MAX_MARKS = 2000
+# `timeout` signals its command and then the whole process group. Signals that are this close count as one.
+_SAME_SIGNAL_S = 0.05
 
 
 class Observation:
@@ -55,10 +57,18 @@ class Observation:
         """Observe until Ctrl-C or the plan's end. A second Ctrl-C gives up the check of the last history."""
         stop = asyncio.Event()
         task = asyncio.create_task(self._observe(stop))
+        loop, stopped_at = asyncio.get_running_loop(), 0.0
+
+        def on_signal() -> None:
+            nonlocal stopped_at
+            if not stop.is_set():
+                stopped_at = loop.time()
+                stop.set()
+            elif loop.time() - stopped_at > _SAME_SIGNAL_S:
+                task.cancel()
+
         for number in (signal.SIGINT, signal.SIGTERM):
-            asyncio.get_running_loop().add_signal_handler(
-                number, lambda: task.cancel() if stop.is_set() else stop.set()
-            )
+            loop.add_signal_handler(number, on_signal)
         try:
             await task
         except asyncio.CancelledError:

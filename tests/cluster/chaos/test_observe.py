@@ -202,9 +202,17 @@ def test_ctrl_c_ends_the_observation_and_a_second_one_interrupts_it(local, obser
     observing = observer.begin(5)
     for _ in range(presses):
         signal.raise_signal(signal.SIGINT)
+        local.wait(0.06)
     outcome = local.run(observing)
     assert (outcome.interrupted, round(outcome.seconds)) == (is_interrupted, 0)
     assert local.get(LEASES)["items"] == []
+
+
+def test_a_signal_that_arrives_twice_at_once_does_not_interrupt_the_observation(local, observer):
+    observing = observer.begin(5)
+    signal.raise_signal(signal.SIGTERM)
+    signal.raise_signal(signal.SIGTERM)
+    assert not local.run(observing).interrupted
 
 
 def monitor_services(local, observer, seconds):
