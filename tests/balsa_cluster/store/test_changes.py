@@ -1,6 +1,7 @@
 """Where a watch of the public client begins and ends. Its store is a script, and time is virtual."""
 
 import asyncio
+import gc
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
@@ -77,3 +78,59 @@ async def test_a_reader_with_a_short_timeout_does_not_keep_its_watch_from_resumi
         with pytest.raises(TimeoutError):
             await asyncio.wait_for(anext(changes), 0.6)
         assert (await asyncio.wait_for(anext(changes), 0.6)).revision == 8
+
+
+async def test_a_waiting_reader_ends_with_the_block_although_the_member_is_silent():
+    async with asyncio.timeout(10), Store(client := scripted(CREATED)).watch("k") as changes:
+        client.watch().__anext__.side_effect = asyncio.Event().wait
+        reader = asyncio.ensure_future(anext(changes, None))
+        await asyncio.wait([reader], timeout=1)
+    assert await asyncio.wait_for(reader, 1) is None
+
+
+async def poll(changes):
+    """Return the next change if that takes no waiting, or else None."""
+    try:
+        async with asyncio.timeout(0):
+            return await anext(changes)
+    except TimeoutError:
+        return None
+
+
+async def test_a_change_that_arrived_after_a_timeout_is_read_without_waiting():
+    async with Store(scripted(CREATED, events(8))).watch("k") as changes:
+        assert await poll(changes) is None
+        await asyncio.sleep(1)
+        assert (await poll(changes)).revision == 8
+
+
+@pytest.mark.parametrize("fails_after_s", [1, 3], ids=["failed", "still waiting"])
+async def test_an_abandoned_read_logs_no_error(monkeypatch, fails_after_s):
+    async def fail():
+        await asyncio.sleep(fails_after_s)
+        raise StoreError("refused")
+
+    monkeypatch.setattr(asyncio.get_running_loop(), "call_exception_handler", log_error := Mock())
+    async with Store(client := scripted(CREATED)).watch("k") as changes:
+        client.watch().__anext__.side_effect = fail
+        await poll(changes)
+        await asyncio.sleep(2)
+    del changes
+    gc.collect()
+    log_error.assert_not_called()
+
+
+async def test_no_task_of_an_abandoned_read_outlives_the_block():
+    before = asyncio.all_tasks()
+    async with Store(client := scripted(CREATED)).watch("k") as changes:
+        client.watch().__anext__.side_effect = asyncio.Event().wait
+        await poll(changes)
+    assert asyncio.all_tasks() == before
+
+
+async def test_the_end_of_the_block_does_not_wait_for_a_read_that_has_finished():
+    async with asyncio.timeout(None) as deadline, Store(scripted(CREATED, events(8))).watch("k") as changes:
+        await poll(changes)
+        await asyncio.sleep(1)
+        deadline.reschedule(asyncio.get_running_loop().time())
+    assert not deadline.expired()

@@ -138,3 +138,36 @@ def test_a_service_is_not_deleted_for_a_successor_that_needs_what_another_has(pr
     with pytest.raises(ClusterError, match="/b has its new"):
         up(clusterIP=address, **ports)
     assert project.uid(service) == before
+
+
+@pytest.mark.parametrize("is_chart", [False, True], ids=["manifest", "chart"])
+def test_a_service_that_is_replaced_does_not_collide_with_itself(project, is_chart):
+    freed = project.by_hand(project.make("Service", "b", spec={"ports": [{"port": 80}]}))
+    project.objects.delete(freed)
+    for address in ("None", freed["spec"]["clusterIP"]):
+        service = project.make(
+            "Service", "web", spec={"ports": [{"port": 80}], "selector": {"app": "a"}, "clusterIP": address}
+        )
+        project.up(project.chart(service) if is_chart else service)
+    assert project.objects.find(service)["spec"]["clusterIP"] == freed["spec"]["clusterIP"]
+
+
+def test_a_custom_resource_is_replaced_although_it_names_the_address_of_a_service(project):
+    service = project.by_hand(project.make("Service", "db", spec={"ports": [{"port": 80}]}))
+    group = project.by_hand(definition(project))["spec"]["group"]
+    project.api.wait(1)
+    database = project.make("Db", "a", f"{group}/v1", spec={"clusterIP": service["spec"]["clusterIP"]})
+    project.agrees = True
+    project.up(database | {"size": 1})
+    project.up(database | {"size": 2})
+    assert project.objects.find(database)["size"] == 2
+
+
+@pytest.mark.parametrize(
+    ("namespaces", "question"),
+    [([""], "data"), (["default"], "data"), (["default", "a"], "data in the namespaces a, default")],
+)
+def test_a_question_names_the_namespaces_unless_there_is_only_the_default(project, namespaces, question):
+    project.up()
+    project.run.may_lose("data", [{"metadata": {"namespace": namespace}} for namespace in namespaces])
+    assert project.asked == [question]

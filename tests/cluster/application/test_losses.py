@@ -112,3 +112,46 @@ def test_what_no_manifest_brings_back_counts_as_data(made, holds):
 def test_only_secrets_and_config_maps_have_values():
     made = config_map() | {"data": {"a": "b"}}
     assert [losses.values_of(made | {"kind": each}) for each in ("Secret", "Other")] == [{"a": "b"}, {}]
+
+
+def secret_written_by(value: str, **fields_by_manager: str) -> Object:
+    writers = [
+        {"manager": manager, "fieldsV1": {f"f:{field}": {"f:key": {}}}}
+        for manager, field in fields_by_manager.items()
+    ]
+    return build(
+        "v1", "Secret", "a", has_spec=False, data={"key": value}, metadata={"managedFields": writers}
+    )
+
+
+@pytest.mark.parametrize(("field", "keys"), [("data", {"key"}), ("stringData", set())])
+def test_an_empty_value_belongs_to_another_writer_only_through_data(field, keys) -> None:
+    assert losses.keys_of_others(secret_written_by("", kubectl=field)) == keys
+
+
+def test_a_filled_placeholder_does_not_affect_the_other_keys_of_its_manifest() -> None:
+    live = secret_written_by("MQ==", balsa="data", kubectl="stringData")
+    others = {"unfilled": "", "fixed": "Mg=="}
+    wanted = build("v1", "Secret", "a", has_spec=False, data={"key": ""} | others)
+    assert losses.without_placeholders(live, wanted)["data"] == {"key": "MQ=="} | others
+
+
+@pytest.mark.parametrize(
+    ("established", "is_served", "lost"),
+    [("True", True, ["nightly"]), ("False", True, []), ("True", False, [])],
+)
+def test_snapshots_are_listed_only_if_the_api_serves_them(established, is_served, lost) -> None:
+    group, owner = "snapshot.storage.k8s.io", database()
+    definition = build(
+        "apiextensions.k8s.io/v1",
+        "CustomResourceDefinition",
+        f"volumesnapshots.{group}",
+        group=group,
+        names={"kind": "VolumeSnapshot", "plural": "volumesnapshots"},
+        versions=[{"name": "v1", "served": is_served}],
+        status={"conditions": [{"type": "Established", "status": established}]},
+    )
+    snapshot = build(
+        f"{group}/v1", "VolumeSnapshot", "nightly", metadata={"ownerReferences": [owner_reference(owner)]}
+    )
+    assert list(map(name_of, cluster_with(definition, owner, snapshot).of_deleting([owner]))) == lost

@@ -290,3 +290,95 @@ def test_an_unchanged_chart_keeps_a_new_password_that_it_looks_up(project, monke
     monkeypatch.setattr(helm, "plan", lambda *_: planned)
     project.up(chart)
     assert project.objects.find(secret)["data"] == {"password": "bmV3", "salt": salt}
+
+
+def test_a_generated_value_stays_protected_if_the_upgrade_that_would_replace_it_fails(project):
+    project.up(project.chart(generated := settings(project, data={"id": "RANDOM"})))
+    project.helm.before_applying = Mock(side_effect=ClusterError("refused"))
+    with pytest.raises(ClusterError, match="refused"):
+        project.up(project.chart(settings(project, data={"id": "fixed"})))
+    project.up()
+    assert project.uid(generated)
+
+
+@pytest.mark.parametrize(("kind", "has_preview"), [("Secret", False), ("ConfigMap", True)])
+def test_a_generated_value_is_protected_after_a_killed_installation(project, monkeypatch, kind, has_preview):
+    if not has_preview:
+        monkeypatch.setattr(converge, "_try_render_chart", lambda _: None)
+    upgrade = helm.upgrade
+    monkeypatch.setattr(helm, "upgrade", lambda *given: upgrade(*given) or project.kill())
+    with pytest.raises(Killed):
+        project.up(project.chart(generated := project.make(kind, "a", data={"id": "RANDOM"})))
+    project.up()
+    assert project.uid(generated)
+
+
+def test_a_chart_that_needs_the_cluster_forgets_a_generated_object_that_it_has_dropped(project, monkeypatch):
+    monkeypatch.setattr(converge, "_try_render_chart", lambda _: None)
+    project.up(project.chart(settings(project, data={"id": "RANDOM"})))
+    project.up(chart := project.chart(settings(project, "other")))
+    assert noted(project).releases[helm.name_of(chart)].generated == []
+
+
+def test_a_secret_counts_as_generated_if_neither_a_record_nor_a_preview_tells(project, monkeypatch):
+    monkeypatch.setattr(converge, "_try_render_chart", lambda _: None)
+    project.up(chart := project.chart(secret := project.make("Secret", "a", data={"id": "RANDOM"})))
+    inventory = noted(project)
+    inventory.releases[helm.name_of(chart)].generated = None
+    inventory.save()
+    project.up(chart)
+    assert noted(project).is_generated(project.objects.find(secret))
+
+
+def test_an_object_that_is_restored_after_a_foreign_one_has_gone_belongs_to_the_release(project, monkeypatch):
+    project.up(chart := project.chart(wanted := settings(project)))
+    project.objects.delete(project.by_hand(settings(project, metadata={"finalizers": ["a.io/b"]})))
+    # This apply removes the finalizer.
+    monkeypatch.setattr(project.objects, "await_gone", lambda _: project.objects.apply(wanted, "kubectl"))
+    project.up(chart)
+    assert helm.release_of(project.objects.find(wanted)) == helm.name_of(chart)
+
+
+def test_a_chart_with_a_custom_resource_whose_data_is_a_list_is_unchanged(project):
+    group = project.by_hand(definition(project))["spec"]["group"]
+    project.api.wait(1)
+    project.up(chart := project.chart(project.make("Db", "a", f"{group}/v1", data=["a"])))
+    assert project.up(chart) == UNCHANGED
+
+
+@pytest.mark.parametrize(("version", "earlier"), [("v4.2.0", {"replicas": 2}), ("v3.19.0", {})])
+def test_replicas_that_helm_leaves_to_another_manager_need_no_yes(project, version, earlier):
+    project.helm.version = version
+    project.up(project.chart(stateful_set(project, "whenScaled", **earlier)))
+    project.objects.apply(stateful_set(project, "whenScaled", replicas=2), "kubectl")
+    project.by_hand(claim(project, "data-db-1"))
+    assert project.up(project.chart(stateful_set(project, "whenScaled"), settings(project))) == UPGRADED
+
+
+@pytest.fixture
+def helm_3_database(project):
+    """Install a StatefulSet of two replicas with Helm 3."""
+    project.helm.version = "v3.19.0"
+    project.up(project.chart(database := stateful_set(project, "whenScaled", replicas=2)))
+    return database
+
+
+@pytest.mark.usefixtures("helm_3_database")
+def test_an_explicit_scale_down_with_helm_3_asks_once(project):
+    project.by_hand(claim(project, "data-db-1"))
+    project.agrees = True
+    project.up(project.chart(stateful_set(project, "whenScaled", replicas=1)))
+    assert len(project.asked) == 1
+
+
+def test_helm_3_recreates_a_deleted_stateful_set_whose_replicas_were_dropped(project, helm_3_database):
+    project.objects.delete(helm_3_database)
+    project.up(project.chart(stateful_set(project, "whenScaled")))
+    assert project.uid(helm_3_database)
+
+
+def test_a_stateful_set_that_has_lost_its_spec_is_refused_with_helm_3(project, helm_3_database):
+    uid = project.uid(helm_3_database)
+    with pytest.raises(ClusterError, match="spec"):
+        project.up(project.chart(project.make("StatefulSet", "db", "apps/v1")))
+    assert project.uid(helm_3_database) == uid

@@ -239,3 +239,15 @@ def test_a_repaired_image_is_rolled_out_before_a_service_waits_for_it(project, r
         project.up(*edited)
     run_command(*edited, rebuilt=[normalise("a")])
     assert restarted == ["web"]
+
+
+def test_a_command_without_a_cluster_file_switches_its_service_although_another_has_run(project):
+    def apply_something_else(_):
+        with project.run.inventory.unlocked(project.run.progress):
+            project.up(project.make("ConfigMap", "other"), file=None)
+
+    project.up(workload(project), service(project), file=None)
+    serve(project)
+    project.wait = apply_something_else
+    project.up(workload(project), relabelled(workload(project, "new")), service(project, app="b"), file=None)
+    assert project.objects.find(service(project))["spec"]["selector"] == {"app": "b"}

@@ -6,6 +6,7 @@ import asyncio
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -135,3 +136,19 @@ def test_the_member_of_another_machine_at_its_address_does_not_keep_a_machine_al
     monkeypatch.setattr(other_servers, "ask", lambda *_: {"uid": M2.uid})
     monkeypatch.setattr(other_servers, "member_status", lambda *_: LEADING)
     assert not other_servers.is_alive(ClusterClient(Home(Path("/nowhere")), SPEC), M1)
+
+
+def test_a_displaced_machine_is_silent_if_only_an_agent_answers_at_its_address(gather, monkeypatch):
+    listed = TWO.with_server(moved := replace(M2, address=M1.address))
+    monkeypatch.setattr(
+        other_servers, "report", lambda _, server: {"uid": M2.uid} if server == moved else None
+    )
+    found = gather({"m1": listed, "m2": listed}, spec=replace(SPEC, servers=listed.servers))
+    assert found.standing(M1) is Standing.SILENT
+    assert found.standing(moved) is Standing.AGENT
+
+
+def test_silent_machines_with_one_address_cost_no_second_timeout(gather, monkeypatch):
+    monkeypatch.setattr(other_servers, "report", report := Mock())
+    gather(spec=replace(SPEC, servers=(M0, M1, replace(M2, address=M1.address))))
+    report.assert_not_called()

@@ -494,3 +494,46 @@ def test_a_reset_accepts_a_setting_that_needs_the_machine_to_be_alone(site, monk
     first.runs = second.runs = False
     monkeypatch.setattr(up, "up", kill_before_start)
     assert "store reset" in first.balsa("up --cluster-reset --stores 3")
+
+
+def test_a_token_command_stores_settings_that_changed_after_it_began(site):
+    [first], second = site.grow(1), site.machines[1]
+    outdated = first.spec
+    spec_file.write(first.home, outdated.with_flags("apiserver", ["--anonymous-auth=false"]))
+    servers.open_up(first.home, outdated, Progress(io.StringIO(), 0))
+    second.join(first)
+    assert "--anonymous-auth=false" in second.spec.flags["apiserver"]
+
+
+def test_a_token_command_keeps_the_stored_settings_if_a_machine_joined_after_it_began(site):
+    [first], second = site.grow(1), site.machines[1]
+    outdated = first.spec
+    second.join(first)
+    roster.write(first.home, site.record)
+    spec_file.write(first.home, first.spec.with_flags("apiserver", ["--anonymous-auth=false"]))
+    stored = site.store.values()
+    servers.open_up(first.home, outdated, Progress(io.StringIO(), 0))
+    assert site.store.values() == stored
+
+
+def test_a_repeated_token_command_does_not_rewrite_the_record(site):
+    [first] = site.grow(1)
+    stored = site.store.values()
+    servers.open_up(first.home, first.spec, Progress(io.StringIO(), 0))
+    assert site.store.values() == stored
+
+
+def test_a_token_command_restores_the_missing_record_of_a_single_machine(site):
+    [first] = site.grow(1)
+    store_record.run(first.home, first.spec, lambda client: client.delete_range(store_record.KEY))
+    servers.open_up(first.home, first.spec, Progress(io.StringIO(), 0))
+    assert site.record == roster.load(first.home)
+
+
+@pytest.mark.parametrize("is_open", [False, True])
+def test_a_token_command_uses_the_specification_that_it_has_read_if_the_file_is_gone(site, is_open):
+    [first] = site.grow(1)
+    spec = first.spec if is_open else replace(first.spec, machine=None, servers=())
+    first.home.spec.unlink()
+    opened = servers.open_up(first.home, spec, Progress(io.StringIO(), 0))
+    assert site.record.has(opened.own_server())

@@ -78,3 +78,10 @@ def test_a_killed_installation_is_finished_and_keeps_what_it_has_moved_aside(hom
         "store-1.before-reset/old",
         "store-1/new",
     ]
+
+
+def test_an_emptied_member_is_not_replaced_by_the_data_from_before_an_earlier_reset(home, reset):
+    write_log(home.stores / "store-1.before-reset", [(put(b"outdated"), 1)])
+    (home.stores / "store-1").mkdir()
+    with pytest.raises(ClusterError, match="not the data directory of a member"):
+        reset(Act.BUILD_STORE)

@@ -166,6 +166,7 @@ async def test_no_node_is_made_whose_range_another_has(agent):
     agent.api.create(NODES, node("other", podCIDR=MEMBERSHIP.pod_cidr))
     with pytest.raises(ClusterError, match="other has its range of pods"):
         await agent.look()
+    assert not agent.api.requests("POST", "/nodes")
 
 
 @pytest.mark.parametrize("who", ["a removed machine", "the first machine"])

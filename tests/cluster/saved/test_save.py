@@ -254,3 +254,11 @@ def test_saving_a_half_restored_cluster_warns(running):
     unfinished_restore.mark(running.home, "clean")
     save.save(running.home, running.spec, running.path, Progress(output := io.StringIO(), 0))
     assert "the restore of the snapshot 'clean' has not finished" in output.getvalue()
+
+
+def test_the_objects_of_a_cluster_with_volumes_are_read_only_once(running, monkeypatch):
+    (running.home.nodes / "node-1/local-volumes/a").mkdir(parents=True)
+    revisions = iter([1, 2])
+    monkeypatch.setattr(health, "guarded", lambda *_, **__: State(next(revisions), {}))
+    _, index = running.save()
+    assert index.revision == 1

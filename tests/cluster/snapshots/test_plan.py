@@ -243,3 +243,35 @@ def test_a_built_in_disk_is_left_for_the_controllers_to_detach_when_its_volume_i
     """Otherwise it would stay attached, and no other node could use it once a restore brings it back."""
     now = VOLUME | attachment("node-1", attacher="disk.balsa.dev")
     assert plan({}, now).delete == VOLUME.keys()
+
+
+CUSTOM = b"/registry/example.com/disks/data"
+
+
+def bound_volume(claim_uid: str | None, policy: str) -> bytes:
+    return codec.encode(
+        builders.build(
+            "v1",
+            "PersistentVolume",
+            "data",
+            claimRef={"uid": claim_uid},
+            persistentVolumeReclaimPolicy=policy,
+        )
+    )
+
+
+@pytest.mark.parametrize(("claim_uid", "policy"), [("old", "Delete"), (None, "Delete"), ("new", "Retain")])
+def test_a_volume_that_no_other_claim_would_delete_is_restored_in_place(claim_uid, policy) -> None:
+    [key] = VOLUME
+    before = {key: bound_volume("old", "Retain")}
+    assert plan(before, {key: bound_volume(claim_uid, policy)}).put == before
+
+
+def test_a_custom_resource_with_the_fields_of_a_volume_is_restored_in_place() -> None:
+    before = {CUSTOM: bound_volume("old", "Delete")}
+    assert plan(before, {CUSTOM: bound_volume("new", "Delete")}).put == before
+
+
+def test_a_new_custom_resource_with_the_fields_of_an_attachment_is_deleted() -> None:
+    [value] = attachment("node-1").values()
+    assert plan(VOLUME, VOLUME | {CUSTOM: value}).delete == {CUSTOM}

@@ -134,3 +134,8 @@ def test_an_image_whose_load_was_killed_is_the_old_one_or_the_new(tmp_path: Path
         assert [path for path in images.rglob("*") if path.name.startswith((".", "archive-"))] == []
 
     sweep(trial, "rename .*/names/")
+
+
+def test_an_unfinished_resize_has_a_remark(tmp_path: Path) -> None:
+    intents.Resize(stores=5).write(home := Home(tmp_path))
+    assert "--stores 5 has not finished" in intents.Resize.remark(home)

@@ -73,3 +73,12 @@ def test_a_cluster_with_a_damaged_specification_is_not_taken_for_remains(tmp_pat
     home.spec.write_text("{")
     layout.check_usable(home)
     assert layout.holds_cluster(home)
+
+
+@pytest.mark.parametrize("components", [[], {"etcd_servers": "http://127.0.0.1:1"}])
+def test_a_copy_of_the_components_without_a_specification_is_no_cluster(tmp_path: Path, components) -> None:
+    home = Home(tmp_path)
+    home.pki.mkdir()
+    (home.pki / "ca.crt").touch()
+    home.good_components.write_text(json.dumps(components))
+    assert not layout.holds_cluster(home)
