@@ -10,5 +10,5 @@ the service     methods, service, messages, errors, long_answers; watch_session,
 the state       commands (entries of the Raft log), machine, sessions, recovery, hash_check
 snapshots       snapshot_file; etcd_buckets and etcd_restore for etcd's own format
 metrics         metrics, metrics_listener, calls
-`balsa store`   status_command, snapshot_command, verify_command, certs_command, credentials
+`balsa store`   status_command, snapshot_command, snapshot_download, verify_command, certs_command, credentials
 """

@@ -12,20 +12,16 @@ import errno
 import http.client
 import shutil
 import sys
-from binascii import a2b_base64
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
-from urllib.parse import urlsplit
-
-import orjson
 
 from certs.errors import CertsError
 from certs.files import PRIVATE_MODE, keep_as_previous
 from component_base.program import durability
 from component_base.program.flags import RedactingParser
 from component_base.program.process import FatalError
-from store.api import credentials, etcd_restore, flags, recovery, snapshot_file
+from store.api import credentials, etcd_restore, flags, recovery, snapshot_download, snapshot_file
 from store.api.etcd_buckets import EtcdView
 from store.api.machine import StoreMachine
 from store.api.service import RELEASE_STEP
@@ -77,6 +73,10 @@ def _parser() -> argparse.ArgumentParser:
     save = commands.add_parser("save", help="save the state of a member to a file")
     save.add_argument("file", type=Path, help="path of the snapshot")
     credentials.add_flags(save)
+    save.add_argument(
+        "--user", default="", metavar="NAME[:PASSWORD]", help="log in as this user (variable: ETCDCTL_USER)"
+    )
+    save.add_argument("--password", default="", help="password of that user (variable: ETCDCTL_PASSWORD)")
     save.add_argument(
         "--data-dir",
         type=Path,
@@ -190,19 +190,7 @@ def _salvage(args: argparse.Namespace) -> Iterator[bytes]:
 
 
 def _download(args: argparse.Namespace) -> Iterator[bytes]:
-    endpoint, tls = credentials.endpoints(args)[0], credentials.context(args)
-    parts = urlsplit(endpoint)
-    connection = http.client.HTTPSConnection(parts.hostname or "", parts.port, context=tls, timeout=TIMEOUT_S)
-    try:
-        connection.request("POST", "/v3/maintenance/snapshot", b"{}")
-        response = connection.getresponse()
-        while line := response.readline():
-            message = orjson.loads(line)
-            if "result" not in message:
-                raise FatalError(f"{endpoint}: {message.get('error', message)}")
-            yield a2b_base64(message["result"].get("blob", ""))
-    finally:
-        connection.close()
+    return snapshot_download.download(args, TIMEOUT_S)
 
 
 def _status(args: argparse.Namespace) -> None:

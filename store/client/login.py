@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import getpass
+import sys
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -27,6 +29,16 @@ class Login:
     def read(cls, user: str, password_file: Path) -> Login:
         """Read the user's password from a file. Raises OSError."""
         return cls(user, password_file.read_text(errors="surrogateescape").rstrip("\r\n"))
+
+    @classmethod
+    def from_flags(cls, user: str, password: str) -> Login:
+        """Read etcdctl's `--user` and `--password`, and prompt if they hold no password. Raises ValueError."""
+        if password:
+            return cls(user, password)
+        name, colon, password = user.partition(":")
+        if not colon and not sys.stdin.isatty():
+            raise ValueError("--user needs a password: pass NAME:PASSWORD, or --password")
+        return cls(name, password if colon else getpass.getpass())
 
 
 class _Granted(msgspec.Struct):

@@ -6,10 +6,8 @@ so that a variable which was set for etcdctl never redirects a script. No variab
 
 from __future__ import annotations
 
-import getpass
 import os
 import ssl
-import sys
 from argparse import Namespace
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -111,11 +109,7 @@ def _context(cacert: str, cert: str, key: str, is_insecure: bool) -> ssl.SSLCont
 
 
 def _login(user: str, password: str) -> Login | None:
-    if not user:
-        return None
-    if password:
-        return Login(user, password)
-    name, colon, password = user.partition(":")
-    if not colon and not sys.stdin.isatty():
-        raise ClusterError("--user needs a password: pass NAME:PASSWORD, or --password")
-    return Login(name, password if colon else getpass.getpass())
+    try:
+        return Login.from_flags(user, password) if user else None
+    except ValueError as error:
+        raise ClusterError(str(error)) from error

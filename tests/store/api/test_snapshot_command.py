@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import AsyncIterator
+from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
 from unittest.mock import Mock
 
+import orjson
 import pytest
 
 from store.api import etcd_restore, main, snapshot_command
@@ -169,3 +173,56 @@ def test_a_restore_that_fails_leaves_no_directory_that_a_member_would_take(
         assert (snapshot_command.main(restore), (tmp_path / "new").exists()) == (1, False)
     assert snapshot_command.main(restore) == 0
     assert sorted(each.name for each in tmp_path.iterdir()) == ["file", "new", "old"]
+
+
+@pytest.fixture
+async def plain_address(tls: TlsFiles, tmp_path: Path) -> AsyncIterator[str]:
+    cluster = Cluster(tmp_path, tls, 1)
+    (member,) = cluster.members
+    address = f"127.0.0.1:{member.port}"
+    member.argv = ["--data-dir", str(member.data_dir), "--listen-client-urls", f"http://{address}"]
+    async with cluster.running():
+        yield address
+
+
+def enable_authentication(address: str) -> None:
+    for path, body in (
+        ("user/add", {"name": "root", "password": "pw"}),
+        ("user/add", {"name": "ann", "password": "pw"}),
+        ("user/grant", {"user": "root", "role": "root"}),
+        ("enable", {}),
+    ):
+        with closing(HTTPConnection(address)) as connection:
+            connection.request("POST", f"/v3/auth/{path}", orjson.dumps(body))
+            assert connection.getresponse().status == 200
+
+
+@pytest.mark.parametrize(("scheme", "flags"), [("http://", []), ("", []), ("http://", ["--user=root:pw"])])
+async def test_save_without_tls(plain_address, tmp_path, monkeypatch, scheme, flags) -> None:
+    monkeypatch.setenv("ETCDCTL_USER", "unneeded")
+    argv = ["save", f"{tmp_path}/file", f"--endpoints={scheme}{plain_address}", *flags]
+    assert await asyncio.to_thread(snapshot_command.main, argv) == 0
+    assert snapshot_command.main(["verify", f"{tmp_path}/file"]) == 0
+
+
+@pytest.mark.parametrize(
+    ("flags", "variable", "error"),
+    [
+        ("--user root:pw", "", ""),
+        ("--user root --password pw", "", ""),
+        ("", "root:pw", ""),
+        ("", "", "user name is empty"),
+        ("--user root:wrong", "", "authentication failed"),
+        ("--user ann:pw", "root:pw", "permission denied"),
+        ("--user root", "", "needs a password"),
+    ],
+)
+async def test_save_with_a_password(
+    plain_address, tmp_path, monkeypatch, capsys, flags, variable, error
+) -> None:
+    await asyncio.to_thread(enable_authentication, plain_address)
+    monkeypatch.setenv("ETCDCTL_USER", variable)
+    argv = ["save", f"{tmp_path}/file", f"--endpoints=http://{plain_address}", *flags.split()]
+    assert await asyncio.to_thread(snapshot_command.main, argv) == (1 if error else 0)
+    assert error in capsys.readouterr().err
+    assert (tmp_path / "file").exists() == (not error)
