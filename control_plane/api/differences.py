@@ -148,13 +148,14 @@ def in_pod_status(pod: Object, old: Object) -> Iterator[DifferenceWarning]:
                 after.get("name") == name and "terminated" not in (after.get("state") or {})
                 for after in meta.nested(pod, "status", status_key) or ()
             )
-            if is_revived and not _may_restart(old["spec"], spec_key, name, ended.get("exitCode", 0)):
+            if is_revived and not may_restart(old["spec"], spec_key, name, ended.get("exitCode", 0)):
                 yield DifferenceWarning(
                     f"Kubernetes refuses a status in which the container {name} is no longer terminated"
                 )
 
 
-def _may_restart(spec: Object, spec_key: str, name: str, exit_code: int) -> bool:
+def may_restart(spec: Object, spec_key: str, name: str, exit_code: int) -> bool:
+    """Tell whether Kubernetes lets a container of the list `spec_key` leave the state `terminated`."""
     if spec_key == "ephemeralContainers":
         return False
     if any(

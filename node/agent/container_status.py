@@ -9,6 +9,7 @@ from __future__ import annotations
 from functools import lru_cache
 
 from component_base.encodings import durations
+from control_plane.api import differences
 from control_plane.api.meta import Object
 from control_plane.api.support.pods import OWN_RUNTIME
 from node.agent import resize, restart, settling, times
@@ -49,6 +50,10 @@ def make(view: View, container: Object, role: Role, old: Object | None, ended_fo
         return old
     if old and ended_for_good and _ended_in_backoff(view, latest, old):
         return old
+    if old and role is Role.INIT and _must_stay_terminated(view, old):
+        if not has_exited(latest):
+            return old
+        ended_for_good = True
     state, last_state = _state_and_last_state(view, container, role, latest, old, ended_for_good)
     ready = view.is_ready(container, latest)
     if role is Role.INIT:
@@ -82,6 +87,17 @@ def _normalized_image(image: str) -> str:
         return normalise(image)
     except InvalidName:
         return image
+
+
+def _must_stay_terminated(view: View, old: Object) -> bool:
+    """Tell whether Kubernetes would refuse any state but `terminated` for an init container. If it runs again in a
+    new sandbox, a kubelet reports only its end. The API's status counts too, since `old` may not be written yet."""
+    stored = (view.pod.get("status") or {}).get("initContainerStatuses") or ()
+    return "terminated" in old["state"] and any(
+        not differences.may_restart(view.pod["spec"], "initContainers", old["name"], ended.get("exitCode", 0))
+        for status in (old, *stored)
+        if status.get("name") == old["name"] and (ended := (status.get("state") or {}).get("terminated"))
+    )
 
 
 def _ended_in_backoff(view: View, latest: ContainerStatus, old: Object) -> bool:

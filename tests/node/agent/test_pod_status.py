@@ -6,6 +6,7 @@ import dataclasses
 
 import pytest
 
+from control_plane.api import differences
 from control_plane.api.meta import Object
 from node.agent.settling import SETTLED_AFTER_S
 from node.agent.view import Outcome, Probes
@@ -162,3 +163,26 @@ def test_as_whom_a_container_runs() -> None:
     world.step()
     expected = {"linux": {"uid": 1000, "gid": 2000, "supplementalGroups": [2000, 44]}}
     assert world.status["containerStatuses"][0]["user"] == expected
+
+
+@pytest.mark.parametrize(("exit_code", "final_state"), [(0, "terminated"), (1, "waiting")])
+def test_an_init_container_that_runs_again_gets_only_statuses_that_kubernetes_accepts(
+    exit_code: int, final_state: str
+) -> None:
+    world = up(make_pod(init=["a"], restartPolicy="OnFailure"))
+    world.exit("a-0", 0)
+    world.settle()
+
+    def write_statuses() -> None:
+        for _ in range(4):
+            world.pod = {**world.pod, "status": world.status}
+            world.settle(2)
+            assert list(differences.in_pod_status({"status": world.status}, world.pod)) == []
+
+    world.kill_sandbox("s0")
+    write_statuses()
+    world.exit("a-1", exit_code)
+    write_statuses()
+    (status,) = world.status["initContainerStatuses"]
+    assert status["restartCount"] == 1
+    assert final_state in status["state"]
