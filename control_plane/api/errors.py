@@ -227,6 +227,40 @@ def path_not_found() -> StatusError:
     return StatusError(404, "NotFound", "the server could not find the requested resource", {})
 
 
+_GENERIC_RESPONSES = {
+    400: ("BadRequest", "the server rejected our request for an unknown reason"),
+    401: ("Unauthorized", "the server has asked for the client to provide credentials"),
+    403: ("Forbidden", ""),
+    404: ("NotFound", "the server could not find the requested resource"),
+    405: ("MethodNotAllowed", "the server does not allow this method on the requested resource"),
+    406: ("NotAcceptable", ""),
+    409: ("Conflict", "the server reported a conflict"),
+    415: ("UnsupportedMediaType", ""),
+    422: ("Invalid", "the server rejected our request due to an error in our request"),
+    429: ("TooManyRequests", "the server has received too many requests and has asked us to try again later"),
+    503: ("ServiceUnavailable", "the server is currently unable to handle the request"),
+    504: (
+        "Timeout",
+        "the server was unable to return a response in the time allotted, but may still be processing the request",
+    ),
+}
+
+
+def generic_response(code: int, text: str) -> StatusError:
+    """Return the error that Kubernetes makes of another server's status code and body."""
+    if code == 406 and text in ("", "unknown"):
+        text = "the server was unable to respond with a content type that the client supports"
+    if code in _GENERIC_RESPONSES:
+        reason, message = _GENERIC_RESPONSES[code]
+        return StatusError(code, reason, message or text)
+    if code >= 500:
+        message = f"an error on the server ({quote(text)}) has prevented the request from succeeding"
+        return StatusError(code, "InternalError", message)
+    return StatusError(
+        code, "", f"the server responded with the status code {code} but did not return more information"
+    )
+
+
 def already_exists(group: str, resource: str, name: str) -> StatusError:
     message = f"{_qualified(resource, group)} {quote(name)} already exists"
     return StatusError(409, "AlreadyExists", message, _details(group, resource, name))

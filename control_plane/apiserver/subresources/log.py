@@ -6,8 +6,6 @@ import re
 from collections.abc import Callable
 from dataclasses import replace
 
-import orjson
-
 from control_plane.api import errors, meta
 from control_plane.api.differences import DifferenceWarning
 from control_plane.api.meta import Object
@@ -136,15 +134,8 @@ def _refused(status: int, text: str, pod_name: str) -> errors.StatusError:
     """Turn the node agent's error response into a StatusError."""
     if status == 500:
         return errors.internal(text)
-    if status == 404:
-        message = f"the server could not find the requested resource ( pods/log {pod_name})"
-        return errors.StatusError(404, "NotFound", message, {"name": pod_name, "kind": "pods/log"})
-    try:
-        parsed = orjson.loads(text)
-        if isinstance(parsed, dict) and parsed.get("kind") == "Status":
-            return errors.StatusError.from_status(parsed, status)
-    except ValueError:
-        pass
-    text = text.strip() or "the server rejected our request for an unknown reason"
-    reason = {400: "BadRequest", 403: "Forbidden"}.get(status, "InternalError")
-    return errors.StatusError(status, reason, text)
+    error = errors.generic_response(status, text)
+    if status == 400:
+        return errors.StatusError(status, error.reason, text.strip() or error.message)
+    message = f"{error.message} ( pods/log {pod_name})"
+    return errors.StatusError(status, error.reason, message, {"name": pod_name, "kind": "pods/log"})

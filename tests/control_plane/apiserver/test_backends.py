@@ -192,11 +192,21 @@ def test_the_log_of_a_pod_without_a_node_is_empty(api) -> None:
     ("status", "text", "reason", "message"),
     [
         (400, "waiting to start\n", "BadRequest", "waiting to start"),
-        (403, '{"kind": "Other"}', "Forbidden", '{"kind": "Other"}'),
+        (403, '{"kind": "Other"}', "Forbidden", '{"kind": "Other"} ( pods/log one)'),
         (404, "[]", "NotFound", "the server could not find the requested resource ( pods/log one)"),
         (500, '{"kind": "Table"}', "InternalError", 'Internal error occurred: {"kind": "Table"}'),
-        (502, "", "InternalError", "the server rejected our request for an unknown reason"),
-        (410, '{"kind": "Status", "reason": "Gone", "message": "deleted"}', "Gone", "deleted"),
+        (
+            502,
+            "",
+            "InternalError",
+            'an error on the server ("") has prevented the request from succeeding ( pods/log one)',
+        ),
+        (
+            401,
+            "who?",
+            "Unauthorized",
+            "the server has asked for the client to provide credentials ( pods/log one)",
+        ),
     ],
 )
 def test_a_kubelets_refusal_is_handed_on(api, status: int, text: str, reason: str, message: str) -> None:

@@ -23,7 +23,7 @@ import orjson
 from certs.errors import CertsError
 from certs.server_certificates import context_for
 from component_base.transport.answers import read_up_to
-from control_plane.api.errors import quote
+from control_plane.api.errors import generic_response, quote
 from control_plane.api.meta import Object
 from control_plane.apiserver.admission.webhooks.configuration import Endpoint
 from control_plane.apiserver.dial_errors import describe
@@ -38,18 +38,6 @@ MAX_CONTEXTS = 256
 _MAX_REQUESTS = 10  # bounds redirects and retries after Retry-After, as in Go's clients
 _REDIRECTS = (307, 308)  # the others turn a POST into a GET
 _SECONDS = re.compile(r"[0-9]{1,9}")
-
-
-_MEANINGS = {
-    400: "the server rejected our request for an unknown reason",
-    401: "the server has asked for the client to provide credentials",
-    404: "the server could not find the requested resource",
-    405: "the server does not allow this method on the requested resource",
-    409: "the server reported a conflict",
-    422: "the server rejected our request due to an error in our request",
-    429: "the server has received too many requests and has asked us to try again later",
-    503: "the server is currently unable to handle the request",
-}
 
 
 class Unreachable(Exception):
@@ -155,14 +143,8 @@ def _redirected(url: str, location: str) -> str:
 
 
 def _status_message(code: int, body: bytes) -> str:
-    if code in _MEANINGS:
-        return _MEANINGS[code]
     shown = body[:MAX_ERROR_CHARS].decode("utf-8", "replace").strip() or "unknown"
-    if code in (403, 415):
-        return shown
-    if code >= 500:
-        return f"an error on the server ({quote(shown)}) has prevented the request from succeeding"
-    return f"the server responded with the status code {code} but did not return more information"
+    return generic_response(code, shown).message
 
 
 def url_of(endpoint: Endpoint) -> str:
