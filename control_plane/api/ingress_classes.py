@@ -39,6 +39,7 @@ NGINX_ANNOTATIONS = [
     "from-to-www-redirect",
     "proxy-body-size",
     "proxy-read-timeout",
+    "proxy-request-buffering",
     "rewrite-target",
     "ssl-redirect",
     "use-regex",

@@ -56,6 +56,7 @@ class Annotations:
     auth: BasicAuth | None = None
     canary: Canary | None = None
     ignored: tuple[str, ...] = ()  # says of each invalid value why its default holds
+    request_buffering: str = "on"
 
     @property
     def has_patterns(self) -> bool:
@@ -122,6 +123,7 @@ def unread(ingress: Object) -> Annotations:
         rewrite_target=values.lenient("rewrite-target", partial(_made_of, "$"), ""),
         use_regex=values.lenient("use-regex", _boolean, False),
         canary=_canary(values) if values.lenient("canary", _boolean, False) else None,
+        request_buffering=values.lenient("proxy-request-buffering", partial(_one_of, "on off"), "on"),
         ignored=tuple(values.ignored),
     )
 
@@ -175,6 +177,7 @@ def applied(route: Route, wanted: Annotations, *, has_tls: bool, pattern: str | 
         max_body_bytes=wanted.body_bytes,
         head_timeout_s=wanted.read_timeout_s,
         like_nginx=True,
+        streams_requests=wanted.request_buffering == "off",
         auth=None if route.path.startswith(_ACME) else wanted.auth,
         changes=Changes(lines=partial(_request_lines, wanted.auth is not None)),
     )

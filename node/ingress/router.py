@@ -30,6 +30,9 @@ from node.proxy.balancer import Balancer
 
 ANSWER_TIMEOUT_S = 300.0
 WELL_KNOWN = {"http": 80, "https": 443}
+_ADDED_LENGTH = (
+    '299 - "ingress-nginx would not add Content-Length: 0 to this request, and some servers need it"'
+)
 _ACME = "/.well-known/acme-challenge/"  # this path is requested before there is a certificate
 
 
@@ -124,6 +127,8 @@ class Router:
         client_host = (route.like_nginx and request.overridden_host) or request.authority
         authority, target, lines = client_host, request.target, request.lines
         answer_changes: list[HeaderChanges] = []
+        if route.like_nginx and request.omits_length and not request.length and not destination.http2:
+            answer_changes.append(HeaderChanges(add=(("Warning", _ADDED_LENGTH),)))
         mirrors: tuple[Destination, ...] = ()
         for changes in (route.changes, destination.changes):
             if changes is None or changes is NO_CHANGES:
@@ -163,6 +168,7 @@ class Router:
             destination.tls,
             route.max_body_bytes,
             route.like_nginx,
+            route.streams_requests,
         )
 
     def _copies(self, mirrors: Sequence[Destination], head: bytes) -> tuple[Forward, ...]:

@@ -145,6 +145,7 @@ class Route:
     max_body_bytes: int = 0  # 0 means no limit
     head_timeout_s: float = 0.0  # if set, replaces the usual timeout for the response head
     like_nginx: bool = False  # see Forward
+    streams_requests: bool = False  # see Forward
     is_plain: bool = field(
         init=False, repr=False, compare=False
     )  # it passes all on unchanged, to one Service

@@ -10,8 +10,10 @@ slow reader holds the other side back.
 from __future__ import annotations
 
 import asyncio
-from dataclasses import dataclass
+import re
+from dataclasses import dataclass, replace
 from typing import Protocol
+from weakref import WeakKeyDictionary
 
 from component_base.transport.http_syntax import (
     CHUNKED,
@@ -33,7 +35,12 @@ from node.proxy.rules import Backend
 
 MAX_ATTEMPTS = 4  # how many servers are tried for one request
 MAX_WAITING_BYTES = 64 * 1024  # how much of a body is buffered until there is a server
-_MAX_BUFFERED_BYTES = 1024 * 1024  # a longer chunked request goes on in chunks
+# A chunked request that does not fit into these limits goes on in chunks.
+_ALWAYS_BUFFERED_BYTES = 1024 * 1024
+_MAX_BUFFERED_BYTES = 32 * 1024 * 1024
+_MAX_SHARED_BYTES = 128 * 1024 * 1024  # The limit for the sum of `_large_buffers`.
+_large_buffers: WeakKeyDictionary[Exchange, int] = WeakKeyDictionary()
+_EXPECT = re.compile(rb"\r\nexpect:[ \t]*100-continue[ \t]*(?=\r\n)", re.IGNORECASE)
 REPEATABLE = frozenset((b"GET", b"HEAD", b"OPTIONS", b"TRACE"))
 _NO_BACKENDS: frozenset[Backend] = frozenset()
 _FORWARDED = Response(
@@ -60,6 +67,7 @@ class Forward:
     tls: bool = False
     max_body_bytes: int = 0  # the limit for a chunked request, with its framing; 0: no limit
     like_nginx: bool = False  # `timeout_s` limits each later silence too, and a chunked request gets a length
+    streams_requests: bool = False  # A chunked request stays chunked, despite `like_nginx`.
 
 
 class AnswerLines(Protocol):
@@ -88,6 +96,7 @@ class Client(Protocol):
 
 class Exchange:
     __slots__ = (
+        "__weakref__",
         "_adds_chunks",
         "_answer",
         "_answer_body",
@@ -129,7 +138,7 @@ class Exchange:
         self._timer: asyncio.TimerHandle | None = None
         self.is_tunnel = False
         self._adds_chunks = False  # With chunks, the client can tell a cut answer from a whole one.
-        self._is_buffering = plan.like_nginx and request.length == CHUNKED and not request.waits
+        self._is_buffering = plan.like_nginx and request.length == CHUNKED and not plan.streams_requests
         self._silent_since_s = 0.0  # each read resets it, which is cheaper than a look at the clock
 
     @property
@@ -167,15 +176,31 @@ class Exchange:
             self._waiting.append(data[:taken])
         if self._plan.deadline_s:
             self._timer = asyncio.get_running_loop().call_later(self._plan.deadline_s, self._expire)
+        if self._is_buffering:
+            self._ask_for_body()
         self._end_buffering() if self._is_buffering else self._find_server()
         return data[taken:]
+
+    def _ask_for_body(self) -> None:
+        """Answer `Expect: 100-continue` in place of the backend, which is not connected until the body is whole."""
+        head, expectations = _EXPECT.subn(b"", self._plan.head)
+        if expectations:
+            self._plan, self._request.waits = replace(self._plan, head=head), False
+            self._client.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+
+    def _reserve_buffer(self) -> bool:
+        """Count the buffered body against the limits while this exchange exists, and return whether it fits."""
+        if self._taken <= _ALWAYS_BUFFERED_BYTES:
+            return True
+        _large_buffers[self] = self._taken
+        return self._taken <= _MAX_BUFFERED_BYTES and sum(_large_buffers.values()) <= _MAX_SHARED_BYTES
 
     def _end_buffering(self) -> None:
         """Send a chunked request on once it is whole, with its length: many WSGI servers read no chunks."""
         if self._body.done:
             whole, _ = read_body(Chunks(with_payload=True), b"".join(self._waiting))
             self._waiting, self._request.length = [whole], len(whole)
-        elif self._taken <= _MAX_BUFFERED_BYTES:
+        elif self._reserve_buffer():
             return
         self._is_buffering = False
         self._find_server()

@@ -58,6 +58,7 @@ class Request:
     trailers: bool = False  # whether the client accepts trailers
     waits: bool = False  # the client may wait for 100 Continue before it sends the body
     overridden_host: bytes = b""  # The `Host` header of a request with an absolute target.
+    omits_length: bool = False  # It is a POST, PUT or PATCH with neither `Content-Length` nor chunks.
 
 
 @dataclass(slots=True)
@@ -77,7 +78,15 @@ def read_request(head: bytes) -> Request:
         native.extension is not None
         and (fields := native.extension.request_fields(head)) is not NotImplemented
     ):
-        return Request(*fields)
+        request = Request(*fields)
+    else:
+        request = _parse_request(head)
+    if not request.length and request.method in (b"POST", b"PUT", b"PATCH"):
+        request.omits_length = b"\ncontent-length:" not in head.lower()
+    return request
+
+
+def _parse_request(head: bytes) -> Request:
     start = head.partition(b"\r\n")[0]
     rest = head[len(start) :]
     method, authority, target, is_http_10 = parse_request_line(start)

@@ -391,3 +391,8 @@ def test_paths_that_take_too_long_to_compile_cost_only_their_ingress():
     assert [status(ingresses, "/a", host=each) for each in ("costly", "shop")] == [404, 200]
     [problem] = from_ingress.read([costly], find_service).problems.popitem()[1]
     assert "too long to compile" in str(problem)
+
+
+@pytest.mark.parametrize(("value", "streams"), [("", False), ("on", False), ("off", True)])
+def test_request_buffering_can_be_turned_off(value, streams):
+    assert decide([annotated({"proxy-request-buffering": value})]).streams_requests is streams

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from node.ingress.proxy import client_side, server_side
+from node.ingress.proxy import client_side, exchange, server_side
 from node.ingress.routes import Changes, Destination, HeaderChanges, NewPath, Route
 from node.proxy.rules import Backend
 from tests.node.ingress.rig import Rig, echo
@@ -436,3 +436,47 @@ async def test_the_host_that_a_backend_gets_for_an_absolute_target(
     client = await rig.connect()
     client.send(head_of("GET http://other/ HTTP/1.1"))
     assert b"\r\nHost: %b\r\n" % host in (await client.answer())[2]
+
+
+async def test_the_class_nginx_asks_for_a_large_chunked_body_and_gives_it_a_length(
+    rig: Rig, monkeypatch
+) -> None:
+    size = 2 << 20
+    monkeypatch.setattr(exchange, "_MAX_SHARED_BYTES", size + 100)
+    await rig.start(echo, route=Route("ingress default/web", like_nginx=True))
+    client = await rig.connect()
+    for _ in range(2):  # The second body fits only if the first has given its room back.
+        client.send(head_of("POST / HTTP/1.1", "Transfer-Encoding: chunked", "Expect: 100-continue"))
+        assert (await client.head())[0] == 100
+        client.send(b"%x\r\n%b\r\n0\r\n\r\n" % (size, bytes(size)))
+        head = (await client.answer())[2].partition(b"\r\n\r\n")[0]
+        assert head.endswith(b"Content-Length: %d" % size)
+        assert b"Expect" not in head
+
+
+@pytest.mark.parametrize("limit", ["_MAX_BUFFERED_BYTES", "_MAX_SHARED_BYTES", None])
+async def test_a_body_stays_chunked_beyond_a_limit_or_without_buffering(rig: Rig, monkeypatch, limit) -> None:
+    if limit:
+        monkeypatch.setattr(exchange, "_ALWAYS_BUFFERED_BYTES", 1)
+        monkeypatch.setattr(exchange, limit, 1)
+    await rig.start(echo, route=Route("ingress default/web", like_nginx=True, streams_requests=not limit))
+    client = await rig.connect()
+    client.send(head_of("POST / HTTP/1.1", "Transfer-Encoding: chunked") + b"2\r\nab\r\n")
+    await rig.reached.wait()
+    client.send(b"0\r\n\r\n")
+    assert (await client.answer())[2].endswith(b"chunked\r\n\r\n2\r\nab\r\n0\r\n\r\n")
+
+
+@pytest.mark.parametrize(
+    ("head", "is_warned"),
+    [
+        (head_of("POST / HTTP/1.1"), True),
+        (head_of("POST / HTTP/1.1", "Content-Length: 0"), False),
+        (GET, False),
+    ],
+)
+async def test_the_class_nginx_warns_when_it_adds_a_length_of_zero(rig: Rig, head, is_warned) -> None:
+    await rig.start(echo, route=Route("ingress default/web", like_nginx=True))
+    client = await rig.connect()
+    client.send(head)
+    assert ("warning" in (await client.answer())[1]) == is_warned

@@ -53,7 +53,7 @@ async def _chat(requests, context):
     await context.send_initial_metadata([("got", dict(context.invocation_metadata())["sent"])])
     async for each in requests:
         if each == b"fail":
-            await context.abort(grpc.StatusCode.NOT_FOUND, "there is nöne", [("last", "words")])
+            await context.abort(grpc.StatusCode.NOT_FOUND, "there is nöne", (("last", "words"),))
         if each == b"hang":
             await asyncio.Event().wait()
         yield each
