@@ -31,6 +31,14 @@ _HOOK_USER_AGENT = f"kube-lifecycle/{RELEASE}"
 _BODY_TIMEOUT_MESSAGE = (
     "context deadline exceeded (Client.Timeout or context cancellation while reading body)"
 )
+_KILLED_CHILDREN = (
+    "Kubernetes with containerd would leave the command's child processes running after the timeout, "
+    "and may wait for them; give them a timeout of their own"
+)
+_OPEN_OUTPUT = (
+    "Kubernetes with containerd would wait beyond the timeout for the command's background processes; "
+    "redirect their output"
+)
 _PLAIN_HTTP_MESSAGE = "http: server gave HTTP response to HTTPS client"
 _PLAIN_HTTP_REASONS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")  # by OpenSSL's version
 
@@ -51,6 +59,7 @@ class Result:
     output: str
     is_warning: bool = False  # it counts as a success, and is reported
     is_error: bool = False  # the action could not be carried out, so a probe has no result
+    difference: str = ""  # What Kubernetes would have done differently.
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,10 +72,13 @@ class Handlers:
         try:
             async with asyncio.timeout(timeout_s + SLACK_S):
                 return await self._run(action, target, timeout_s)
-        except (TimeoutError, ExecTimeout):
+        except (TimeoutError, ExecTimeout) as error:
+            has_children = isinstance(error, ExecTimeout) and error.has_killed_children
             command = quote(" ".join(action.get("exec", {}).get("command") or []))
             return Result(
-                False, f"command timed out: {command} timed out after {durations.written_s(timeout_s)}"
+                False,
+                f"command timed out: {command} timed out after {durations.written_s(timeout_s)}",
+                difference=_KILLED_CHILDREN if has_children else "",
             )
         except NotFound as error:
             return Result(False, f"container not running: {error}", is_error=True)
@@ -94,7 +106,7 @@ class Handlers:
             stderr = done.stderr[:MAX_OUTPUT_BYTES].decode(errors="replace")
             why = f"command '{' '.join(command)}' exited with {done.exit_code}: {stderr}"
             return Result(False, f"{why}, message: {quote(output)}")
-        return Result(done.exit_code == 0, output)
+        return Result(done.exit_code == 0, output, difference=_OPEN_OUTPUT if done.is_output_open else "")
 
     async def _run_http_get(self, action: Object, target: Target, timeout_s: float) -> Result:
         url = _url(action, target)

@@ -5,15 +5,18 @@ Earlier releases behaved in these ways, so programs may rely on them. See `contr
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
 from pathlib import Path
 
 from control_plane.api.differences import REASON
 from control_plane.api.meta import Object
 from node.agent import hooks
+from node.agent.outcome import DEADLINE_MESSAGE
 from node.agent.parts import Parts
 from node.agent.pod_spec import (
     containers_by_role,
+    grace_s,
     host_network,
     init_containers,
     is_deleting,
@@ -21,7 +24,7 @@ from node.agent.pod_spec import (
     main_containers,
 )
 from node.agent.stopper import QUICK_STOP_ANNOTATION
-from node.agent.view import View, has_exited, is_running
+from node.agent.view import Outcome, View, has_exited, is_running
 from node.runtime.interface import ContainerConfig, ContainerStatus, ImageStatus, SandboxStatus
 
 _WAITING_HOOK_S = 2.0  # A hook that takes this long has probably waited for something.
@@ -35,6 +38,23 @@ def pod_stops(parts: Parts, view: View) -> None:
             text = (
                 f"Kubernetes would not stop this pod until the postStart hook of container {name} has ended"
             )
+            parts.warn(view.pod, REASON, text, name)
+
+
+def pod_ends(parts: Parts, view: View, outcome: Outcome) -> None:
+    """Warn of preStop hooks in a pod that ends by itself. Only for a deletion or an eviction does a kubelet raise a
+    grace period of 0 to a second."""
+    if (
+        grace_s(view.pod)
+        or is_deleting(view.pod)
+        or view.gone
+        or outcome.message not in ("", DEADLINE_MESSAGE)
+    ):
+        return
+    for _, container in containers_by_role(view.pod):
+        name = container["name"]
+        if hooks.of(container, "preStop") and is_running(view.latest(name)):
+            text = f"Kubernetes would skip the preStop hook of container {name}, as the grace period is 0"
             parts.warn(view.pod, REASON, text, name)
 
 
@@ -79,6 +99,19 @@ def check_image_group(parts: Parts, pod: Object, config: ContainerConfig, image:
     if image.changes_group and config.security.run_as_user is None and config.security.run_as_group is None:
         text = f"Kubernetes would ignore the group in the image's USER for container {config.name}; set runAsGroup"
         parts.warn(pod, REASON, text, config.name)
+
+
+def check_ssh_directory(parts: Parts, pod: Object, config: ContainerConfig) -> None:
+    """Warn of a whole Secret, ConfigMap or projected volume that serves as the directory of `authorized_keys`."""
+    for mount in config.mounts:
+        if Path(mount.container_path).name == ".ssh" and os.path.lexists(
+            f"{mount.host_path}/..data/authorized_keys"
+        ):
+            text = (
+                f"Kubernetes would make {mount.container_path} world-writable, so sshd with StrictModes would "
+                "refuse authorized_keys; mount that file with subPath"
+            )
+            parts.warn(pod, REASON, text, config.name)
 
 
 def check_memory_volumes(parts: Parts, pod: Object, container: Object, sandbox: SandboxStatus) -> None:

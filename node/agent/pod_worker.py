@@ -15,6 +15,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from component_base.program import logs
+from control_plane.api import differences
 from control_plane.api.meta import Object
 from node.agent import container_files, leniency, metrics, pod_state, pod_status, termination
 from node.agent.errors import AgentError, Rejected
@@ -76,7 +77,13 @@ class PodWorker:
         self._observer = PodObserver(parts, sandbox_ids)
         self.ended_with_node = ended_with_node
         self._probes = PodProbes(
-            parts.prober, parts.clock, self.wake, self._probe_failed, self._probe_warned, self._probe_errored
+            parts.prober,
+            parts.clock,
+            self.wake,
+            self._probe_failed,
+            self._probe_warned,
+            self._probe_errored,
+            self._probe_differed,
         )
         self._probes.remember(pod.get("status") or {})
         self._ground = PodGround(parts, self._observer, self.reject)
@@ -187,6 +194,7 @@ class PodWorker:
         plan = pod_state.plan(view)
         if self.outcome is None and plan.outcome is not None:
             self._set_outcome(plan.outcome)
+            leniency.pod_ends(self._parts, view, plan.outcome)
         if self._kill_at_s is None and (plan.outcome is not None or termination.is_stopping(view)):
             self._kill_at_s = view.now_s
             leniency.pod_stops(self._parts, view)
@@ -382,6 +390,9 @@ class PodWorker:
 
     def _probe_warned(self, container: str, kind: Kind, output: str) -> None:
         self._warn("ProbeWarning", f"{kind.label} probe warning: {output}", container)
+
+    def _probe_differed(self, container: str, kind: Kind, difference: str) -> None:
+        self._warn(differences.REASON, f"{kind.label} probe: {difference}", container)
 
     def _warn(self, reason: str, message: str, container: str = "") -> None:
         self._parts.warn(self.pod, reason, message, container)

@@ -59,6 +59,7 @@ class PodProbes:
         on_failure: OnFailure,
         on_warning: OnFailure = lambda *_: None,
         on_error: OnFailure = lambda *_: None,
+        on_difference: OnFailure = lambda *_: None,
     ) -> None:
         self._prober = prober
         self._clock = clock
@@ -66,6 +67,8 @@ class PodProbes:
         self._on_failure = on_failure
         self._on_warning = on_warning
         self._on_error = on_error
+        self._on_difference = on_difference
+        self._told_differences: set[tuple[str, Kind, str]] = set()
         self._tasks: dict[tuple[str, Kind], asyncio.Task[None]] = {}
         self._hurried: dict[str, asyncio.Event] = {}  # By container ID; each ends a readiness probe's pause.
         self.results: dict[str, Probes] = {}
@@ -180,6 +183,10 @@ class PodProbes:
             self._on_failure(name, kind, result.output)
         elif result.is_warning:
             self._on_warning(name, kind, result.output)
+        # Repeats would use up the pod's allowance of Events.
+        if result.difference and (name, kind, result.difference) not in self._told_differences:
+            self._told_differences.add((name, kind, result.difference))
+            self._on_difference(name, kind, result.difference)
         state = probe_state.count(timing, before, result.ok)
         if state.verdict is not before.verdict:
             self._store_result(target.container_id, kind, state.verdict)

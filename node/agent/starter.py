@@ -92,6 +92,7 @@ class Starter:
             container_files.link_log(self.parts.log_root, pod, config, container_id)
             await self._start(pod, spec, container_id)
             leniency.check_image_group(self.parts, pod, config, image)
+            leniency.check_ssh_directory(self.parts, pod, config)
             if action.role is Role.EPHEMERAL:
                 leniency.check_memory_volumes(self.parts, pod, spec, sandbox)
             if config.security.apparmor:

@@ -7,7 +7,7 @@ Containers and sandboxes outlive the agent: after a restart `list_*` and `*_stat
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Protocol
@@ -66,7 +66,10 @@ class BelowUsage(UpdateError):
     """
 
 
-class ExecTimeout(RuntimeError_): ...
+class ExecTimeout(RuntimeError_):
+    def __init__(self, *args: object, has_killed_children: bool = False) -> None:
+        super().__init__(*args)
+        self.has_killed_children = has_killed_children
 
 
 class SandboxState(StrEnum):
@@ -262,6 +265,7 @@ class ExecResult:
     stdout: bytes
     stderr: bytes
     exit_code: int
+    is_output_open: bool = False  # The command's children still held its output at the timeout.
 
 
 @dataclass(frozen=True, slots=True)
@@ -289,6 +293,7 @@ class Streams:
     stderr: Sink | None = None
     tty: bool = False
     sizes: AsyncIterator[TerminalSize] | None = None
+    on_replay: Callable[[], None] | None = None  # Called if an attach gets lines that were written before it.
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,6 +14,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from functools import partial
 
 from aiohttp import web
@@ -126,6 +127,8 @@ class StreamingServer:
 
     async def _serve_attach(self, request: web.Request) -> web.StreamResponse:
         options = Options.parse(request.query, ())
+        text = "Kubernetes would not send an attached client what the container wrote earlier; read its log"
+        on_replay = partial(self._warn, self._find_pod(request), differences.REASON, text)
         container_id = await self._container(request)
         if not container_id:
             names = request.match_info
@@ -133,7 +136,7 @@ class StreamingServer:
             raise _Absent(500, why)
 
         async def run(streams: Streams) -> int:
-            await self._runtime.attach(container_id, streams)
+            await self._runtime.attach(container_id, replace(streams, on_replay=on_replay))
             return 0
 
         return await _upgrade_and_run(request, options, run, "error attaching to container")

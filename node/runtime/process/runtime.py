@@ -30,7 +30,6 @@ from node.runtime.interface import (
     CreateError,
     DiskUsage,
     ExecResult,
-    ExecTimeout,
     ImageStatus,
     Mount,
     NoHandler,
@@ -381,19 +380,10 @@ class ProcessRuntime:
         output = ExecOutput()
         try:
             fds = (output.stdin, output.stdout, output.stderr)
-            task = asyncio.ensure_future(
-                shim.request("exec", fds, cid=container_id, argv=list(command), tty=False)
-            )
-            await asyncio.sleep(0)  # the request has sent the descriptors: ours would keep the pipes open
-            output.handed_over()
-            async with asyncio.timeout(timeout_s or None) as limit:  # wait_for can lose a cancellation
-                answer = await task
-            with contextlib.suppress(TimeoutError):  # the command itself has ended in time
-                async with asyncio.timeout_at(limit.when()):
-                    await output.wait_closed()
-            return ExecResult(bytes(output.out), bytes(output.err), answer["exit_code"])
-        except TimeoutError:
-            raise ExecTimeout(f"command {list(command)!r} timed out after {timeout_s:g}s") from None
+            conversation = shim.converse("exec", fds, cid=container_id, argv=list(command), tty=False)
+            output.handed_over()  # Our copies of the descriptors would keep the pipes open.
+            with contextlib.closing(conversation):
+                return await output.result(conversation, command, timeout_s)
         finally:
             output.handed_over()
             output.linger(self._lingering)

@@ -18,6 +18,8 @@ from node.agent.handlers import Handlers
 from node.agent.manager import PodManager
 from node.agent.starter import Failed, Starter
 from node.agent.view import Outcome, Problem
+from node.agent.volumes import atomic_writer
+from node.agent.volumes.payload import File
 from node.images.errors import InvalidName
 from node.images.reference import normalise
 from node.network.errors import FilterError
@@ -29,6 +31,7 @@ from node.runtime.interface import (
     ExecTimeout,
     ImageError,
     ImageStatus,
+    Mount,
     RuntimeError_,
     StartError,
 )
@@ -613,11 +616,8 @@ async def test_failed_starts_do_not_delay_a_corrected_image(life):
 async def test_a_probe_that_is_cancelled_as_its_command_ends_does_not_go_on():
     """Both happen together when the container ends, and the probe would then report errors for ever."""
     answer = asyncio.get_running_loop().create_future()
-
-    async def request(*_, **__):
-        return await answer
-
-    sandbox = SimpleNamespace(shim=SimpleNamespace(request=request))
+    conversation = SimpleNamespace(receive=lambda: answer, close=lambda: None)
+    sandbox = SimpleNamespace(shim=SimpleNamespace(converse=lambda *_, **__: conversation))
     container = SimpleNamespace(record=SimpleNamespace(sandbox_id=""))
     runtime = SimpleNamespace(
         _require_container=lambda _: container, _require_sandbox=lambda _: sandbox, _lingering=[]
@@ -625,8 +625,7 @@ async def test_a_probe_that_is_cancelled_as_its_command_ends_does_not_go_on():
     probe = asyncio.create_task(ProcessRuntime.exec_sync(runtime, "main", ["check"], 10))
     for _ in range(3):
         await asyncio.sleep(0)
-    answer.set_result({"exit_code": 137})
-    await asyncio.sleep(0)
+    answer.set_result(({"exit_code": 137}, []))
     probe.cancel()
     await asyncio.wait([probe])
     assert probe.cancelled()
@@ -1051,4 +1050,47 @@ async def test_a_memory_volume_that_only_an_ephemeral_container_mounts_gets_a_wa
     await life.start(containers=main(volumeMounts=mounts if is_shared else []), volumes=volumes)
     debug = {"name": "debug", "image": "busybox", "volumeMounts": mounts}
     await life.edit(lambda pod: pod["spec"].update(ephemeralContainers=[debug]))
+    assert len(life.messages(differences.REASON)) == warnings
+
+
+@pytest.mark.parametrize(
+    ("outcome", "warnings"),
+    [
+        (ExecTimeout(), 0),
+        (ExecTimeout(has_killed_children=True), 1),
+        (ExecResult(b"", b"", 0), 0),
+        (ExecResult(b"", b"", 0, is_output_open=True), 1),
+    ],
+)
+async def test_a_probe_whose_children_outlast_its_timeout_gets_one_warning(life, outcome, warnings):
+    life.runtime.exec_sync = AsyncMock(side_effect=[outcome] * 20)
+    await life.start(35, containers=main(readinessProbe=run("check")))
+    assert len(life.messages(differences.REASON)) == warnings
+
+
+@pytest.mark.parametrize(
+    ("grace_s", "change", "warnings"),
+    [
+        (0, lambda pod: pod["spec"].update(activeDeadlineSeconds=1), 1),
+        (5, lambda pod: pod["spec"].update(activeDeadlineSeconds=1), 0),
+        (0, deleted(0), 0),
+    ],
+)
+async def test_a_pre_stop_hook_that_a_kubelet_would_skip_gets_a_warning(life, grace_s, change, warnings):
+    await life.start(
+        containers=main(lifecycle={"preStop": run("drain")}), terminationGracePeriodSeconds=grace_s
+    )
+    await life.edit(change, 10)
+    assert [command for _, command in life.execs] == ["drain"]
+    assert len(life.messages(differences.REASON)) == warnings
+
+
+@pytest.mark.parametrize(
+    ("path", "key", "warnings"),
+    [("/root/.ssh/", "authorized_keys", 1), ("/root/.ssh", "id_rsa", 0), ("/keys", "authorized_keys", 0)],
+)
+async def test_a_volume_that_sshd_would_refuse_gets_a_warning(life, tmp_path, path, key, warnings):
+    atomic_writer.write(tmp_path / "keys", {key: File(b"", 0o600)})
+    config = SimpleNamespace(name="main", mounts=[Mount(path, f"{tmp_path}/keys")])
+    leniency.check_ssh_directory(life.parts, make_pod(), config)
     assert len(life.messages(differences.REASON)) == warnings

@@ -53,6 +53,7 @@ class Runtime:
         return int(command[-1])
 
     async def attach(self, container_id: str, streams: Streams) -> None:
+        streams.on_replay()
         await self.exec(container_id, ["0"], streams)
 
 
@@ -328,3 +329,9 @@ async def test_input_after_the_pods_end_gets_a_warning_if_it_is_late(
     await connection.end()
     assert await connection.read() == b"more"
     assert len(warnings) == expected
+
+
+async def test_an_attach_that_gets_earlier_output_gets_a_warning(http: ClientSession, warnings) -> None:
+    async with http.ws_connect("/attach/ns/p/c?output=1") as websocket:
+        await messages(websocket)
+    assert "wrote earlier" in warnings.get_nowait()

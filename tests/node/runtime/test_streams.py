@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from node.runtime.interface import NotRunning, StartError, Streams, TerminalSize
+from node.runtime.interface import ExecTimeout, NotRunning, StartError, Streams, TerminalSize
 from node.runtime.process.runtime import ProcessRuntime
 from tests.node.runtime.pods import Pods, log_text
 from tests.support.waiting import eventually, stretched
@@ -227,3 +227,24 @@ async def _true(value: bool) -> bool:
 async def _sizes(*sizes: TerminalSize) -> AsyncIterator[TerminalSize]:
     for size in sizes:
         yield size
+
+
+@pytest.mark.parametrize(("script", "expected"), [("exec sleep 60", False), ("sleep 60 & wait", True)])
+async def test_a_timeout_tells_whether_it_kills_children(runtime, container, script, expected) -> None:
+    with pytest.raises(ExecTimeout) as caught:
+        await runtime.exec_sync(container, ["sh", "-c", script], stretched(0.5))
+    assert caught.value.has_killed_children is expected
+
+
+@pytest.mark.parametrize(("script", "expected"), [("sleep 60 >&- 2>&- &", False), ("sleep 60 &", True)])
+async def test_a_result_tells_whether_children_hold_the_output(runtime, container, script, expected) -> None:
+    result = await runtime.exec_sync(container, ["sh", "-c", script], stretched(1))
+    assert result.is_output_open is expected
+
+
+async def test_only_the_first_attach_reports_earlier_lines(runtime: ProcessRuntime, pods: Pods) -> None:
+    container, replays = await pods.start("echo early; cat", stdin=True), []
+    await pods.logged(container, "early")
+    for _ in range(2):
+        await runtime.attach(container, Streams(Given(), Taken(), on_replay=lambda: replays.append(True)))
+        assert len(replays) == 1

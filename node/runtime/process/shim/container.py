@@ -118,10 +118,13 @@ class Container:
         if self.spec["stdin"]:
             self.stdin = os.dup(master)
 
-    def attach(self, attachment: Attachment) -> None:
+    def attach(self, attachment: Attachment) -> bool:
+        """Attach a client, and return whether it gets whole lines of earlier output, and not just a prompt."""
         self.attachments.append(attachment)
-        for stream, data in self._backlog.take():
+        backlog = self._backlog.take()
+        for stream, data in backlog:
             attachment.feed(stream, data)
+        return any(b"\n" in data for _, data in backlog)
 
     def started(self, pid: int) -> None:
         self.pid = pid
