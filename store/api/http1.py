@@ -25,6 +25,7 @@ from store.client.channel_frames import PROTOCOL
 SERVER = f"Balsa {PROTOCOL.decode()}"  # this tells Balsa's client which protocol it may use
 IDLE_TIMEOUT_S = 300.0
 REQUEST_TIMEOUT_S = 30.0  # from the first byte of a request to its last
+_LATE_BODY_S = 2.0  # A stream that has been answered waits this long for the rest of its request.
 _WRITE_BYTES = 1024 * 1024  # this much is encrypted before other connections are served
 _PIPELINED_BYTES = 64 * 1024  # reading pauses while more than this waits behind the current request
 
@@ -249,6 +250,8 @@ class HttpConnection(asyncio.Protocol):
             await self._server.application.handle_stream(request, stream)
         finally:
             await stream.finish()
+            if self._transport is not None and not self._server.stopping:
+                await stream.discard_body()
             self._stream = None
         if self._transport is None:
             return
@@ -326,7 +329,7 @@ class Stream:
     def __init__(self, connection: HttpConnection, is_chunked: bool = True) -> None:
         self._connection = connection
         self._is_chunked = is_chunked
-        self._started = False
+        self._started = self._is_refused = False
         self._early: list[bytes] = []  # pieces that came before the handler attached itself
         self._on_body: Callable[[bytes], None] = self._early.append
         self._on_end: Callable[[], None] = lambda: None
@@ -367,7 +370,7 @@ class Stream:
 
     async def refuse(self, response: Response) -> None:
         """Send an ordinary HTTP error response instead of starting the stream, and end the request."""
-        self._started = True
+        self._started = self._is_refused = True
         await self._connection.write(
             head(response.status, response.content_type, len(response.body), False) + response.body
         )
@@ -378,6 +381,19 @@ class Stream:
             start = b"" if self._started else self._head()
             with contextlib.suppress(ConnectionResetError):
                 await self._connection.write(start + LAST_CHUNK if self._is_chunked else start)
+
+    async def discard_body(self) -> None:
+        """Wait briefly for the rest of the request after a whole answer. Input that reaches a closed socket causes
+        a reset, which can destroy the answer before the client has read it.
+        """
+        if self.ended or (self.lost.is_set() and not self._is_refused):
+            return
+        over = asyncio.Event()
+        self.attach(lambda _: None, over.set)
+        self.on_lost_callback = over.set
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_LATE_BODY_S):
+                await over.wait()
 
     def _head(self) -> bytes:
         if self._is_chunked:

@@ -58,7 +58,7 @@ def _as_user(connect: _Connect, args: argparse.Namespace) -> Iterator[bytes]:
 def _pieces(connect: _Connect, user: str, password: str) -> Iterator[bytes]:
     with closing(connect()) as connection:
         headers = _log_in(connection, login.Login.from_flags(user, password)) if user else {}
-        # A body would be sent separately, and a member that has answered before it arrives resets the connection.
+        # A body would be sent separately, and a 0.6.0 member resets the connection if it has answered first.
         connection.request("POST", "/v3/maintenance/snapshot", headers=headers)
         with connection.getresponse() as response:
             if response.status != 200:

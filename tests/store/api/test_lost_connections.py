@@ -88,3 +88,22 @@ async def test_a_stream_to_an_http_10_client_ends_with_the_connection(cluster, h
     writer.close()
     assert b"Transfer-Encoding" not in head
     assert orjson.loads(body)["result"]["ID"] == "7"
+
+
+async def test_a_body_may_arrive_after_its_streamed_answer(cluster):
+    reader, writer = await begin(cluster, "maintenance/snapshot", {}, is_whole=False)
+    await reader.readuntil(b"\r\n\r\n")
+    while size := int(await reader.readline(), 16):
+        await reader.readexactly(size + 2)
+    await reader.readline()
+    writer.write(b"0\r\n\r\nGET /version HTTP/1.1\r\n\r\n")
+    status_line = await reader.readline()
+    writer.close()
+    assert status_line == b"HTTP/1.1 200 OK\r\n"
+
+
+async def test_a_body_that_never_ends_does_not_keep_an_answered_connection(cluster):
+    reader, writer = await begin(cluster, "maintenance/snapshot", {}, is_whole=False)
+    answer = await asyncio.wait_for(reader.read(), 5)
+    writer.close()
+    assert answer.endswith(b"\r\n0\r\n\r\n")
