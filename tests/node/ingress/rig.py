@@ -22,13 +22,23 @@ PORT = 80
 TIMEOUT_S = 10.0
 
 
+def _without_delay(tcp_socket: socket.socket) -> socket.socket:
+    """Set TCP_NODELAY, as uvloop does for the real ingress. The tests' loop skips sockets whose protocol is 0."""
+    tcp_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return tcp_socket
+
+
+async def _dial(address: str, port: int, timeout_s: float) -> socket.socket:
+    return _without_delay(await Inside("").dial(address, port, timeout_s))
+
+
 class Rig:
     """`talk` plays a server, for each of its connections."""
 
     def __init__(self) -> None:
         self.allowed = True
         self.router = Router(lambda destination: self.balancers[destination.name], lambda: 0.5)
-        self.proxy = Proxy(self._decide, Pool(Inside("").dial), decide_plain=self.router.decide_plain)
+        self.proxy = Proxy(self._decide, Pool(_dial), decide_plain=self.router.decide_plain)
         self.balancers: dict[str, Balancer] = {}
         self.accepted = 0
         self.reached = asyncio.Event()
@@ -47,7 +57,7 @@ class Rig:
         route = route or Route("ingress default/web")
         route = replace(route, destinations=route.destinations or (Destination("default", "web", 80),))
         self.router.tables = {PORT: Table({"": [route]})}
-        listening = socket.create_server(("127.0.0.1", 0))
+        listening = _without_delay(socket.create_server(("127.0.0.1", 0)))
         self.port = listening.getsockname()[1]
         loop = asyncio.get_running_loop()
         accept = self.proxy.accept(Entrance("http", self.port, PORT, {PORT: self.port, 443: 20443}))
