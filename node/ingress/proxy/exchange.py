@@ -39,6 +39,11 @@ MAX_WAITING_BYTES = 64 * 1024  # how much of a body is buffered until there is a
 _ALWAYS_BUFFERED_BYTES = 1024 * 1024
 _MAX_BUFFERED_BYTES = 32 * 1024 * 1024
 _MAX_SHARED_BYTES = 128 * 1024 * 1024  # The limit for the sum of `_large_buffers`.
+# 0.6.0 streamed large requests and those with `Expect`. Their clients may wait for the backend before they finish.
+_MAX_HOLD_S = 1.0
+_EARLY_ANSWER = (
+    b'Warning: 299 - "ingress-nginx would wait for the whole request; set proxy-request-buffering to off"'
+)
 _large_buffers: WeakKeyDictionary[Exchange, int] = WeakKeyDictionary()
 _EXPECT = re.compile(rb"\r\nexpect:[ \t]*100-continue[ \t]*(?=\r\n)", re.IGNORECASE)
 REPEATABLE = frozenset((b"GET", b"HEAD", b"OPTIONS", b"TRACE"))
@@ -106,6 +111,7 @@ class Exchange:
         "_connecting",
         "_early",
         "_failed",
+        "_hold_timer",
         "_is_buffering",
         "_plan",
         "_pool",
@@ -136,6 +142,7 @@ class Exchange:
         self._answer: Response | None = None
         self._answer_body: Body | None = None
         self._timer: asyncio.TimerHandle | None = None
+        self._hold_timer: asyncio.TimerHandle | None = None
         self.is_tunnel = False
         self._adds_chunks = False  # With chunks, the client can tell a cut answer from a whole one.
         self._is_buffering = plan.like_nginx and request.length == CHUNKED and not plan.streams_requests
@@ -177,6 +184,8 @@ class Exchange:
         if self._plan.deadline_s:
             self._timer = asyncio.get_running_loop().call_later(self._plan.deadline_s, self._expire)
         if self._is_buffering:
+            if self._request.waits:
+                self._limit_hold()
             self._ask_for_body()
         self._end_buffering() if self._is_buffering else self._find_server()
         return data[taken:]
@@ -192,6 +201,7 @@ class Exchange:
         """Count the buffered body against the limits while this exchange exists, and return whether it fits."""
         if self._taken <= _ALWAYS_BUFFERED_BYTES:
             return True
+        self._limit_hold()
         _large_buffers[self] = self._taken
         return self._taken <= _MAX_BUFFERED_BYTES and sum(_large_buffers.values()) <= _MAX_SHARED_BYTES
 
@@ -202,6 +212,15 @@ class Exchange:
             self._waiting, self._request.length = [whole], len(whole)
         elif self._reserve_buffer():
             return
+        self._forward_buffer()
+
+    def _limit_hold(self) -> None:
+        if self._hold_timer is None:
+            self._hold_timer = asyncio.get_running_loop().call_later(_MAX_HOLD_S, self._forward_buffer)
+
+    def _forward_buffer(self) -> None:
+        if self._hold_timer is not None:
+            self._hold_timer.cancel()
         self._is_buffering = False
         self._find_server()
 
@@ -253,6 +272,8 @@ class Exchange:
     def cancel(self) -> None:
         """Abort the exchange and its connection to the backend, as when the client is gone."""
         self._stop_timer()
+        if self._hold_timer is not None:
+            self._hold_timer.cancel()
         if self._connecting is not None:
             self._connecting.cancel()
         server, self._server = self._server, None
@@ -399,6 +420,8 @@ class Exchange:
         self._answer = answer
         if self._plan.answer_lines is not None:
             answer.lines = self._plan.answer_lines(answer.lines)
+        if self._hold_timer is not None and not self._body.done and answer.status < 300:
+            answer.lines = [*answer.lines, _EARLY_ANSWER]
         if answer.length == CHUNKED and not self._request.minor:
             self._answer_body = Chunks(with_payload=True)
             self._request.keep_alive = False
