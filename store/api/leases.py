@@ -14,9 +14,10 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 
 from component_base.program import logs
-from component_base.program.ticks import tick
+from component_base.program.ticks import tick, until_tick
 from store.api import commands as c
 from store.lease.clock import CHECKPOINT_INTERVAL_S, LeaseClock
 from store.lease.table import Lease, LeaseTable
@@ -48,11 +49,14 @@ class LeaseKeeper:
         self._outages_s = 0.0
         self._covered: set[int] = set()
         self._covered_until = self._covered_until_wall = -math.inf
+        self._has_short_lease = asyncio.Event()
 
     # -- LeaseObserver --
 
     def renewed(self, lease: Lease) -> None:
         self._clock.renewed(lease, self._now())
+        if lease.ttl_s < QUIET_INTERVAL_S:
+            self._has_short_lease.set()
 
     def removed(self, id: int) -> None:
         self._clock.removed(id)
@@ -104,7 +108,7 @@ class LeaseKeeper:
         cancelled. `table` is a function because a snapshot replaces the table."""
         checkpoint_at = self._now() + CHECKPOINT_INTERVAL_S
         while True:
-            await tick(EXPIRY_INTERVAL_S - _GRACE_S if self._is_due_soon() else QUIET_INTERVAL_S)
+            await (tick(EXPIRY_INTERVAL_S - _GRACE_S) if self._is_due_soon() else self._wait_while_quiet())
             self._note_leader(engine.status().leader_id != 0)
             if not self._leading:
                 continue
@@ -115,6 +119,13 @@ class LeaseKeeper:
                 checkpoint_at = self._now() + CHECKPOINT_INTERVAL_S
                 if table().has_agreed_stamps:
                     await self._checkpoint(self._for_this_term(engine), table())
+
+    async def _wait_while_quiet(self) -> None:
+        """Wait for the next tick of `QUIET_INTERVAL_S`, or for a new lease that could expire before it."""
+        self._has_short_lease.clear()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(until_tick(QUIET_INTERVAL_S, self._now())):
+                await self._has_short_lease.wait()
 
     def _is_due_soon(self) -> bool:
         deadline = self._clock.next_deadline()

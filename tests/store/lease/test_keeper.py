@@ -55,6 +55,26 @@ async def test_each_lease_ends_within_half_a_second_of_its_time(member):
         assert await member.leases_after(0.55) == left[1:]
 
 
+@pytest.mark.parametrize("granted_at_s", [0.1, 0.6, 1.1, 1.6])
+async def test_a_lease_that_is_shorter_than_the_quiet_interval_expires_in_time(member, granted_at_s):
+    member.lead()
+    await asyncio.sleep(granted_at_s)
+    await member.grant(1)
+    assert await member.leases_after(1) == [1]
+    assert await member.leases_after(0.51) == []
+
+
+async def test_a_member_looks_less_often_again_once_a_short_lease_has_expired(member):
+    member.lead()
+    await member.grant(1)
+    await asyncio.sleep(QUIET_INTERVAL_S + 0.1)
+    looks, status = [], member.engine.status
+    member.engine.status = lambda: looks.append(now()) or status()
+    await member.grant(100)
+    await asyncio.sleep(2 * QUIET_INTERVAL_S)
+    assert len(looks) == 2
+
+
 async def test_a_member_that_no_longer_leads_proposes_nothing(member):
     member.lead()
     await member.grant(2, 1000)
