@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import argparse
 import os
+import sys
 from binascii import a2b_base64
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from functools import partial
-from http.client import HTTPConnection, HTTPSConnection
-from urllib.parse import urlsplit
+from http.client import BadStatusLine, HTTPConnection, HTTPSConnection
+from urllib.parse import SplitResult, urlsplit
 
 import orjson
 
@@ -27,14 +28,28 @@ def download(args: argparse.Namespace, timeout_s: float) -> Iterator[bytes]:
     if not (endpoints := credentials.endpoints(args)):
         raise FatalError("--endpoints names no member")
     try:
-        yield from _as_user(_connector(args, endpoints[0], timeout_s), args)
+        yield from _from_endpoint(args, endpoints[0], timeout_s)
     except (StoreError, ValueError) as error:
         raise FatalError(f"{endpoints[0]}: {error}") from error
 
 
-def _connector(args: argparse.Namespace, endpoint: str, timeout_s: float) -> _Connect:
+def _from_endpoint(args: argparse.Namespace, endpoint: str, timeout_s: float) -> Iterator[bytes]:
+    """Fall back to TLS if an `http://` endpoint does not speak HTTP, because 0.6.0 used TLS for every scheme."""
     scheme = "https" if args.cacert or args.cert else "http"
     url = urlsplit(endpoint if "://" in endpoint else f"{scheme}://{endpoint}")
+    pieces = _as_user(_connector(args, url, timeout_s), args)
+    try:
+        yield next(pieces, b"")
+    except (ConnectionResetError, BadStatusLine):
+        if url.scheme != "http" or not args.cacert:
+            raise
+        url = url._replace(scheme="https")
+        print(f"warning: {endpoint} does not answer plain HTTP; trying {url.geturl()}", file=sys.stderr)
+        pieces = _as_user(_connector(args, url, timeout_s), args)
+    yield from pieces
+
+
+def _connector(args: argparse.Namespace, url: SplitResult, timeout_s: float) -> _Connect:
     if url.scheme == "http":
         return partial(HTTPConnection, url.hostname or "", url.port, timeout=timeout_s)
     tls = credentials.context(args)

@@ -226,3 +226,30 @@ async def test_save_with_a_password(
     assert await asyncio.to_thread(snapshot_command.main, argv) == (1 if error else 0)
     assert error in capsys.readouterr().err
     assert (tmp_path / "file").exists() == (not error)
+
+
+async def test_save_still_reaches_a_tls_member_whose_endpoint_says_http(tls, tmp_path, capsys) -> None:
+    async with running_cluster(tmp_path, tls) as cluster:
+        argv = [word.replace("https://", "http://") for word in save(cluster, tmp_path / "file")]
+        assert await asyncio.to_thread(main.main, argv) == 0
+    assert "https://" in capsys.readouterr().err
+
+
+async def test_save_without_tls_ignores_the_certificates_of_another_store(
+    plain_address, tls, tmp_path, monkeypatch, capsys
+) -> None:
+    monkeypatch.setenv("ETCDCTL_CACERT", str(tls.ca))
+    argv = ["save", f"{tmp_path}/file", f"--endpoints=http://{plain_address}"]
+    assert await asyncio.to_thread(snapshot_command.main, argv) == 0
+    assert not capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("scheme", "has_ca"), [("http", False), ("https", True)])
+def test_save_does_not_repeat_another_reset_connection(
+    tls, tmp_path, monkeypatch, capsys, scheme, has_ca
+) -> None:
+    monkeypatch.delenv("ETCDCTL_CACERT", raising=False)
+    monkeypatch.setattr(HTTPConnection, "request", Mock(side_effect=ConnectionResetError("reset")))
+    argv = ["save", f"{tmp_path}/file", f"--endpoints={scheme}://127.0.0.1:1"]
+    assert snapshot_command.main([*argv, f"--cacert={tls.ca}"] if has_ca else argv) == 1
+    assert capsys.readouterr().err == "error: reset\n"
