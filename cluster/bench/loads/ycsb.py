@@ -22,6 +22,7 @@ class Ycsb(RandomLoad):
         self._operations = [operation for operation, percent in percentages.items() for _ in range(percent)]
         writes = sum(operation not in (Operation.READ, Operation.SCAN) for operation in self._operations)
         self.write_bytes = math.ceil(self.write_bytes * writes / len(self._operations))
+        self._inserts = 0
 
     async def request(self, client: GrpcClient, number: int, began_s: float) -> str:
         match operation := self._random.choice(self._operations):
@@ -30,7 +31,7 @@ class Ycsb(RandomLoad):
             case Operation.UPDATE:
                 await self._write(client, self._keys.draw())
             case Operation.INSERT:
-                await self._write(client, index := self._step.objects + number)
+                await self._write(client, index := self._new_index())
                 self._keys.note_insert(index)
             case Operation.SCAN:
                 first, count = self._keys.draw(), self._random.randint(1, SCAN_KEYS)
@@ -39,3 +40,10 @@ class Ycsb(RandomLoad):
                 await self._read(client, index := self._keys.draw())
                 await self._write(client, index)
         return operation
+
+    def _new_index(self) -> int:
+        """Number the next inserted key. A scan reads a range of numbers, so the processes take turns and leave
+        no gaps."""
+        index = self._step.objects + self._inserts * self.part.count + self.part.index
+        self._inserts += 1
+        return index

@@ -11,12 +11,13 @@ import pytest
 
 from cluster.bench import etcd, limits, loads, meter, plan, quotas, variants
 from cluster.bench.connection import Server
+from cluster.bench.division import Part
 from cluster.bench.key_space import KeySpace
 from component_base.program import durability
 from store.api import flags
 
 
-def requests(workload, count, **choices):
+def requests(workload, count, part=None, **choices):
     async def call(method, message):
         sent.append((method, dict(etcd.fields(message))))
 
@@ -26,6 +27,7 @@ def requests(workload, count, **choices):
 
     (step,) = plan.steps([workload], plan.Choices(**choices))
     load, sent = loads.of(step, KeySpace(None, "run")), []
+    load.part = part or Part()
     asyncio.run(send())
     return sent
 
@@ -170,6 +172,18 @@ def test_ycsb_d_inserts_new_keys_and_reads_the_newest_most():
         else:
             ages[keys[::-1].index(fields[1])] += 1
     assert [age for age, _ in ages.most_common(2)] == [0, 1]
+
+
+@pytest.mark.parametrize("processes", [1, 3])
+def test_inserts_leave_no_gaps_that_would_shorten_the_scans_of_ycsb_e(processes):
+    inserted = [
+        fields[1]
+        for index in range(processes)
+        for method, fields in requests("ycsb-e", 300, Part(index, processes), objects=10)
+        if method == etcd.PUT
+    ]
+    assert len(inserted) > 5 * processes
+    assert sorted(inserted) == [KeySpace(None, "run").key(10 + index) for index in range(len(inserted))]
 
 
 @pytest.mark.parametrize("repeats", [1, 2])
