@@ -7,12 +7,13 @@ move to the next member together.
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from dataclasses import dataclass, field
 
 from cluster.bench.connection import LOST, TIMEOUT, Client, Failed, Server
 from cluster.bench.grpc import MAX_MESSAGE_BYTES, PREFIX_BYTES, GrpcClient, GrpcConnection
-from component_base.transport.http2_frames import ErrorCode
+from component_base.transport.http2_frames import SETTING_MAX_CONCURRENT_STREAMS, ErrorCode
 
 
 @dataclass(slots=True)
@@ -30,6 +31,7 @@ class SharedConnection(GrpcConnection):
         super().__init__(url, token, timeout_s)
         self._unanswered: dict[int, _Request] = {}  # The keys are streams, and the oldest request is first.
         self._will_write = False
+        self.max_streams: float = math.inf
 
     def send(self, method: str, message: bytes, keeps_stream: bool = False, stream: int = 0) -> _Request:
         """Send a message on `stream` if that is still open, and otherwise on a new stream."""
@@ -66,6 +68,10 @@ class SharedConnection(GrpcConnection):
             self._timer = self._loop.call_later(left_s, self._check_deadline)
         else:
             self.abort(Failed(TIMEOUT, f"no answer within {self._timeout_s:.2g} s"))
+
+    def _on_settings(self, settings: dict[int, int]) -> None:
+        self.max_streams = settings.get(SETTING_MAX_CONCURRENT_STREAMS, self.max_streams)
+        super()._on_settings(settings)
 
     def _on_body(self, stream: int, ended: bool, data: bytes) -> None:
         if (request := self._unanswered.get(stream)) is None:
@@ -108,6 +114,12 @@ class Channel(Client[SharedConnection]):
     def __init__(self, server: Server, index: int) -> None:
         super().__init__(server, index)
         self._connecting: asyncio.Task[SharedConnection] | None = None
+        self._latest: SharedConnection | None = None
+
+    @property
+    def max_streams(self) -> float:
+        """Return how many concurrent streams the server allowed on the latest connection, which may be closed."""
+        return self._latest.max_streams if self._latest else math.inf
 
     async def connected(self) -> SharedConnection:
         """Return the connection. Clients that ask at the same time share one attempt to open it."""
@@ -119,7 +131,8 @@ class Channel(Client[SharedConnection]):
         return connection
 
     def _new_connection(self, url: str) -> SharedConnection:
-        return SharedConnection(url, self.server.token, self._timeout_s)
+        self._latest = SharedConnection(url, self.server.token, self._timeout_s)
+        return self._latest
 
 
 class ChannelClient(GrpcClient):

@@ -62,7 +62,18 @@ class GrpcLoad(StoreLoad[GrpcClient]):
 
     async def prepare(self) -> None:
         await super().prepare()
+        for channel in self._channels.values():
+            self._check_streams(channel.max_streams)
         self._channels.clear()  # A channel that was used would continue with the next member.
+
+    def _check_streams(self, max_streams: float) -> None:
+        """Raise Failed if the store would reset the streams of some clients, which would look like its fault."""
+        if self.connections and self._step.clients > self.connections * max_streams:
+            needed = math.ceil(self._step.clients / max(max_streams, 1))
+            raise Failed(
+                f"the store allows {max_streams:,} concurrent requests on a connection; "
+                f"use --connections {needed} or more"
+            )
 
     def client(self, index: int) -> GrpcClient:
         if not self.connections and not self.keeps_streams:

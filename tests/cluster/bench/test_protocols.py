@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from contextlib import nullcontext
 
 import h2.config
 import h2.connection
@@ -12,9 +13,10 @@ import h2.settings
 import pytest
 from aetcd.rpc import rpc_pb2 as rpc
 
-from cluster.bench import etcd, grpc, http1
-from cluster.bench.connection import Failed
-from cluster.bench.multiplexing import SharedConnection
+from cluster.bench import etcd, grpc, http1, loads, plan
+from cluster.bench.connection import Failed, Server
+from cluster.bench.key_space import KeySpace
+from cluster.bench.multiplexing import Channel, SharedConnection
 
 OK = [("grpc-status", "0")]
 
@@ -210,6 +212,30 @@ async def test_a_call_on_a_shared_connection_times_out() -> None:
     with pytest.raises(Failed, match="timeout"):
         await peer.client.send("/a", b"").answer
     assert not peer.client.is_usable
+
+
+class AnsweringPeer(Peer):
+    """Answers each call at once. Like any server of `h2`, it allows 100 concurrent streams."""
+
+    def write(self, data: bytes) -> None:
+        for event in self.server.receive_data(data):
+            if isinstance(event, h2.events.StreamEnded):
+                self.answer(event.stream_id, prefixed(b""))
+                asyncio.get_running_loop().call_soon(self.flush)
+
+
+@pytest.mark.parametrize(("clients", "is_refused"), [(200, False), (201, True)])
+async def test_a_connection_gets_no_more_clients_than_the_store_allows_streams(
+    monkeypatch, clients: int, is_refused: bool
+) -> None:
+    async def open_(channel: Channel, url: str) -> SharedConnection:
+        return AnsweringPeer(lambda *_: channel._new_connection(url)).client
+
+    monkeypatch.setattr(Channel, "_open", open_)
+    (step,) = plan.steps(["store-put"], plan.Choices(clients=[clients], connections=[2]))
+    load = loads.of(step, KeySpace(Server(["http://store:1"], None), "run"))
+    with pytest.raises(Failed, match="use --connections 3 or more") if is_refused else nullcontext():
+        await load.prepare()
 
 
 PUT = rpc.RequestOp(request_put=rpc.PutRequest(key=b"k", value=b"v"))
