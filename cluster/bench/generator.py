@@ -40,6 +40,7 @@ class Load(Generic[C]):
     write_bytes = 0  # about how much one request adds to the store's history
     fill_bytes = 0  # about how much the preparation adds to the store's history
     first_s: float | None = None  # the latency of the first request, where that has to fill a cache
+    grants_leases = False  # If true, its requests grant leases, which the cleanup may have to revoke.
     part = Part()
     connections = 0  # If this is set, client n uses connection n modulo this number.
     written = 0  # Every watcher is owed an event for each of these acknowledged writes.

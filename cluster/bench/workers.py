@@ -60,6 +60,7 @@ class Workers:
 
     async def run(self) -> Measured:
         """Measure, and return when all workers have exited. Raises ClusterError."""
+        parts: list[Measured] = []
         try:
             with tempfile.TemporaryFile() as tickets, tempfile.TemporaryFile() as numbers:
                 os.lseek(numbers.fileno(), next(self._load.numbers), os.SEEK_SET)
@@ -70,6 +71,9 @@ class Workers:
             raise ClusterError(f"the load generator cannot start its processes: {error}") from error
         finally:
             await asyncio.gather(*map(_end, self._workers))
+            # A worker reports its open leases only when it finishes.
+            if not parts and self._load.grants_leases and isinstance(self._job.place, KeySpace):
+                await self._job.place.find_leases()
         return Measured.combined(parts, self._load.tally, self._job.pace, self._stop.is_set())
 
     async def _spawn(self, index: int, counters: list[int]) -> _Worker:
@@ -99,8 +103,6 @@ class Workers:
             # Writes that are under way have to arrive before the cleanup deletes what they wrote.
             self._broadcast(Stop())
             await asyncio.wait(following, timeout=2 * STOP_GRACE_S)
-            if isinstance(self._job.place, KeySpace):
-                await self._job.place.find_leases()
             raise
         finally:
             await cancel(*following, stopping, timing)

@@ -16,6 +16,7 @@ import pytest
 
 from cluster import client
 from cluster.bench import plan
+from cluster.bench.loads.store import LEASE_TTL_S
 from cluster.client import ClusterClient
 from cluster.home import CLUSTERS_VARIABLE, Home
 from cluster.state import spec_file
@@ -53,6 +54,12 @@ class Bench:
         counts = {name: listed["items"] for name, listed in found.items()}
         counts["keys"] = int(self.store("/v3/kv/range", OUR_KEYS).get("count", 0))
         return [name for name, count in counts.items() if count]
+
+    def leases(self) -> list[str]:
+        """List the leases of runs, which their time to live tells from the cluster's own."""
+        listed = self.store("/v3/lease/leases").get("leases", [])
+        leases = (self.store("/v3/lease/timetolive", json.dumps(lease).encode()) for lease in listed)
+        return [lease["ID"] for lease in leases if lease.get("grantedTTL") == str(LEASE_TTL_S)]
 
     def store(self, path: str, body: bytes = b"{}") -> dict[str, Any]:
         url = self.api.spec.store_endpoints()[0] + path
@@ -106,6 +113,18 @@ def test_a_dead_worker_fails_the_run_and_leaves_nothing(bench: Bench) -> None:
     assert "load generator process 1 of 2 was killed by signal 9" in failure
     assert process.returncode == 1
     assert not process_table.state(survivor)
+    assert bench.made() == []
+
+
+def test_a_second_signal_leaves_none_of_the_workers_leases(bench: Bench) -> None:
+    with bench.start("store-lease --seconds 60 --processes 2") as process:
+        until(lambda: len(workers_of(process)) == 2 and bench.made(), "the workers' first key")
+        os.kill(workers_of(process)[0], signal.SIGSTOP)  # This keeps the first signal from ending the run.
+        process.send_signal(signal.SIGINT)
+        process.send_signal(signal.SIGTERM)
+        failures = json.loads(process.communicate()[0])["failures"]
+    assert (process.returncode, failures) == (130, [])
+    assert bench.leases() == []
     assert bench.made() == []
 
 

@@ -165,6 +165,7 @@ class Lease(GrpcLoad):
     """
 
     unit = "leases"
+    grants_leases = True
 
     async def request(self, client: GrpcClient, number: int, began_s: float) -> None:
         lease, open_ = self._space.first_lease + number, self._space.leases
