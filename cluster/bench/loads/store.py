@@ -23,7 +23,7 @@ from component_base.encodings.protobuf import fields
 REVISION_BYTES = 200  # a store needs this much for a revision beside its value
 LEASE_TTL_S = 60  # the leases of a killed run expire by themselves
 MAX_OPEN_LEASES = 10_000  # this many are remembered; further leases that a failure leaves have to expire
-_SLOW_RENEWALS_PER_S = 200
+_SLOW_RENEWALS_PER_S, _SLOW_RENEWAL_S = 200, 0.5
 _LEASE_EXISTS = 9  # This is gRPC's FAILED_PRECONDITION.
 _CREATED, _CANCELED, _CANCEL_REASON, _EVENTS = 3, 4, 6, 11  # fields of a WatchResponse
 
@@ -191,7 +191,8 @@ class Renew(GrpcLoad):
 
     async def _grant(self, client: GrpcClient, lease: int) -> None:
         # A lease has to last until its next turn, even if the renewals are slow.
-        turn_s = self._step.objects / min(self._step.rate or math.inf, _SLOW_RENEWALS_PER_S)
+        per_s = min(self._step.rate or math.inf, _SLOW_RENEWALS_PER_S, self._step.clients / _SLOW_RENEWAL_S)
+        turn_s = self._step.objects / per_s
         self._space.leases.add(lease)
         try:
             await key_space.ask(client, etcd.GRANT, etcd.grant(lease, LEASE_TTL_S + int(turn_s)))

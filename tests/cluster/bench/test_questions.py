@@ -10,8 +10,9 @@ from types import SimpleNamespace
 import pytest
 
 from cluster.bench import etcd, limits, loads, meter, plan, quotas, variants
-from cluster.bench.connection import Server
+from cluster.bench.connection import Failed, Server
 from cluster.bench.division import Part
+from cluster.bench.grpc import GrpcClient
 from cluster.bench.key_space import KeySpace
 from component_base.program import durability
 from store.api import flags
@@ -184,6 +185,20 @@ def test_inserts_leave_no_gaps_that_would_shorten_the_scans_of_ycsb_e(processes)
     ]
     assert len(inserted) > 5 * processes
     assert sorted(inserted) == [KeySpace(None, "run").key(10 + index) for index in range(len(inserted))]
+
+
+@pytest.mark.parametrize("clients", [1, 16])
+async def test_a_lease_lasts_until_its_next_renewal_even_if_each_takes_half_a_second(monkeypatch, clients):
+    async def call(_client, _method, message):
+        ttls_s.append(etcd.read_number(message, 1))
+        raise Failed("one grant is enough", code=etcd.NOT_FOUND)
+
+    ttls_s = []
+    monkeypatch.setattr(GrpcClient, "call", call)
+    (step,) = plan.steps(["store-renew"], plan.Choices(clients=[clients], objects=5000))
+    with pytest.raises(Failed, match="one grant is enough"):
+        await loads.of(step, KeySpace(Server([], None), "run")).prepare()
+    assert ttls_s[0] > 0.5 * 5000 / clients
 
 
 @pytest.mark.parametrize("repeats", [1, 2])
