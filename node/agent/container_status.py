@@ -50,7 +50,7 @@ def make(view: View, container: Object, role: Role, old: Object | None, ended_fo
         return old
     if old and ended_for_good and _ended_in_backoff(view, latest, old):
         return old
-    if old and role is Role.INIT and _must_stay_terminated(view, old):
+    if old and role is Role.INIT and _must_stay_terminated(view, container["name"], old):
         if not has_exited(latest):
             return old
         ended_for_good = True
@@ -89,14 +89,14 @@ def _normalized_image(image: str) -> str:
         return image
 
 
-def _must_stay_terminated(view: View, old: Object) -> bool:
+def _must_stay_terminated(view: View, name: str, old: Object) -> bool:
     """Tell whether Kubernetes would refuse any state but `terminated` for an init container. If it runs again in a
     new sandbox, a kubelet reports only its end. The API's status counts too, since `old` may not be written yet."""
     stored = (view.pod.get("status") or {}).get("initContainerStatuses") or ()
     return "terminated" in old["state"] and any(
-        not differences.may_restart(view.pod["spec"], "initContainers", old["name"], ended.get("exitCode", 0))
+        not differences.may_restart(view.pod["spec"], "initContainers", name, ended.get("exitCode", 0))
         for status in (old, *stored)
-        if status.get("name") == old["name"] and (ended := (status.get("state") or {}).get("terminated"))
+        if status.get("name") == name and (ended := (status.get("state") or {}).get("terminated"))
     )
 
 
