@@ -26,7 +26,11 @@ SINGLE = {  # name of the flag and of the key in a file: what it takes, its defa
     ),
 }
 REPEATED = {  # key in a file: the flag, what it takes, help
-    "faults": ("fault", "FAULT", "a fault to inject, see below (default: all process faults)"),
+    "faults": (
+        "fault",
+        "FAULT",
+        "a fault to inject, see below (default: all faults of processes, nodes and machines)",
+    ),
     "checks": (
         "check",
         "CHECK",

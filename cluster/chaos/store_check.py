@@ -36,9 +36,7 @@ _POLL_S = 1.0
 _LEASE_HOLDERS = 6
 _LAST_ELECTION_S = 5.0  # a store that is electing when an observation ends has so long to take a write
 _OBSERVED_OUTAGE_S = 900.0  # and so long when a history is full, since it is read back before the next begins
-_NOT_READ_BACK = (
-    "The store did not answer, so nobody has checked that its acknowledged writes are still there."
-)
+_NOT_READ_BACK = "The store did not answer, so Balsa could not check that its acknowledged writes survived."
 
 
 class StoreCheck:

@@ -128,7 +128,7 @@ KINDS = {
         hooks=lambda fault: {"sync_delay_s": fault.delay_s},
     ),
     "full-disk": Kind(
-        help="all disk writes by a store member fail, including writes to its log",
+        help="all disk writes by a store member fail, including writes to its Raft log",
         component="store",
         hooks=lambda _: {"full_disk": True},
     ),

@@ -35,7 +35,7 @@ from store.raft.membership import Membership
 
 # This exceeds the revisions that the lost members can have written unseen by the others.
 REVISION_BUMP = 1_000_000_000
-_NEEDLESS = "--cluster-reset: the store has not lost its majority for good; nothing was changed"
+_NEEDLESS = "--cluster-reset: the store has not lost its majority permanently; nothing was changed"
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,8 +91,8 @@ def _rescue(home: Home, spec: ClusterSpec) -> None:
         file, url = store_members.rescued(home, name), spec.store_members()[name]
         if snapshot_command.main(["save", str(file), f"--endpoints={url}", *tls]):
             raise ClusterError(
-                f"--cluster-reset cannot save the data of {name}, and nothing was changed. To go on without that "
-                f"data, type `balsa kill {name}` first"
+                f"--cluster-reset cannot save the data of {name}, and nothing was changed. To continue without "
+                f"that data, run `balsa kill {name}` first"
             )
         durability.sync_directory(home.stores)
 

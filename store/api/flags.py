@@ -80,7 +80,7 @@ def _other_flags_of_etcd(parser: Parser) -> None:
         type=parse_duration,
         default=hash_check.INTERVAL_S,
         metavar="DURATION",
-        help="time between two comparisons of the members' hashes while this one leads; 0s turns them off",
+        help="time between two comparisons of the members' hashes while this member leads; 0s turns them off",
     )
     add(
         "--auth-token-ttl",
@@ -130,7 +130,7 @@ def _member_flags(parser: Parser) -> None:
         "--advertise-client-urls",
         default="",
         metavar="URL,…",
-        help="URLs that clients are told to use; default: those of --listen-client-urls",
+        help="URLs that clients are told to use; default: the same as --listen-client-urls",
     )
     add(
         "--listen-peer-urls",
@@ -142,7 +142,7 @@ def _member_flags(parser: Parser) -> None:
         "--initial-advertise-peer-urls",
         default="",
         metavar="URL,…",
-        help="URLs that other members are told to use; default: those in --initial-cluster",
+        help="URLs that other members are told to use; default: this member's URLs in --initial-cluster",
     )
     add(
         "--initial-cluster",
@@ -160,14 +160,14 @@ def _member_flags(parser: Parser) -> None:
         "--join-endpoints",
         default="",
         metavar="URL,…",
-        help="client URLs of the running cluster to join; default: the other members are asked",
+        help="client URLs of the running cluster to join; default: ask the other members",
     )
     parser.add_bool(
         "--rejoin",
         False,
         "add this member to the cluster automatically, as a new member if its data is lost",
     )
-    parser.add_bool("--stay-learner", False, "with --rejoin: do not vote until somebody promotes this member")
+    parser.add_bool("--stay-learner", False, "with --rejoin: stay a learner until you promote this member")
     add(
         "--initial-cluster-token",
         default="etcd-cluster",
@@ -192,7 +192,7 @@ def _tuning_flags(parser: Parser) -> None:
         type=int,
         default=100,
         metavar="MS",
-        help="time between two heartbeats of the leader; an idle one waits half an election timeout",
+        help="time between two heartbeats of the leader; an idle leader waits half an election timeout",
     )
     add(
         "--election-timeout",

@@ -106,10 +106,10 @@ def _replay(entries: Iterable[Entry], machine: StoreMachine) -> None:
 def advice(data_dir: Path) -> str:
     """Return the advice for a user whose data directory is damaged."""
     return (
-        "Nothing was changed. Put the file back if you have a copy. Otherwise --rejoin, which `balsa up` sets, "
-        "replaces this member while most others work. If they do not, save each member's data, as with "
-        f"`balsa store snapshot save FILE --data-dir {data_dir} --up-to-damage`, and restore the newest; "
-        "docs/guides/store-recovery.md describes how"
+        "Nothing was changed. Put the file back if you have a copy. Otherwise, if the other members have a quorum, "
+        "start this member with --rejoin to replace it, as `balsa up` does. Without a quorum, save each member's "
+        f"data with `balsa store snapshot save FILE --data-dir {data_dir} --up-to-damage`, and restore from the "
+        "newest file. See docs/guides/store-recovery.md"
     )
 
 
@@ -121,25 +121,27 @@ def advice_after(failure: BaseException | None, data_dir: Path) -> str:
         case Diverged() | Differs():
             return (
                 f"This member may hold the only good copy: do not delete {data_dir}. Stop the other members, "
-                f"save its data with `balsa store snapshot save FILE --data-dir {data_dir}` and restore them; "
-                "docs/guides/store-recovery.md describes that, and how to go on without them"
+                f"save this member's data with `balsa store snapshot save FILE --data-dir {data_dir}`, and restore "
+                "the store from that file. docs/guides/store-recovery.md describes the steps, and how to discard "
+                "this copy instead"
             )
         case EntriesLost(is_garbled=False):
             return (
-                f"To go on without them, delete {watermark.path_of(data_dir / 'member' / 'wal')} and start it "
-                "again; but put the log's file back instead if you have a copy. See docs/guides/store-recovery.md"
+                "Put the log's file back if you have a copy. To continue without the lost entries, delete "
+                f"{watermark.path_of(data_dir / 'member' / 'wal')} and start the member again. "
+                "See docs/guides/store-recovery.md"
             )
         case Foreign():
             return (
-                f"Nothing was changed. Move {failure.path} out of the directory, put this member's own back if you "
-                "have it, and start it again; see docs/guides/store-recovery.md"
+                f"Nothing was changed. Move {failure.path} out of the directory, put this member's own file back "
+                "if you have it, and start the member again; see docs/guides/store-recovery.md"
             )
         case Corrupted() | EntriesLost() | Incomplete():
             return advice(data_dir)
         case OSError(errno=errno.EACCES | errno.EPERM | errno.EIO | errno.EISDIR | errno.ENOTDIR):
             return (
-                f"Its data may be intact: see that all in {data_dir} can be read and written by this user, and "
-                "start it again; if the disk has failed, see docs/guides/store-recovery.md"
+                f"Its data may be intact: check that this user can read and write everything in {data_dir}, "
+                "and start the member again. If the disk has failed, see docs/guides/store-recovery.md"
             )
     return ""
 

@@ -41,7 +41,7 @@ def make_room(args: argparse.Namespace, lost: Forgotten) -> None:
     data."""
     directory = flags.data_dir(args)
     if not is_unused(directory, OsDisk()):  # only the user can know what the data there is worth
-        remedy = f"Or move {directory / 'member'} out of its directory, and --rejoin does that"
+        remedy = f"Or move {directory / 'member'} aside, and --rejoin replaces the member for you"
         raise FatalError(f"{lost}. {remedy}", status=EXIT_FORGOTTEN)
     log.warning("the data of this member is gone; it comes back as a new one", name=args.name)
     shutil.rmtree(directory / "member", ignore_errors=True)
@@ -94,7 +94,7 @@ async def take_place(args: argparse.Namespace, tls: ssl.SSLContext) -> None:
             (
                 f"this member has no log in {flags.data_dir(args)}, and the cluster cannot add it now "
                 f"({str(error) or 'no answer in time'}). If most members are gone or have lost their data, "
-                "the cluster cannot decide anything any more. Nothing was changed; "
+                "the cluster has no quorum. Nothing was changed; "
                 "docs/guides/store-recovery.md describes what to do"
             ),
             status=EXIT_FORGOTTEN,

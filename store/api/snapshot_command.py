@@ -87,7 +87,7 @@ def _parser() -> argparse.ArgumentParser:
     )
     save.set_defaults(command=_save)
     status = commands.add_parser(
-        "status", help="check a snapshot; print its checksum, revision, number of entries and size"
+        "status", help="check a snapshot; print its checksum, revision, record count and size"
     )
     status.add_argument("file", type=Path, help="path of the snapshot")
     status.set_defaults(command=_status)

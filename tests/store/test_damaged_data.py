@@ -134,7 +134,7 @@ async def test_a_lone_member_tells_a_torn_tail_from_a_lost_end(
         overwrite_end(member, ZEROED_BYTES, bytes(ZEROED_BYTES))
         await member.start()
         mark = directory_of(member) / "member" / "wal.mark"
-        assert f"To go on without them, delete {mark}" in await last_words(member)
+        assert f"To continue without the lost entries, delete {mark}" in await last_words(member)
         mark.unlink()
         await member.start()
         left = await keys_at(cluster, member)

@@ -25,7 +25,7 @@ class Guard:
             if reaches_it and key < after:
                 raise ClusterError(
                     f"this would change Kubernetes' own keys ({first.decode()}), which can break the cluster; "
-                    "--force does it all the same"
+                    "pass --force to do it anyway"
                 )
 
     def _ranges(self) -> list[tuple[bytes, bytes]]:

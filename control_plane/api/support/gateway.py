@@ -131,7 +131,9 @@ TABLES: Mapping[str, Entry] = {
     "ReferenceGrant": fields(
         spec=fields(to=fields("group kind name"), **{"from": fields("group kind namespace")})
     ),
-    "BackendTLSPolicy": Unsupported(f"{_NO_BACKEND_TLS}, so its Services get none", protects=True),
+    "BackendTLSPolicy": Unsupported(
+        f"{_NO_BACKEND_TLS}, so the policy's Services get no requests", protects=True
+    ),
     "ListenerSet": Unsupported(_NO_LISTENER_SETS, is_needed=True),
     **each_of("TCPRoute TLSRoute UDPRoute", Unsupported(_ONLY_HTTP, is_needed=True)),
 }

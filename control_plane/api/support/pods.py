@@ -22,10 +22,10 @@ from control_plane.api.support.table import (
 )
 
 OWN_RUNTIME = "process"
-_BY_CRI = Only("with a runtime by CRI")
+_BY_CRI = Only("with a CRI runtime")
 _CONTAINERD_1 = Only("with containerd 1")
 _ROOTLESS = Only("on a rootless node")
-_WITHOUT_ROOT = Only("with a runtime by CRI, or without namespaces")
+_WITHOUT_ROOT = Only("with a CRI runtime, or without namespaces")
 _ON_LOOPBACK = Only("with `--network loopback`")
 _NOT_IN_A_NODE = re.compile(r"(/etc/cni|(/var)?/run/(containerd|crio))(/|$)")
 _KUBELET_DIRECTORY = re.compile(r"/var/lib/kubelet(/|$)")
@@ -125,7 +125,7 @@ _PROPAGATION = values(
         "a container has only the mounts that its volume had when it started", only=_WITHOUT_ROOT
     ),
     Bidirectional=Unsupported(
-        "what a container mounts reaches nobody else",
+        "a container's mounts do not propagate to the node or to other containers",
         only=Only(f"{_WITHOUT_ROOT.text}, except for a storage driver's /var/lib/kubelet", _is_not_of_driver),
     ),
 )

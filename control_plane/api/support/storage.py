@@ -31,7 +31,7 @@ def _is_snapshot(source: Object, _claim: Object) -> bool:
 
 
 def _mount_options(only: Only | None = None) -> Object:
-    why = "the volume is a directory of the machine, which is mounted with no other option than ro"
+    why = "the volume is a directory of the machine, and ro is the only mount option that applies"
     protective = each_of("noexec nosuid nodev", Unsupported(why, protects=True, only=only))
     return {"mountOptions": values("ro rw", **protective, **{"*": Unsupported(why, only=only)})}
 

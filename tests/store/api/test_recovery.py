@@ -157,7 +157,11 @@ async def test_a_directory_that_is_none(tmp_path: Path, capsys: pytest.CaptureFi
     ("failure", "advice"),
     [
         (Diverged(), "This member may hold the only good copy: do not delete /data."),
-        (EntriesLost(), "To go on without them, delete /data/member/wal."),
+        (
+            EntriesLost(),
+            "Put the log's file back if you have a copy. To continue without the lost entries, delete "
+            "/data/member/wal.",
+        ),
         (OSError(), ""),
     ],
     ids=["diverged", "entries lost", "not its data"],

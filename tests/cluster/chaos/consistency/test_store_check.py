@@ -129,7 +129,7 @@ async def test_an_observation_that_ends_without_a_store_proves_nothing(cluster):
     await asyncio.sleep(2)
     await cluster.members[0].kill()
     await check.close()
-    assert (outcome.status, "nobody has checked" in outcome.doubts[0]) == (3, True)
+    assert (outcome.status, "could not check" in outcome.doubts[0]) == (3, True)
     assert "failed or had no answer" in outcome.account_lines()[-1]
 
 
