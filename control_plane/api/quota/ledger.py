@@ -26,6 +26,8 @@ Lister = Callable[[str, str], Iterable[Object]]  # the namespace's objects of a 
 REQUIRED_OF_PODS = frozenset(
     {"cpu", "memory", "requests.cpu", "requests.memory", "limits.cpu", "limits.memory"}
 )
+# Kubernetes accepts these limits, but neither enforces them nor reports a usage.
+_NOT_COUNTED = frozenset({"count/events", "count/events.events.k8s.io"})
 
 
 class Exceeded(Exception):
@@ -41,10 +43,10 @@ def used(quota: Object) -> Resources:
 
 
 def is_counted(quota: Object) -> bool:
-    """Tell whether a quota's status has the spec's limits, and a usage for each of them."""
+    """Tell whether a quota's status has the spec's limits, and a usage for each one that is counted."""
     status = quota.get("status") or {}
     wanted = pod_resources.parse((quota.get("spec") or {}).get("hard"))
-    return hard(quota) == wanted and wanted.keys() <= (status.get("used") or {}).keys()
+    return hard(quota) == wanted and wanted.keys() - _NOT_COUNTED <= (status.get("used") or {}).keys()
 
 
 def missing_requests(pod: Object, names: Iterable[str]) -> str:
@@ -85,7 +87,7 @@ def charge(quota: Object, delta: Resources, enforce: bool = True) -> Object | No
 def recount(quota: Object, list_objects: Lister, kinds: Sequence[tuple[str, str]], now_s: float) -> Object:
     """Return the quota with its limits copied from the spec and its usage counted from all objects."""
     limits = pod_resources.parse((quota.get("spec") or {}).get("hard"))
-    total: Resources = dict.fromkeys(limits, quantity.ZERO)
+    total: Resources = {name: quantity.ZERO for name in limits if name not in _NOT_COUNTED}
     for group, resource in kinds:
         if not any(counts_in(name, group, resource) for name in limits):
             continue
@@ -101,6 +103,8 @@ def recount(quota: Object, list_objects: Lister, kinds: Sequence[tuple[str, str]
 
 def counts_in(name: str, group: str, resource: str) -> bool:
     """Tell whether objects of this kind count towards the quota entry `name`, such as `requests.cpu`."""
+    if name in _NOT_COUNTED:
+        return False
     if name.startswith("count/"):
         return name == (f"count/{resource}.{group}" if group else f"count/{resource}")
     if name.endswith(DEVICE_CLASS_SUFFIX):

@@ -7,7 +7,7 @@ import pytest
 from control_plane.api.meta import Object
 from control_plane.api.quota import ledger, scopes
 from control_plane.api.quota.usage import usage
-from control_plane.client.gvr import CONFIGMAPS, GVR, JOBS, PODS, RESOURCE_QUOTAS, SERVICES
+from control_plane.client.gvr import CONFIGMAPS, EVENTS, GVR, JOBS, PODS, RESOURCE_QUOTAS, SERVICES
 from control_plane.controllers.discovery import Catalog
 from control_plane.controllers.resource_quota import ResourceQuotaController
 from tests.control_plane.controllers.objects import NOW, pod
@@ -175,3 +175,14 @@ async def test_a_quota_inherits_no_usage_from_one_that_was_deleted_during_a_reco
         loop.add(RESOURCE_QUOTAS, quota(limits))
         await loop.step()
         assert used(loop)["pods"] == "0"
+
+
+async def test_events_are_not_counted() -> None:
+    world = World()
+    world.serve((EVENTS, "Event", "list watch"))
+    world.create(EVENTS, object_named("a", "default"))
+    world.create(RESOURCE_QUOTAS, quota({"count/events": "1", "pods": "1"}))
+    async with world.running(ResourceQuotaController):
+        await world.clock.advance(5)
+        assert used(world) == {"pods": "0"}
+        assert ledger.is_counted(world.get(RESOURCE_QUOTAS, "web", "default"))
