@@ -44,6 +44,9 @@ _MAX_HOLD_S = 1.0
 _EARLY_ANSWER = (
     b'Warning: 299 - "ingress-nginx would wait for the whole request; set proxy-request-buffering to off"'
 )
+_SENT_IN_CHUNKS = (
+    b'Warning: 299 - "ingress-nginx would send this request with a Content-Length, and Balsa sent chunks"'
+)
 _large_buffers: WeakKeyDictionary[Exchange, int] = WeakKeyDictionary()
 _EXPECT = re.compile(rb"\r\nexpect:[ \t]*100-continue[ \t]*(?=\r\n)", re.IGNORECASE)
 REPEATABLE = frozenset((b"GET", b"HEAD", b"OPTIONS", b"TRACE"))
@@ -217,6 +220,9 @@ class Exchange:
     def _limit_hold(self) -> None:
         if self._hold_timer is None:
             self._hold_timer = asyncio.get_running_loop().call_later(_MAX_HOLD_S, self._forward_buffer)
+
+    def _has_given_up_buffering(self) -> bool:
+        return self._hold_timer is not None and self._request.length == CHUNKED
 
     def _forward_buffer(self) -> None:
         if self._hold_timer is not None:
@@ -397,6 +403,8 @@ class Exchange:
             return False
         if not request.keep_alive or not request.minor or request.method == b"HEAD" or not self._body.done:
             return False
+        if self._hold_timer is not None:  # The answer may need a warning.
+            return False
         whole = native.extension.whole_response(data, MAX_HEAD_BYTES)
         if whole is NotImplemented:
             return False
@@ -420,8 +428,9 @@ class Exchange:
         self._answer = answer
         if self._plan.answer_lines is not None:
             answer.lines = self._plan.answer_lines(answer.lines)
-        if self._hold_timer is not None and not self._body.done and answer.status < 300:
-            answer.lines = [*answer.lines, _EARLY_ANSWER]
+        if self._has_given_up_buffering():
+            is_early = not self._body.done and answer.status < 300
+            answer.lines = [*answer.lines, _EARLY_ANSWER if is_early else _SENT_IN_CHUNKS]
         if answer.length == CHUNKED and not self._request.minor:
             self._answer_body = Chunks(with_payload=True)
             self._request.keep_alive = False

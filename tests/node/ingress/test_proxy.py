@@ -466,7 +466,9 @@ async def test_a_body_stays_chunked_beyond_a_limit_or_without_buffering(rig: Rig
     client.send(head_of("POST / HTTP/1.1", "Transfer-Encoding: chunked") + b"2\r\nab\r\n")
     await rig.reached.wait()
     client.send(b"0\r\n\r\n")
-    assert (await client.answer())[2].endswith(b"chunked\r\n\r\n2\r\nab\r\n0\r\n\r\n")
+    _, headers, body = await client.answer()
+    assert body.endswith(b"chunked\r\n\r\n2\r\nab\r\n0\r\n\r\n")
+    assert ("Content-Length" in headers.get("warning", "")) == bool(limit)
 
 
 @pytest.mark.parametrize(
