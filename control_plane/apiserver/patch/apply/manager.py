@@ -7,6 +7,7 @@ without bookkeeping holds belongs, at its first apply, to `before-first-apply`.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import Any, NamedTuple
@@ -242,7 +243,11 @@ def _gone(difference: _Difference) -> Paths:
 
 
 def _conflict_error(conflicts: Mapping[Manager, Paths]) -> errors.StatusError:
-    entries = [(manager, fields.show(path)) for manager, paths in conflicts.items() for path in sorted(paths)]
+    entries = [
+        (manager, fields.show(path))
+        for manager, paths in conflicts.items()
+        for path in sorted(paths, key=_conflict_position)
+    ]
     causes = [
         {"reason": "FieldManagerConflict", "message": f"conflict with {_describe_manager(m)}", "field": path}
         for m, path in entries
@@ -257,6 +262,14 @@ def _conflict_error(conflicts: Mapping[Manager, Paths]) -> errors.StatusError:
             lines += [f"- {path}" for m, path in entries if m == manager]
         message = f"Apply failed with {len(entries)} conflicts: " + "\n".join(lines)
     return errors.StatusError(409, "Conflict", message, {"causes": causes})
+
+
+def _conflict_position(path: Path) -> list[tuple[bool, str]]:
+    """Order paths as structured-merge-diff does: leaves before nested fields, and numeric keys by their value."""
+    return [
+        (depth < len(path), re.sub(r"(?<=:)\d+", lambda number: number[0].zfill(20), element))
+        for depth, element in enumerate(path, start=1)
+    ]
 
 
 def _describe_manager(manager: Manager) -> str:

@@ -70,10 +70,13 @@ class Managers:
         return found
 
     def take(self, manager: Manager, paths: Paths, api_version: str, now: str) -> None:
-        """Set the paths that a manager owns. Its time changes only if they or its version changed."""
+        """Set the paths that a manager owns. Only a new manager gets the time `now`.
+
+        Kubernetes gives a new manager no time unless it changes a value. But a server of 0.6.0 refuses to apply to
+        an object with such an entry, and may run beside this one during an upgrade.
+        """
         before = self.owned.get(manager)
-        if before is None or (before.paths, before.api_version) != (paths, api_version):
-            self.owned[manager] = Owned(paths, api_version, now)
+        self.owned[manager] = Owned(paths, api_version, now if before is None else before.time)
 
     def follow_schema(self, api_version: str, obj: Object, node: Node | None) -> None:
         """Give each manager that owns part of a field that is now atomic the whole field.
@@ -99,6 +102,8 @@ def _managed_fields_entry(manager: Manager, owned: Owned) -> Object:
         "fieldsType": "FieldsV1",
         "fieldsV1": fields.to_fields_v1(owned.paths),
     }
+    if not owned.time:
+        del entry["time"]
     if manager.subresource:
         entry["subresource"] = manager.subresource
     return entry

@@ -280,6 +280,8 @@ def _make_entry(identity: Identity, fields: Tree, time: str) -> Object:
         "fieldsType": "FieldsV1",
         "fieldsV1": fields,
     }
+    if not time:
+        del entry["time"]
     if subresource:
         entry["subresource"] = subresource
     return entry

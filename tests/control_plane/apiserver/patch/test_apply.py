@@ -144,6 +144,11 @@ class TestOwnership:
         made = drive(apply(live, config_map({"a": "2"}), CONFIG_MAP, "ann", False, T3))
         assert made["metadata"]["managedFields"][0]["time"] == T3
 
+    def test_owning_more_without_changing_a_value_keeps_the_time(self) -> None:
+        live = ssa(ssa(None, config_map({"a": "1"}), CONFIG_MAP), config_map({"b": "2"}), CONFIG_MAP, "bob")
+        made = drive(apply(live, config_map({"a": "1", "b": "2"}), CONFIG_MAP, "ann", False, T3))
+        assert [entry["time"] for entry in made["metadata"]["managedFields"]] == [T1, T1]
+
     def test_identity_is_owned_by_nobody(self) -> None:
         config = config_map({"a": "1"}, uid="u", resourceVersion="5", creationTimestamp=None, generation=1)
         assert owners(ssa(None, config, CONFIG_MAP)) == {"ann": {".data.a"}}
@@ -169,6 +174,12 @@ class TestConflicts:
             'Apply failed with 2 conflicts: conflicts with "ann":\n- .spec.replicas\n'
             '- .spec.template.spec.containers[name="c"].image'
         )
+
+    def test_fields_are_listed_before_nested_ones(self) -> None:
+        live = ssa(None, deployment(strategy={"type": "A"}, zone=1), None)
+        with pytest.raises(StatusError) as caught:
+            ssa(live, deployment(strategy={"type": "B"}, zone=2), None, "bob")
+        assert caught.value.message.splitlines()[1:] == ["- .spec.zone", "- .spec.strategy.type"]
 
     def test_force_takes_over(self) -> None:
         made = ssa(self.both(), deployment({"name": "c"}, replicas=2), DEPLOYMENT, "bob", force=True)
