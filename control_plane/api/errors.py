@@ -178,15 +178,14 @@ class StatusError(ApiError):
         }
         if self.reason:
             status["reason"] = self.reason
-        details = {k: v for k, v in (self.details or {}).items() if v not in ("", None, [])}
-        if details:
-            status["details"] = details
+        if self.details is not None:
+            status["details"] = {k: v for k, v in self.details.items() if v not in ("", None, [])}
         status["code"] = self.code
         return status
 
     @classmethod
     def from_status(cls, status: Mapping[str, Any], code: int = 0) -> StatusError:
-        details = status.get("details") or None
+        details = status.get("details") if isinstance(status.get("details"), Mapping) else None
         return cls(
             int(status.get("code") or code or HTTPStatus.INTERNAL_SERVER_ERROR),
             str(status.get("reason") or ""),

@@ -9,6 +9,8 @@ created with `rules: []` is read back with `rules: null`.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -19,6 +21,8 @@ from control_plane.api.schema_types import Type
 
 _REMEMBERED_KINDS = 1024
 
+Place = tuple[Object, str]  # A struct, and the name of one of its fields.
+
 
 class _Plan(NamedTuple):
     """The part of a struct's schema that can hold nulls, which is a small part."""
@@ -27,10 +31,26 @@ class _Plan(NamedTuple):
     children: tuple[tuple[str, bool, _Plan], ...]  # the field's name, whether it is a map, and its plan
 
 
-def fill(obj: Object) -> bool:
-    """Set an object's unset and empty nullable fields to null, in place. Return whether anything has changed."""
+def fill(obj: Object, emptied: list[Place] | None = None) -> bool:
+    """Set an object's unset and empty nullable fields to null, in place. Return whether anything has changed.
+
+    The places that held an empty list are added to `emptied`.
+    """
     plan = _plan_of_kind(obj["apiVersion"], obj["kind"])
-    return plan is not None and _fill(obj, plan)
+    return plan is not None and _fill(obj, plan, emptied)
+
+
+@contextmanager
+def as_sent(emptied: list[Place]) -> Iterator[None]:
+    """Put the empty lists back for a while. Admission sees them, since Kubernetes loses them only in the store."""
+    places = [(parent, name) for parent, name in emptied if name in parent and parent[name] is None]
+    for parent, name in places:
+        parent[name] = []
+    try:
+        yield
+    finally:
+        for parent, name in places:
+            parent[name] = None
 
 
 def fill_template(template: Object) -> None:
@@ -38,18 +58,20 @@ def fill_template(template: Object) -> None:
     fill({"apiVersion": "v1", "kind": "PodTemplate", "template": template})
 
 
-def _fill(value: object, plan: _Plan) -> bool:
+def _fill(value: object, plan: _Plan, emptied: list[Place] | None) -> bool:
     changed = False
     if type(value) is list:
         for item in value:
-            changed |= _fill(item, plan)
+            changed |= _fill(item, plan, emptied)
     elif type(value) is dict:
         for name in plan.nullable:
             if name not in value or value[name] == []:
+                if emptied is not None and name in value:
+                    emptied.append((value, name))
                 value[name], changed = None, True
         for name, is_map, below in plan.children:
             if (child := value.get(name)) is not None:
-                changed |= _fill(list(child.values()) if is_map else child, below)
+                changed |= _fill(list(child.values()) if is_map else child, below, emptied)
     return changed
 
 

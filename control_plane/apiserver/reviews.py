@@ -54,7 +54,7 @@ async def _review_access(ctx: Context, user: UserInfo, review: Object) -> Respon
         resource.pop("fieldSelector", None)
         resource.pop("labelSelector", None)
     if problems := list(reviews.access(review)):
-        raise errors.invalid(ctx.resource.group, ctx.resource.kind, "", problems)
+        raise errors.invalid(ctx.resource.group, "", "", problems)  # Kubernetes names no kind here.
     if resource is not None:
         attributes = _resource_attributes(user, resource)
     else:

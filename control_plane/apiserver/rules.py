@@ -109,7 +109,7 @@ def check(ctx: Context, problems: Sequence[FieldError], name: str) -> None:
         if each.may_stay:
             ctx.warn(_as_warning(each))
     if wrong := [each for each in problems if not each.may_stay]:
-        raise errors.invalid(ctx.resource.group, ctx.resource.kind, name, wrong)
+        raise errors.invalid(ctx.stored_resource.group, ctx.resource.kind, name, wrong)
 
 
 def _as_warning(error: FieldError) -> str:

@@ -108,14 +108,16 @@ async def create_object(ctx: Context, obj: Object, options: WriteOptions) -> Obj
         metadata["name"] = lifecycle.generated_name(base)
         rules.default(ctx.stored_resource, obj)  # some defaults follow from the name
     rules.prepare_for_create(ctx.stored_resource, obj, ctx.user)  # a job selects by its uid
-    nulls.fill(obj)
+    emptied: list[nulls.Place] = []
+    nulls.fill(obj, emptied)
     request.name = metadata.get("name", "")
     refusals.check(ctx, request, await rules.validate_create(ctx, obj))
     for warning in rules.warnings(ctx, obj):
         ctx.warn(warning)
     allocated = await _allocate(ctx, obj)
     request.object, _ = allocated
-    await ctx.core.admission.validate(request)
+    with nulls.as_sent(emptied):
+        await ctx.core.admission.validate(request)
     if ctx.resource.group_resource == "pods":
         empty_values.drop_overhead(obj)
     # Upstream refuses this in its storage layer, which a dry run does not reach.

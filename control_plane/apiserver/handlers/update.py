@@ -107,7 +107,8 @@ async def plan(
     await ctx.core.admission.mutate(request)
     write.check_admitted_namespace(ctx, new)
     lifecycle.carry_over(new, old)
-    nulls.fill(new)  # an empty list in place of a null is no change
+    emptied: list[nulls.Place] = []
+    nulls.fill(new, emptied)  # an empty list in place of a null is no change
     rules.prepare_for_update(ctx, new, old)
     if not is_whole:  # only the strategy knows what a subresource lets through
         await managers.record(ctx, new, old, options)
@@ -117,7 +118,8 @@ async def plan(
         ctx.warn(warning)
     settle = hooks.on_update(resource)
     also = await settle(ctx.core, new, old) if settle else None
-    await ctx.core.admission.validate(request)
+    with nulls.as_sent(emptied):
+        await ctx.core.admission.validate(request)
     if lifecycle.may_be_removed(new):
         release = hooks.on_delete(resource)
         return write.Plan(new, remove=True, also=release(old) if release else None)

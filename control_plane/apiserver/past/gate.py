@@ -39,7 +39,7 @@ async def refusal(request: Request, info: RequestInfo, what: str) -> StatusError
 
 
 def _method_not_allowed(why: str) -> StatusError:
-    return StatusError(405, "MethodNotAllowed", why, {})
+    return StatusError(405, "MethodNotAllowed", why)
 
 
 def _is_review(info: RequestInfo) -> bool:

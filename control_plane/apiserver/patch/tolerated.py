@@ -13,7 +13,7 @@ from control_plane.apiserver.patch.dispatch import JSON_PATCH, STRATEGIC_MERGE_P
 from control_plane.apiserver.patch.strategic import DELETE, DIRECTIVE, SET_ELEMENT_ORDER_PREFIX
 
 _MAX_KEY_CHARS = 1022  # YAML's limit of 1,024 includes the quotes.
-_LONG_KEY = re.compile(f'"[^"]{{{_MAX_KEY_CHARS + 1},}}+":')
+_STRING = re.compile(r'"(?P<text>(?:[^"\\]++|\\.)*+)"?(?P<colon>:?)')
 
 
 def has_long_key(body: bytes) -> bool:
@@ -22,7 +22,10 @@ def has_long_key(body: bytes) -> bool:
     block = _MAX_KEY_CHARS // 2
     for start in range(0, len(body) - block, block):
         if body.find(b'"', start, start + block) < 0:
-            return body.lstrip()[:1] == b"{" and _LONG_KEY.search(body.decode(errors="replace")) is not None
+            return body.lstrip()[:1] == b"{" and any(
+                string["colon"] and len(string["text"]) > _MAX_KEY_CHARS
+                for string in _STRING.finditer(body.decode(errors="replace"))
+            )
     return False
 
 

@@ -216,6 +216,38 @@ def test_applying_a_very_long_key_gets_a_warning(api, length, warns):
     assert ("a key of more than" in warning_of(answer)) == warns
 
 
+def test_a_long_value_with_a_quoted_colon_is_not_a_long_key(api):
+    data = {"config": "# A comment.\n" * 100 + 'listen: ":8080"\n'}
+    config = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "long"}, "data": data}
+    assert not warning_of(api.request("PATCH", f"{CORE}/configmaps/long?fieldManager=m", config, APPLY))
+
+
+def test_an_apply_keeps_a_manager_that_has_no_time(api):
+    entry = {"manager": "old", "operation": "Apply", "apiVersion": "v1", "fieldsType": "FieldsV1"}
+    entry["fieldsV1"] = {"f:data": {"f:a": {}}}
+    api.create(f"{CORE}/configmaps", {"metadata": {"name": "timeless"}, "data": {"a": "1"}})
+    path = f"{CORE}/configmaps/timeless"
+    api.request("PATCH", path, {"metadata": {"managedFields": [entry]}}, MERGE)
+    config = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "timeless"}, "data": {"b": "2"}}
+    answer = api.request("PATCH", f"{path}?fieldManager=new", config, APPLY)
+    assert answer.status == 200, answer.body
+    assert entry in answer.body["metadata"]["managedFields"]
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "patch"),
+    [
+        ("GET", "/pods/a/nothing", None),
+        ("PUT", "/pods", {}),
+        ("PATCH", "/configmaps/details", [{"op": "remove", "path": "/nothing"}]),
+    ],
+)
+def test_a_generic_refusal_has_empty_details(api, method, path, patch):
+    api.request("POST", f"{CORE}/configmaps", {"metadata": {"name": "details"}})
+    headers = {"Content-Type": "application/json-patch+json"} if patch else {}
+    assert api.request(method, CORE + path, patch, headers).body["details"] == {}
+
+
 @pytest.mark.parametrize(("junctor", "warns"), [("allOf", True), ("anyOf", False)])
 def test_a_default_that_must_pass_an_untyped_format_gets_a_warning(api, junctor, warns):
     count = {"type": "integer", "default": 1, junctor: [{"format": "int32"}, {"minimum": 0}]}
@@ -293,3 +325,36 @@ def test_the_unknown_fields_of_a_json_patch_are_sorted_except_inside_a_value(api
         "PATCH", f"{CORE}/limitranges/l", patch, {"Content-Type": "application/json-patch+json"}
     )
     assert [warning.split('\\"')[1] for warning in answer.warnings] == ["b", "spec.y", "spec.x", "z"]
+
+
+def test_validating_admission_sees_an_empty_list_that_is_stored_as_null(api):
+    admission, roles = "/apis/admissionregistration.k8s.io/v1", "/apis/rbac.authorization.k8s.io/v1"
+    roles += "/namespaces/default/roles"
+    rule = {"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"], "resources": ["roles"]}
+    policy = {
+        "matchConstraints": {"resourceRules": [rule | {"resourceNames": ["empty"]}]},
+        "validations": [{"expression": "object.rules.all(rule, !('*' in rule.verbs))"}],
+    }
+    binding = {"policyName": "verbs", "validationActions": ["Deny"]}
+    for plural, spec in (("policies", policy), ("policybindings", binding)):
+        api.create(f"{admission}/validatingadmission{plural}", {"metadata": {"name": "verbs"}, "spec": spec})
+    role = {"metadata": {"name": "empty"}, "rules": []}
+    broad = role | {"rules": [{"apiGroups": [""], "resources": ["pods"], "verbs": ["*"]}]}
+    until(lambda: api.request("POST", f"{roles}?dryRun=All", broad).status == 422, "the policy applies")
+
+    assert api.create(roles, role)["rules"] is None
+    updated = api.request("PUT", f"{roles}/empty", role)
+    assert updated.status == 200, updated.body
+    assert updated.body["rules"] is None
+
+
+@pytest.mark.parametrize(
+    ("path", "named"),
+    [
+        ("events.k8s.io/v1/namespaces/default/events", {"kind": "Event"}),
+        ("authorization.k8s.io/v1/subjectaccessreviews", {"group": "authorization.k8s.io"}),
+    ],
+)
+def test_a_refusal_names_the_group_and_kind_as_kubernetes_does(api, path, named):
+    details = api.request("POST", f"/apis/{path}", {}).body["details"]
+    assert {key: details[key] for key in ("group", "kind") if key in details} == named
