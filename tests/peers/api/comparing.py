@@ -22,7 +22,7 @@ _DRAWN = (
 def plain(value: Any, key: str = "") -> Any:
     """Replace what is drawn by chance, and key managedFields and conditions by what they are about."""
     if key == "resourceVersion":
-        return "<version>"
+        return value and "<version>"
     if key == "managedFields":
         return {_manager(each): list(_paths(plain(each["fieldsV1"]))) for each in value}
     if key == "conditions" and isinstance(value, list):
@@ -54,7 +54,11 @@ def event_form(event: Object) -> str:
 
 
 def _manager(entry: Object) -> str:
-    return " ".join(filter(None, map(entry.get, ("manager", "operation", "apiVersion", "subresource"))))
+    name = " ".join(filter(None, map(entry.get, ("manager", "operation", "apiVersion", "subresource"))))
+    # It is a known gap that only Kubernetes omits the time of a scaler, or of an applier that has changed no value.
+    may_lack_time = entry.get("operation") == "Apply" or entry.get("subresource") == "scale"
+    keys = ("fieldsType",) if may_lack_time else ("fieldsType", "time")
+    return name + "".join(f" without {key}" for key in keys if key not in entry)
 
 
 def _paths(fields: Object, above: str = "") -> Iterator[str]:

@@ -35,9 +35,6 @@ def served(side: Harness) -> dict[str, Object]:
         if "example.com" in version:
             continue
         rows = side.get("/api/v1" if version == "v1" else f"/apis/{version}")["resources"]
-        for row in rows:
-            row.pop("storageVersionHash", None)
-            row["verbs"].sort()
         for row in (each for each in rows if "/" not in each["name"]):
             below = {
                 each["name"].partition("/")[2]: each

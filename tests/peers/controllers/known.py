@@ -30,7 +30,6 @@ BY_CHANCE: dict[str, str] = {
     r"^\.Endpoint.*\[kube-controller-manager .* /metadata/annotations(/\S+/last-change-trigger-time)?: ": (
         "the manager of that annotation"
     ),
-    r"^\.PersistentVolume/.* /status/lastPhaseTransitionTime: ": "it changes if a second has begun meanwhile",
     r': found no controllers for pod "\S+" ≠ found no controllers for pod "\S+"$': (
         "pkg/controller/disruption/disruption.go names the first such pod, in the random order of a lister"
     ),

@@ -1,7 +1,6 @@
 """The differences that may stay, as patterns of `path: Kubernetes ≠ Balsa | what was drawn`, with their reasons."""
 
 KNOWN = {
-    r"^\.list\.object\.metadata\.continue:  ≠ absent": "Kubernetes writes an empty token into such lists.",
     r"^\.client\.Content-Type: text/\w+; charset=utf-8 ≠ absent": "Go guesses a type where the backend names none.",
     r"^\.client\.Content-Type: absent ≠ .* → 304 ": "Go leaves the type out of an answer that has no body.",
     r"^\.client\.(Location|body): \S*( href=.)?https://\S*:8443.* \| \w+ /apis/": (

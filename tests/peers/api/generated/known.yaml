@@ -143,6 +143,8 @@ gaps:
     line: '(message:|text patch) .*(no kind .* is registered|unknown conversion|object provided is unrecognized|invalid object type).* ≠ .*(does not match the expected|Incorrect version)'
   - why: a null in a set is no 500, since validation refuses it as an empty value
     line: ' apply\S*\+null\S* code 500 ≠ 422: failed to create typed patch object .*an element that''s an explicit null ≠'
+  - why: Kubernetes allocates a Service's addresses before it collects warnings, so its refusal has none
+    line: '^Service \S+\+addresses warning .*: absent ≠ seen$'
   - why: kube-apiserver panics
     line: ' code 599 ≠ 4\d\d: '
   - why: Go tells an empty list or map from one that is unset, and counts that as a change; Balsa does not

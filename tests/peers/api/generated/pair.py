@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from http.client import HTTPConnection
@@ -195,17 +196,17 @@ def _unequal_scalars(real: Any, ours: Any, key: str = "") -> Iterator[tuple[tupl
 
 def _comparable(request: Request, code: int, warnings: list[str], raw: bytes) -> Object:
     body = orjson.loads(_DRAWN.sub(b"0", raw))
-    if code == 409:  # the conflicts of an apply come in the order of Go's sets
-        body["message"] = "\n".join(
-            sorted(body["message"].replace(": conflicts", ":\nconflicts").split("\n"))
-        )
+    if code == 409:  # Among the causes, the managers come in the order of a Go map.
+        (body.get("details") or {}).get("causes", []).sort(key=lambda cause: cause["message"])
     if code >= 300:
-        causes = (body.get("details") or {}).get("causes", ()) if code == 422 else ()
+        causes = (body.get("details") or {}).pop("causes", ()) if code == 422 else ()
         found = {"causes": plain([_cause(each) for each in causes])} if causes else {}
         return {
             "code": code,
             "reason": body.get("reason"),
-            "message": known.reworded(plain(body["message"])),
+            "message": known.reworded(plain(body.pop("message"))),
+            "warnings": _warnings(warnings),
+            "status": plain(body),
             **found,
         }
     if request.verb == "list":
@@ -218,15 +219,21 @@ def _comparable(request: Request, code: int, warnings: list[str], raw: bytes) ->
         }
     return {
         "code": code,
-        "warnings": sorted({known.reworded(each) for each in plain(warnings)}),
+        "warnings": _warnings(warnings),
         "object": _plain_object(body),
     }
+
+
+def _warnings(headers: list[str]) -> list[str]:
+    """Sort the warnings, since the order of many follows Go's maps."""
+    return sorted(known.reworded(each) for each in plain(headers))
 
 
 def _plain_object(body: Object) -> Object:
     """Keep the order of conditions, and leave values that only look like metadata as they are."""
     metadata = dict(body.get("metadata") or {})
-    metadata.pop("resourceVersion", None)
+    if metadata.get("resourceVersion"):
+        metadata["resourceVersion"] = "<version>"
     managers = plain(_unescaped(metadata.pop("managedFields", [])), "managedFields")
     if body.get("kind") == "SelfSubjectRulesReview":  # the rules come in the order of Go's maps
         rules = body["status"].items()
@@ -263,22 +270,25 @@ def _differences(real: Object, ours: Object) -> Iterator[str]:
             yield from (f"code {codes}: {' '.join(each)}" for each in real.get("causes") or ours["causes"])
         else:
             yield f"code {real['code']} ≠ {ours['code']}: {real.get('message')} ≠ {ours.get('message')}"
-    elif "causes" in real and "causes" in ours:
-        yield from _of_causes(real["causes"], ours["causes"])
     elif real["code"] >= 300:
-        yield f"message: {real['message']} ≠ {ours['message']}"
+        if "causes" in real and "causes" in ours:
+            yield from _of_causes(real["causes"], ours["causes"])
+        elif (real["message"], "causes" in real) != (ours["message"], "causes" in ours):
+            yield f"message: {real['message']} ≠ {ours['message']}"
+        yield from differences(real["status"], ours["status"], "status")
+        yield from _of_warnings(real["warnings"], ours["warnings"])
     else:
-        yield from (
-            f"warning {each}: seen ≠ {ABSENT}" for each in real["warnings"] if each not in ours["warnings"]
-        )
-        yield from (
-            f"warning {each}: {ABSENT} ≠ seen" for each in ours["warnings"] if each not in real["warnings"]
-        )
+        yield from _of_warnings(real["warnings"], ours["warnings"])
         lines = list(differences(real["object"], ours["object"], "object"))
         own = [each for each in lines if not each.startswith("object.managedFields")]
         if ours["object"]["managedFields"] and not real["object"]["managedFields"]:
             lines = [*own, "object.managedFields: none at all ≠ some"]
         yield from own or lines
+
+
+def _of_warnings(real: list[str], ours: list[str]) -> Iterator[str]:
+    yield from (f"warning {each}: seen ≠ {ABSENT}" for each in Counter(real) - Counter(ours))
+    yield from (f"warning {each}: {ABSENT} ≠ seen" for each in Counter(ours) - Counter(real))
 
 
 def _of_causes(real: list[list[str]], ours: list[list[str]]) -> Iterator[str]:
