@@ -8,5 +8,7 @@ members.py     the members' processes, and disks whose writes fail
 ledger.py      the truth: every change that a member has applied, with its time
 wire.py        gRPC and the JSON gateway behind one interface
 client.py      calls with deadlines, logins and failover
-keys.py, watches.py, leases.py, locks.py, access.py, membership.py, backups.py   each a workload with its rules
+expiries.py    the rule that a deposed leader expires no lease
+keys.py, watches.py, leases.py, lease_streams.py, locks.py, access.py, membership.py, backups.py
+               each a workload with its rules
 """

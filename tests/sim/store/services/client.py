@@ -94,11 +94,23 @@ class Client:
         **fields,
     ):
         """Make one call. Raises Refused if it was certainly not applied, and Lost otherwise."""
+        return (await self.exchange(name, [fields], member, token, deadline_s))[0]
+
+    async def exchange(
+        self,
+        name: str,
+        requests: list[dict],
+        member: str = "",
+        token: str | None = None,
+        deadline_s: float | None = _DEADLINE_S,
+    ) -> list:
+        """Send all requests of one call without waiting, and return an answer for each. Raises Refused, Lost."""
         try:
             async with asyncio.timeout(deadline_s), self.stream(name, member, token) as call:
-                call.send(**fields)
+                for fields in requests:
+                    call.send(**fields)
                 call.end()
-                answer = await call.receive()
+                answers = [await call.receive() for _ in requests]
         except TimeoutError as error:
             raise Lost("no answer in time") from error
         except Refused as error:
@@ -106,9 +118,9 @@ class Client:
             if error.code in _UNSURE or is_learner or (token is None and _is_about_login(error)):
                 raise Lost(str(error)) from error
             raise
-        if answer is None:
+        if answers[-1] is None:
             raise Lost("the call has ended without an answer")
-        return answer
+        return answers
 
     async def insist(self, name: str, /, is_done: Callable[[Refused], bool] = lambda _: False, **fields):
         """Repeat a call until it is answered. Return None after an error for which `is_done`. Raises Refused."""

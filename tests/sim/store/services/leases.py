@@ -1,7 +1,7 @@
 """Leases that are renewed, also at the last moment, and then revoked or abandoned. Their IDs are used again.
 
 A lease lasts for its TTL from when its last acknowledged renewal was sent. One that nobody renews expires.
-A deposed leader that acted by itself would break the first rule, or renew a lease that is gone.
+No member renews a lease that is gone. A member that cannot reach a quorum, such as a deposed leader, renews none.
 """
 
 from __future__ import annotations
@@ -28,8 +28,9 @@ class Lease:
     def __init__(self, client: Client, id: int, ttl_s: int, sent_s: float) -> None:
         self.id, self.ttl_s = id, ttl_s
         self.revoked_at_s = math.inf
+        self.is_gone = False  # The client has been told so.
         self._client = client
-        self._renewed(sent_s)
+        self.note_renewal(sent_s)
 
     @classmethod
     async def grant(cls, client: Client, id: int, ttl_s: int) -> Lease:
@@ -45,22 +46,49 @@ class Lease:
     async def renew(self) -> bool:
         """Return whether the lease still exists."""
         while True:
-            sent_s = now.time_s
             try:
-                answer = await self._client.once("LeaseKeepAlive", "", None, self.ttl_s / 3, ID=self.id)
+                await renew_once(self._client, [self])
             except Lost:
                 await self._client.back_off()
-                continue
-            if answer.TTL > 0:
-                self._renewed(sent_s)
-            return answer.TTL > 0
+            else:
+                return not self.is_gone
 
     async def revoke(self) -> None:
         self.revoked_at_s = now.time_s
         await self._client.insist("LeaseRevoke", says("lease not found"), ID=self.id)
+        self.is_gone = True
 
-    def _renewed(self, sent_s: float) -> None:
+    async def revoke_elsewhere(self) -> None:
+        """Revoke the lease at any member, and return to the client's member, which may not have heard of that."""
+        member = self._client.member
+        self._client.move_on()
+        await self.revoke()
+        self._client.member = member
+
+    def note_renewal(self, sent_s: float) -> None:
         self._promised_until_s = sent_s + self.ttl_s * (1 - 2 * CLOCK_DRIFT)
+
+
+async def renew_once(client: Client, leases: list[Lease]) -> None:
+    """Renew leases on one stream, and check the answers. Raises Lost."""
+    world, member, sent_s = client.world, client.member, now.time_s
+    cut_off_until_s = world.members.cut_off_until_s(member)
+    gone = [lease for lease in leases if lease.is_gone]
+    requests, deadline_s = [{"ID": lease.id} for lease in leases], min(lease.ttl_s for lease in leases) / 3
+    answers = await client.exchange("LeaseKeepAlive", requests, member, None, deadline_s)
+    is_cut_off = now.time_s < min(cut_off_until_s, world.members.cut_off_until_s(member))
+    for lease, answer in zip(leases, answers, strict=True):
+        if lease.id != answer.ID or answer.TTL not in (0, lease.ttl_s):
+            detail = f"{member} answers lease {lease.id} with ID {answer.ID} and TTL {answer.TTL}"
+            world.violate("each renewal gets its own answer", detail)
+        elif not answer.TTL:
+            lease.is_gone = True
+        elif lease in gone:
+            world.violate("a lease that is gone is not renewed", f"{member} renews lease {lease.id}")
+        elif is_cut_off:
+            world.violate("a member without a quorum renews no lease", f"{member} renews lease {lease.id}")
+        else:
+            lease.note_renewal(sent_s)
 
 
 async def hold(client: Client, step: Step) -> None:
@@ -96,24 +124,15 @@ async def _use(client: Client, lease: Lease, key: bytes, end_s: float) -> None:
         await asyncio.sleep(rng.uniform(0.1, 0.22))
         is_alive = await lease.renew()  # A member may answer this renewal without the log.
     if is_alive and rng.random() < 0.2:
-        await _revoke_between_renewals(client, lease)
+        await lease.renew()
+        await lease.revoke_elsewhere()
+        await lease.renew()
     elif is_alive and rng.random() < 0.6:
         await asyncio.sleep(lease.ttl_s * rng.choice((0, *_SHARES_OF_TTL)) * rng.uniform(0.9, 1.2))
         await lease.revoke()
     else:
         await asyncio.sleep(lease.trusted_until_s - now.time_s)
     check_kept(client.world, lease, key, "a lease does not expire early")
-
-
-async def _revoke_between_renewals(client: Client, lease: Lease) -> None:
-    """Revoke a lease at any member, and then renew it at one that may not have heard of that."""
-    await lease.renew()
-    renewing_member = client.member
-    client.move_on()
-    await lease.revoke()
-    client.member = renewing_member
-    if await lease.renew():
-        client.world.violate("a revoked lease is not renewed", f"{client.member} renews lease {lease.id}")
 
 
 def check_kept(

@@ -130,6 +130,17 @@ class Members(Cluster):
     def is_stopping(self, name: str) -> bool:
         return name in self.leaving or self._lifecycles[name].stopping.is_set()
 
+    def cut_off_until_s(self, name: str) -> float:
+        """Return the time until which a member that needs others for a quorum can reach none of them, or 0."""
+        engine = self.members.get(name)
+        if (
+            not hasattr(engine, "_replica")
+            or sum(not each.is_learner for each in engine.status().members) < 2
+        ):
+            return 0.0
+        links = self.loop.network.links
+        return min(links[name, other].cut_until_s for other in NAMES if other != name)
+
     async def _live(self, process: Process, _as_standby: bool) -> None:
         name, disk = process.name, self.disks[process.name]
         failures = disk.failures

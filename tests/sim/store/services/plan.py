@@ -9,6 +9,7 @@ from tests.sim.store.services.members import NAMES
 
 _SPANS_S = (6.0, 9.0, 12.0)
 _LENGTHS_S = (0.1, 0.5, 1.0, 2.0, 3.0, 3.0, 6.0)
+_IN_EVERY_SEED = ("load", "watch", "watch", "watch", "renew-leases")
 _WORK_WEIGHTS = {
     "write": 2, "watch": 3, "hold-lease": 2, "contend": 4, "observe": 0.5, "revoke-access": 2, "compact": 1.5,
     "change-members": 1.5, "move-leader": 0.7, "back-up": 0.7,
@@ -22,7 +23,7 @@ _FAULT_WEIGHTS = {
 def draw(seed: int) -> list[Step]:
     rng = random.Random(f"plan {seed}")
     span_s = rng.choice(_SPANS_S)
-    drawn = [(0.0, kind, "", span_s + max(_LENGTHS_S) / 2) for kind in ("load", "watch", "watch", "watch")]
+    drawn = [(0.0, kind, "", span_s + max(_LENGTHS_S) / 2) for kind in _IN_EVERY_SEED]
     for kind in _mix(rng, _WORK_WEIGHTS, rng.randint(10, 20)):
         at_s = rng.uniform(0, 0.7 * span_s)
         drawn.append((at_s, kind, "", rng.uniform(1, span_s - at_s)))
@@ -31,6 +32,9 @@ def draw(seed: int) -> list[Step]:
         drawn.append((at_s, kind, rng.choice((*NAMES, *["leader-of-store"] * 4, "store")), length_s))
         if rng.random() < 0.4:
             drawn.append((at_s + rng.uniform(0, 0.5), "choose-survivor", "", length_s))
+    if rng.random() < 0.25:  # The leader wakes up when leases are due, and has yet to hear of its successor.
+        at_s = rng.uniform(0.5, span_s)
+        drawn += [(at_s, "pause", "leader-of-store", 3.0), (at_s, "isolate", "leader-of-store", 3.5)]
     return [Step(number, *each) for number, each in enumerate(sorted(drawn), start=1)]
 
 

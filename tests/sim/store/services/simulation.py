@@ -14,7 +14,17 @@ from tests.sim.cluster.faults import Faults
 from tests.sim.cluster.plan import Step
 from tests.sim.cluster.process import now
 from tests.sim.cluster.simulation import Simulation
-from tests.sim.store.services import access, backups, keys, leases, locks, membership, plan
+from tests.sim.store.services import (
+    access,
+    backups,
+    expiries,
+    keys,
+    lease_streams,
+    leases,
+    locks,
+    membership,
+    plan,
+)
 from tests.sim.store.services.client import Client, World
 from tests.sim.store.services.ledger import Ledger
 from tests.sim.store.services.members import FOLDERS, NAMES, Members
@@ -81,6 +91,9 @@ class Services(Simulation):
         "a member installs a snapshot",
         "a write to a disk fails",
         "an old member meets the restored cluster",
+        lease_streams.JOINT,
+        lease_streams.COVERED,
+        expiries.DUE_WHILE_DEPOSED,
     )
 
     async def _boot(self) -> None:
@@ -93,6 +106,8 @@ class Services(Simulation):
             install(replica)
 
         Replica.install_received = install_and_note
+        lease_streams.note_situations(self.journal)
+        expiries.check(self.cluster)
 
     async def _play(self, seed: int, steps: list[Step]) -> None:
         rng = random.Random(f"services {seed}")
@@ -133,6 +148,7 @@ class Services(Simulation):
             "write": keys.write,
             "compact": keys.compact,
             "hold-lease": leases.hold,
+            "renew-leases": lease_streams.renew,
             "contend": locks.contend,
             "revoke-access": access.revoke,
             "change-members": self._operator.change,
