@@ -227,7 +227,7 @@ class Leases:
             if asked.fault.peer:
                 self._check_link(asked.fault, name)
             if any(_identity(each.fault) == _identity(asked.fault) for each in self._leases_on(name)):
-                raise ClusterError(f"{name} has the fault {kind} already; `balsa chaos heal` ends it")
+                raise ClusterError(f"{name} has the fault {kind} already; `balsa chaos heal` removes it")
         if kind == POD_PAUSE:
             self._check_pods(asked)
         if KINDS[kind].of_link:
@@ -239,7 +239,7 @@ class Leases:
         if len(fault.between) != 2:
             raise ClusterError(f"{fault.kind} needs the two sides of its link")
         if sum(each.link_process is not None for each in self._held.values()) >= _MAX_LINKS:
-            raise ClusterError(f"{_MAX_LINKS} links have a fault already; `balsa chaos heal` ends them")
+            raise ClusterError(f"{_MAX_LINKS} links have a fault already; `balsa chaos heal` removes them")
 
     def _check_pods(self, asked: Injection) -> None:
         roots = (self._node_root_directory(self._children()[name].process) for name in asked.processes)

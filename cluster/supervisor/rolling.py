@@ -199,7 +199,7 @@ def _describe_unready_processes(client: ClusterClient, rows: Sequence[Row]) -> I
         if state := health.absence(row) or (row["state"] if row["state"] == "stopping" else ""):
             yield f"{row['name']} is {state}"
         elif faults := [fault for fault in row.get("faults", ()) if fault not in _SHOWN_BY_STATE]:
-            yield f"{row['name']} has the fault {faults[0]}; `balsa chaos heal` ends it"
+            yield f"{row['name']} has the fault {faults[0]}; `balsa chaos heal` removes it"
         elif why := COMPONENTS[row["component"]].not_back(client, row["name"]):
             yield f"{row['name']} is not ready: {why}"
 

@@ -176,7 +176,7 @@ class ReplaceableSupervisor(Supervisor):
     def _upgrade(self, argv: list[str]) -> dict[str, Any]:
         self._require_standby()
         if self.leases is not None and self.leases.due():
-            raise ClusterError("faults are in force; `balsa chaos heal` ends them")
+            raise ClusterError("faults are in force; `balsa chaos heal` removes them")
         if self._freezers or any(each.kill_at or each.resume_at for each in self.children.values()):
             raise ClusterError("another command is changing the cluster; try again in a moment")
         self._afterwards = partial(self._exec_new_code, argv)

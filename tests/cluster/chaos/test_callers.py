@@ -181,7 +181,7 @@ def test_broken_pods_are_replaced_and_not_broken_again(shop):
     shop.reconnects = False
     replace()
     output = run(shop.sim, "namespace/default --rounds 2 -- ./smoke-test.sh")
-    assert "deployment/db keeps state in one replica, so its own outages do not count" in output
+    assert "deployment/db keeps state in one replica, so its own outages are ignored" in output
     assert "the broken pods were replaced, so that the run can continue" in output
     assert "? db cut off    it was left out: web did not recover from the restart" in output
 

@@ -434,7 +434,7 @@ def test_an_upgrade_that_cannot_be(sim, monkeypatch):
     sim.code = "2"
     sim.ask("inject", fault={"kind": "slow-disk", "delay_s": 1}, processes=["store-1"], for_s=5)
     assert steps(sim.balsa("up")) == text("""
-        2> balsa: the cluster cannot be upgraded now: faults are in force; `balsa chaos heal` ends them
+        2> balsa: the cluster cannot be upgraded now: faults are in force; `balsa chaos heal` removes them
         exit 1
     """)
     sim.clock.sleep(6)
