@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter, defaultdict
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from cluster import outages
@@ -71,11 +72,24 @@ class Tally:
             self.operations[operation].latencies.add(now_s - began_s)
             self.operations[operation].succeeded += now_s <= self.to_s
         if now_s <= self.to_s:
-            slice_.succeeded += 1
-            if self.successes is None:
-                self._note_service(slice_, now_s, sent_s or began_s)
-            else:
-                self.successes.append((now_s, sent_s or began_s))
+            self._count_successes(slice_, 1, now_s, sent_s or began_s)
+
+    def succeed_together(self, began_s: Sequence[float], now_s: float) -> None:
+        """Count several successes that arrived in one message, such as the events of a watch response."""
+        if now_s < self.from_s or not began_s:
+            return
+        slice_ = self._slice(now_s)
+        for each_s in began_s:
+            slice_.latencies.add(now_s - each_s)
+        if now_s <= self.to_s:
+            self._count_successes(slice_, len(began_s), now_s, max(began_s))
+
+    def _count_successes(self, slice_: Slice, count: int, now_s: float, sent_s: float) -> None:
+        slice_.succeeded += count
+        if self.successes is None:
+            self._note_service(slice_, now_s, sent_s)
+        else:
+            self.successes.append((now_s, sent_s))
 
     def note_service(self, now_s: float, sent_s: float) -> None:
         """Let a success that another tally has counted end an outage. Call this in the order of the answers."""

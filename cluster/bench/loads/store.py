@@ -6,7 +6,8 @@ import math
 import random
 import secrets
 from base64 import b64encode
-from typing import Any, TypeVar
+from functools import lru_cache
+from typing import Any, NamedTuple, TypeVar
 
 from cluster.bench import chores, etcd, key_space, objects
 from cluster.bench.connection import Client, Failed
@@ -26,6 +27,7 @@ MAX_OPEN_LEASES = 10_000  # this many are remembered; further leases that a fail
 _SLOW_RENEWALS_PER_S, _SLOW_RENEWAL_S = 200, 0.5
 _LEASE_EXISTS = 9  # This is gRPC's FAILED_PRECONDITION.
 _CREATED, _CANCELED, _CANCEL_REASON, _EVENTS = 3, 4, 6, 11  # fields of a WatchResponse
+_SHARED_RESPONSES, _MAX_SHARED_RESPONSE_BYTES = 128, 64 * 1024
 
 C = TypeVar("C", bound=Client[Any])
 
@@ -243,18 +245,34 @@ class Watch(GrpcLoad):
             await client.stream(etcd.WATCH, request, lambda response: _read_events(watcher, response))
 
 
-def _read_events(watcher: Watcher, response: bytes) -> None:
-    last_event = b""
-    for number, value in fields(response):
-        if number == _EVENTS and isinstance(value, bytes):
-            last_event = value
-            watcher.saw(value)
-        elif number == _CANCELED:
-            raise Failed("canceled", etcd.read_bytes(response, _CANCEL_REASON).decode(errors="replace"))
-        elif number == _CREATED and not etcd.read_number(response, _CANCELED):
-            watcher.is_open()
-    if last_event:
-        watcher.position = etcd.read_number(last_event, 2, 3)
+class _WatchResponse(NamedTuple):
+    is_created: bool
+    sent_s: tuple[float, ...]  # This has the time of each event's write.
+    last_revision: int
+
+
+def _read_events(watcher: Watcher, message: bytes) -> None:
+    decode = _decode_shared_response if len(message) <= _MAX_SHARED_RESPONSE_BYTES else _decode_response
+    response = decode(message)
+    if response.is_created:
+        watcher.is_open()
+    watcher.received(response.sent_s)
+    watcher.position = response.last_revision or watcher.position
+
+
+def _decode_response(message: bytes) -> _WatchResponse:
+    """Decode a WatchResponse. Raises Failed if it cancels the watch."""
+    found = fields(message)
+    if (by_number := dict(found)).get(_CANCELED):
+        raise Failed("canceled", etcd.read_bytes(message, _CANCEL_REASON).decode(errors="replace"))
+    events = [value for number, value in found if number == _EVENTS and isinstance(value, bytes)]
+    sent_s = tuple(at_s for at_s in map(objects.stamped_s, events) if at_s is not None)
+    last_revision = etcd.read_number(events[-1], 2, 3) if events else 0
+    return _WatchResponse(_CREATED in by_number, sent_s, last_revision)
+
+
+# The watchers of one member mostly get the same bytes, so each response is decoded only once.
+_decode_shared_response = lru_cache(maxsize=_SHARED_RESPONSES)(_decode_response)
 
 
 class GatewayLoad(StoreLoad[HttpClient]):

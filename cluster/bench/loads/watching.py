@@ -4,7 +4,7 @@ success."""
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from time import monotonic
 from typing import Any
 
@@ -34,8 +34,12 @@ class Watcher:
 
     def saw(self, stamped: bytes) -> None:
         if (sent_s := objects.stamped_s(stamped)) is not None:
-            self.events += 1
-            self._load.tally.succeed(sent_s, monotonic())
+            self.received((sent_s,))
+
+    def received(self, sent_s: Sequence[float]) -> None:
+        """Count the events of one message, whose writes were sent at these times."""
+        self.events += len(sent_s)
+        self._load.tally.succeed_together(sent_s, monotonic())
 
 
 Follow = Callable[[Watcher], Coroutine[Any, Any, None]]

@@ -94,3 +94,17 @@ def test_runs_again_and_again_never_fill_a_store() -> None:
 def test_measurements_share_the_limit_where_the_room_is_unknown() -> None:
     assert Budget(spent_bytes=budget.LIMIT_BYTES - 5).allowance_bytes(None) == 5
     assert Budget(chosen_bytes=7, spent_bytes=budget.LIMIT_BYTES).allowance_bytes(0) == 7
+
+
+def test_successes_of_one_message_count_like_single_ones():
+    messages = [((0.4,), 0.5), ((1.1, 1.2), 1.3), ((), 2.0), ((1.3, 3.4), 3.5), ((4.8, 4.9), 5.5)]
+    single, together = Tally(1.0, 4.0), Tally(1.0, 4.0)
+    for began_s, now_s in messages:
+        together.succeed_together(began_s, now_s)
+        for each_s in began_s:
+            single.succeed(each_s, now_s)
+
+    assert together.succeeded == single.succeeded == 4
+    assert len(together.latencies(0, 4)) == 6
+    assert together.latencies(0, 4).percentile_s(50) == single.latencies(0, 4).percentile_s(50)
+    assert together.longest_pause(0, 4) == single.longest_pause(0, 4) == pytest.approx((0.3, 2.5))
