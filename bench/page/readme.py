@@ -28,7 +28,11 @@ _COMPARISONS = (
 _IN_WORDS = {
     r"renewals of a lease.*": "renewing leases",
     r"renewals .* one at a time.*": "renewing many leases one at a time",
+    r".* of .* keys without their values.*": "listing keys for the first time",
     r".* keys without their values.*": "listing keys without their values",
+    r"reads of (.*) keys at once.*": r"reading \1 keys at once",
+    r"the worst small put during a compaction.*": "the slowest write during a compaction",
+    r"transactions of (\d+) puts.*": r"transactions of \1 puts",
     r"turns at one lock.*": "a contended lock",
     r"create .*, 1 client": "creating objects from one client",
     r"create (\w+), (\d+ clients)": r"creating \1s from \2",
