@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 import sys
 from argparse import ArgumentParser, Namespace, _SubParsersAction
 from collections.abc import Iterator, Sequence
@@ -42,9 +43,20 @@ def parse(parser: ArgumentParser, words: Sequence[str], args: Namespace) -> Name
     if unknown:
         parser.error(f"unrecognized arguments: {' '.join(unknown).replace(_DASHES, '--')}")
     vars(args).update({name: _restored(value) for name, value in vars(args).items()})
-    if command:
+    if command and _is_range_end(command, args):
+        print(f"warning: {command[0]} is not a program, so it counts as the end of a range", file=sys.stderr)
+        args.range_end = os.fsencode(command[0])
+    elif command:
         args.command = command
     return args
+
+
+def _is_range_end(command: list[str], args: Namespace) -> bool:
+    """Tell whether a watch has the form `KEY -- RANGE_END`, which 0.6.0 accepted, instead of `KEY -- COMMAND`."""
+    has_range = args.range_end is not None or args.prefix or args.from_key
+    if has_range or len(command) > 1:
+        return False
+    return os.fsencode(command[0]) > args.key and shutil.which(command[0]) is None
 
 
 def _find_command(parser: ArgumentParser, words: list[str], args: Namespace) -> ArgumentParser:
