@@ -28,6 +28,7 @@ POLL_INTERVAL_S = 0.05
 TIMEOUT_S = 60.0
 _REPLICATED = ("store", "apiserver")  # clients notice when too few of them run
 _SHOWN_BY_STATE = ("kill", "pause")  # A process that runs again is well, even if such a fault has time left.
+_STILL_SERVING = ("slow-disk", "slow-network", "clock")  # A replica with such a fault counts if it is ready.
 
 Waiting = Callable[[str], object]  # this is called repeatedly with what is being waited for
 
@@ -194,11 +195,15 @@ def _await_replicas(client: ClusterClient, name: str, waiting: Waiting) -> None:
     raise ClusterError(f"{name} is not restarted while {why}")
 
 
+def _blocks_restarts(fault: str) -> bool:
+    return fault.partition(" ")[0] not in (*_SHOWN_BY_STATE, *_STILL_SERVING)
+
+
 def _describe_unready_processes(client: ClusterClient, rows: Sequence[Row]) -> Iterator[str]:
     for row in rows:
         if state := health.absence(row) or (row["state"] if row["state"] == "stopping" else ""):
             yield f"{row['name']} is {state}"
-        elif faults := [fault for fault in row.get("faults", ()) if fault not in _SHOWN_BY_STATE]:
+        elif faults := [fault for fault in row.get("faults", ()) if _blocks_restarts(fault)]:
             yield f"{row['name']} has the fault {faults[0]}; `balsa chaos heal` removes it"
         elif why := COMPONENTS[row["component"]].not_back(client, row["name"]):
             yield f"{row['name']} is not ready: {why}"

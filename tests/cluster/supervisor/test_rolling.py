@@ -98,6 +98,12 @@ def test_not_beside_a_replica_that_answers_despite_a_fault(cluster, monkeypatch,
     assert cluster.changed == []
 
 
+@pytest.mark.parametrize("fault", ["slow-disk 20 ms", "slow-network 20 ms", "clock +60 s"])
+def test_a_fault_that_leaves_a_replica_in_the_quorum_is_no_obstacle(cluster, fault):
+    cluster.rows["store-2"] |= {"faults": [fault], "cut_off": False}
+    assert sorted(cluster.roll()) == sorted(NAMES)
+
+
 def test_a_replica_that_was_held_down_is_no_obstacle_once_it_is_replaced(cluster):
     cluster.rows["store-2"] |= {"state": "restarting", "pid": 0, "faults": ["kill"]}
     assert sorted(cluster.roll()) == sorted(NAMES)
