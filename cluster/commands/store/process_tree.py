@@ -1,4 +1,4 @@
-"""Runs a command, and stops all the processes that it has started if it is cancelled.
+"""Runs a command, and knows when all the processes that it has started have ended.
 
 The command stays in the process group of `balsa`, so it keeps the terminal and the shell's job control. `balsa`
 becomes a subreaper, so it also finds a process whose parent has ended, or that has left the group.
@@ -10,7 +10,6 @@ import asyncio
 import os
 import signal
 import subprocess
-import sys
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -20,32 +19,23 @@ from node import linux
 
 _STOP_GRACE_S = 5.0  # The time between SIGTERM and SIGKILL.
 _POLL_S = 0.05
-_SIGNAL_DELAY_S = 0.2
 
 
 async def run(command: Sequence[str], variables: Mapping[str, str]) -> int:
-    """Run a command with additional variables, and return its exit status. Raises OSError.
+    """Run a command with additional variables, and return its exit status once all its processes have ended.
 
-    A cancellation stops all of the command's processes, and takes effect only after they have ended. A command
-    that exits by itself may leave processes running, such as a daemon that it has started.
+    A cancellation stops the processes, and takes effect only after they have ended. Raises OSError.
     """
     loop, child_ended = asyncio.get_running_loop(), asyncio.Event()
     loop.add_signal_handler(signal.SIGCHLD, child_ended.set)
     tree = _Tree(command, variables)
     try:
-        while tree.living() and not tree.has_command_exited:
+        while tree.living():
             await child_ended.wait()
             child_ended.clear()
-        if tree.living():
-            # A signal to the whole process group, such as Ctrl-C, can end the command before it cancels this task.
-            await asyncio.sleep(_SIGNAL_DELAY_S)
-    except BaseException:
-        await _stop(tree)
-        raise
     finally:
         loop.remove_signal_handler(signal.SIGCHLD)
-    if tree.living():
-        print("warning: the command's background processes keep running without the lock", file=sys.stderr)
+        await _stop(tree)
     return tree.exit_status()
 
 
@@ -56,11 +46,6 @@ class _Tree:
         self._inherited = process_table.descendants(os.getpid())
         # An argument such as `<(sort list)` names a descriptor of the shell. Python's own are not inherited.
         self._first = subprocess.Popen(command, env={**os.environ, **variables}, close_fds=False)
-
-    @property
-    def has_command_exited(self) -> bool:
-        """Tell whether `living` has reaped the command's own process."""
-        return self._first.returncode is not None
 
     def living(self) -> list[int]:
         """Reap the processes that have ended, and list the others."""

@@ -28,23 +28,15 @@ def balsa(etcd, *words, prefix=(), **options):
     )
 
 
-def test_a_daemon_that_the_command_starts_keeps_running_without_the_lock(etcd):
-    script = "exec 3<&0; setsid sh -c 'read line <&3; echo $line' & exit 7"
-    with balsa(etcd, "lock", "l", "--", "sh", "-c", script, stderr=subprocess.PIPE) as holder:
-        until(lambda: holder.poll() is not None)
-        assert not etcd.ctl("get", "--prefix", "l/")
-        output, errors = holder.communicate("still running\n")
-    assert (holder.returncode, output) == (7, "still running\n")
-    assert "keep running without the lock" in errors
-
-
-def test_a_signal_to_the_process_group_also_stops_a_process_outside_it(etcd):
-    script = "setsid sh -c 'echo $$; read line'; true"
-    with balsa(etcd, "lock", "l", "--", "sh", "-c", script, start_new_session=True) as holder:
-        worker = Path("/proc", holder.stdout.readline().strip())
-        os.killpg(holder.pid, signal.SIGTERM)
-        assert holder.wait() == 128 + signal.SIGTERM
-        assert not worker.exists()
+def test_the_lock_is_held_until_a_process_in_the_background_has_ended(etcd):
+    script = "exec 3<&0; setsid sh -c 'read line <&3; echo $line' & echo $$; exit 7"
+    with balsa(etcd, "lock", "l", "--", "sh", "-c", script) as holder:
+        shell = Path("/proc", holder.stdout.readline().strip())
+        until(lambda: not shell.exists())
+        assert etcd.ctl("get", "--prefix", "l/")
+        assert holder.communicate("still running\n")[0] == "still running\n"
+    assert holder.returncode == 7
+    assert not etcd.ctl("get", "--prefix", "l/")
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGHUP, None], ids=str)
