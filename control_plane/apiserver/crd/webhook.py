@@ -114,7 +114,7 @@ class ConversionWebhook:
 
 
 def _internal_error(message: str) -> errors.StatusError:
-    return errors.StatusError(500, "InternalError", message)
+    return errors.StatusError(500, "", message)  # Kubernetes gives no reason
 
 
 def read_answer(raw: bytes, uid: str, version: str) -> list[Any]:

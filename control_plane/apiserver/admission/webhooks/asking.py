@@ -52,7 +52,7 @@ class Asking:
                 raise Unreachable("this server calls no webhooks")
             body = await self._client.post(webhook.endpoint, sent, webhook.timeout_s)
             return review.read_answer(body, version, uid, mutating)
-        except Unreachable as error:
+        except (Unreachable, review.Undecodable) as error:
             raise CallFailed(webhook.name, f"failed to call webhook: {error}") from error
         except review.BadPatch as error:
             _record(webhook.name, error.rest, request)

@@ -85,7 +85,9 @@ class WebhookClient:
             elif 200 <= response.status <= 206:
                 return answer
             else:
-                raise Unreachable(_status_message(response.status, answer))
+                raise Unreachable(
+                    _status_message(response.status, response.headers.get("Content-Type", ""), answer)
+                )
 
     def _session_for(self, endpoint: Endpoint) -> aiohttp.ClientSession:
         if endpoint.service is not None:
@@ -142,9 +144,25 @@ def _redirected(url: str, location: str) -> str:
     raise Unreachable(f"the redirect to {quote(location[:MAX_ERROR_CHARS])} leaves the webhook's server")
 
 
-def _status_message(code: int, body: bytes) -> str:
-    shown = body[:MAX_ERROR_CHARS].decode("utf-8", "replace").strip() or "unknown"
-    return generic_response(code, shown).message
+def _status_message(code: int, content_type: str, body: bytes) -> str:
+    """Describe an error response as client-go does: by the message of its Status, or else by its code and text."""
+    if message := _failure_message(body):
+        return message[:MAX_ERROR_CHARS]
+    is_text = not content_type or content_type.lower().startswith("text/")
+    shown = body[:MAX_ERROR_CHARS].decode("utf-8", "replace").strip() if is_text else ""
+    return generic_response(code, shown or "unknown").message
+
+
+def _failure_message(body: bytes) -> str:
+    """Return the message of the failed Status in a response body, or "" if there is none."""
+    try:
+        status = orjson.loads(body)
+    except orjson.JSONDecodeError:
+        return ""
+    match status:
+        case {"kind": "Status", "status": "Failure", "message": str(message)}:
+            return message
+    return ""
 
 
 def url_of(endpoint: Endpoint) -> str:

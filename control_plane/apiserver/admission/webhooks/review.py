@@ -25,6 +25,10 @@ class BadAnswer(ValueError):
     """The webhook's response is not a valid AdmissionReview."""
 
 
+class Undecodable(BadAnswer):
+    """The webhook's response is not JSON, or has a value of the wrong type."""
+
+
 @dataclass(frozen=True, slots=True)
 class Answer:
     allowed: bool
@@ -138,7 +142,7 @@ def read_answer(body: bytes, version: str, uid: str, mutating: bool) -> Answer:
     try:
         review = msgspec.json.decode(body.removeprefix(codecs.BOM_UTF8), type=_Review)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise BadAnswer(f"couldn't get version/kind; json parse error: {error}") from error
+        raise Undecodable(f"couldn't get version/kind; json parse error: {error}") from error
     if (response := review.response) is None:
         raise BadAnswer("webhook response was absent")
     patch = _bytes_of(response.patch or "")
@@ -166,7 +170,8 @@ def wrong_kind(review: TypeMeta, api_version: str, kind: str) -> str:
     taken = (given[0] or api_version, given[1] or kind) if api_version.endswith("beta1") else given
     if taken == (api_version, kind):
         return ""
-    return f"expected webhook response of {api_version}, Kind={kind}, got {given[0]}, Kind={given[1]}"
+    shown = given[0] if "/" in given[0] else f"/{given[0]}"  # Go prints the slash after an empty group too
+    return f"expected webhook response of {api_version}, Kind={kind}, got {shown}, Kind={given[1]}"
 
 
 def _verify_response(response: _Response, patch: bytes, uid: str, mutating: bool) -> None:

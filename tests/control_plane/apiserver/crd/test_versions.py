@@ -152,7 +152,7 @@ def test_a_webhook_that_fails_is_told_of(
     api.create(v1, obj(converted, "v1", {"hostPort": "x:1"}))
     hook.answer = answer
     failed = api.request("GET", f"{v2}/a")
-    assert failed.status == 500
+    assert (failed.status, failed.body.get("reason")) == (500, None)
     assert failed.body["message"].startswith(
         f"conversion webhook for {converted['spec']['group']}/v1, Kind=CronTab"
     )

@@ -196,20 +196,21 @@ def test_nobody_listens(api: Harness, namespace: str, configure: Any, policy: st
 @pytest.mark.parametrize(
     ("whole", "why"),
     [
-        ((500, b"broken"), 'an error on the server ("broken") has prevented the request from succeeding'),
+        ((500, b"{}"), 'an error on the server ("unknown") has prevented the request from succeeding'),
+        ((409, b'{"kind": "Status", "status": "Failure", "message": "busy"}'), "to call webhook: busy"),
         ((404, b""), "the server could not find the requested resource"),
         ((207, b"{}"), "the server responded with the status code 207"),
         ((200, b"{}"), "received invalid webhook response: webhook response was absent"),
         (
             (200, b"nonsense"),
-            "received invalid webhook response: couldn't get version/kind; json parse error",
+            "failed to call webhook: couldn't get version/kind; json parse error",
         ),
         (
             (200, b'{"response": {"uid": "x"}}'),
             "received invalid webhook response: expected response.uid=",
         ),
     ],
-    ids=["500", "404", "207", "no response", "no JSON", "another's uid"],
+    ids=["500", "a Status", "404", "207", "no response", "no JSON", "another's uid"],
 )
 def test_bad_answers(
     api: Harness, namespace: str, server: WebhookServer, configure: Any, whole: tuple[int, bytes], why: str

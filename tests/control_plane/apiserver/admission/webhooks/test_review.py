@@ -22,6 +22,11 @@ def answer(**response: Any) -> bytes:
     return json.dumps(review).encode()
 
 
+def test_a_missing_version_is_printed_as_go_does() -> None:
+    with pytest.raises(BadAnswer, match=r"got /, Kind=$"):
+        read_answer(b'{"response": {"uid": "u"}}', "v1", "u", mutating=False)
+
+
 def test_a_patch() -> None:
     found = read_answer(answer(patch=PATCH, patchType="JSONPatch", warnings=["w"]), "v1", "u", mutating=True)
     assert (found.allowed, list(found.patch)) == (True, [{"op": "remove", "path": "/x"}])
