@@ -60,7 +60,10 @@ def _case(backend, prefixes):
         )
         backend.answer, backend.asked = lambda _: reply, []
         drawn = f"{method} {target} {headers} → {reply.code} {given} {reply.body[:40]}"
-        return drawn, {"client": _answer(side, method, target, body, headers), "backend": _asked(backend)}
+        return drawn, {
+            "client": _answer(side, method, target, body, headers),
+            "backend": _asked(side, backend),
+        }
 
     return case
 
@@ -72,26 +75,20 @@ def _answer(side, *request) -> dict:
         return {"code": 0}
     headers = {name.title(): value for name, value in answer.headers.items()}
     shown = {
-        name: headers[name.title()].replace(str(side.port), "PORT")
-        for name in _OF_BACKENDS
-        if name.title() in headers
+        name: "<time>" if name == "Date" else plain(value).replace(str(side.port), "PORT")
+        for name, value in headers.items()
     }
     return {"code": answer.status, "body": answer.raw[:200].decode().replace(str(side.port), "PORT"), **shown}
 
 
-def _asked(backend) -> dict:
+def _asked(side, backend) -> dict:
     found = {}
     for asked in backend.asked[:1]:
         path, _, query = asked.target.partition("?")
         query = parse_qs(query, keep_blank_values=True)  # Kubernetes' aggregator sorts it and writes it anew
         found = {"method": asked.method, "path": path, "query": query, "size": len(asked.body)}
         for name, value in asked.headers:
-            if name.title() in _OF_CLIENTS or name.title() in (
-                "X-Forwarded-Uri",
-                "X-Forwarded-Proto",
-                "Authorization",
-            ):
-                found.setdefault(name.title(), []).append(value)
+            found.setdefault(name.title(), []).append(value.replace(str(side.port), "PORT"))
     return plain(found)
 
 

@@ -19,10 +19,6 @@ _ADMISSION = "/apis/admissionregistration.k8s.io/v1"
 _CONFIG_MAPS = "/api/v1/namespaces/default/configmaps?dryRun=All"
 _MERGE = "application/merge-patch+json"
 _AT_ONCE = 100  # chains in one configuration
-# What follows is the text of Go's libraries.
-_STAGE = re.compile(
-    r".*?(received undecodable patch)|.*?(failed calling webhook)|(Internal error occurred)", re.DOTALL
-)
 
 
 def _webhook(name: str, config: dict, version: str = "v1", policy: str = "Fail") -> dict:
@@ -59,8 +55,6 @@ def _outcome(answer) -> dict:
     body = answer.body
     if answer.status < 300:
         return {"code": answer.status, "warnings": answer.warnings, "object": plain(body)}
-    if stage := _STAGE.match(body["message"]):
-        return {"code": answer.status, "message": stage[stage.lastindex]}
     return {"code": answer.status, "warnings": answer.warnings, **plain(body)}
 
 
@@ -153,8 +147,7 @@ def test_conversion_answers(sides, backend) -> None:
         merge = {"Content-Type": _MERGE}  # Balsa converts each revision only once
         assert side.request("PATCH", f"/apis/example.com/v1{path}", {"size": seed + 2}, merge).status == 200
         answer = side.request("GET", f"/apis/example.com/v2{path}")
-        outcome = _outcome(answer) if answer.status < 300 else {"code": answer.status}
-        return f"{plural} {_in_words(replies[0]) if replies else ''}", outcome
+        return f"{plural} {_in_words(replies[0]) if replies else ''}", _outcome(answer)
 
     plurals, backend.answer = [], lambda asked: Reply(answers.conversion(json.loads(asked.body)))
     for way, version in zip(WAYS, ("v1", "v1beta1", "v1", "v1"), strict=True):
