@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from control_plane.api.meta import Object
 from control_plane.apiserver.patch.apply import trees
+from control_plane.apiserver.patch.apply.tracking import in_places
 from control_plane.apiserver.patch.apply.trees import Tree
 
 Entries = list[Object]
@@ -40,7 +41,8 @@ def carried_over(entries: Entries, scale_entries: Entries, replicas: Tree, api_v
                 continue
             entry = {**entry, "fieldsV1": left}
         found.append(entry)
-    return [*found, *({**each, "apiVersion": api_version, "fieldsV1": replicas} for each in owners.values())]
+    found += ({**each, "apiVersion": api_version, "fieldsV1": replicas} for each in owners.values())
+    return in_places(found)
 
 
 def _entry_key(entry: Object) -> Key:
