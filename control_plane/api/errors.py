@@ -95,7 +95,8 @@ def show_value(value: Any) -> str:
     """Format a value as Go prints it inside a field error."""
     if isinstance(value, str):
         return quote(value)
-    return json.dumps(value, separators=(",", ":"), ensure_ascii=False)
+    text = json.dumps(value, separators=(",", ":"), ensure_ascii=False)
+    return text.replace("<", "\\u003c").replace(">", "\\u003e").replace("&", "\\u0026")
 
 
 def quote(text: str) -> str:

@@ -111,3 +111,8 @@ def test_predicates_take_any_exception() -> None:
     assert errors.is_not_found(errors.not_found("", "pods", "x"))
     assert not errors.is_not_found(ValueError())
     assert errors.is_gone(errors.expired())
+
+
+def test_html_characters_are_escaped_in_a_list_but_not_in_a_string() -> None:
+    assert errors.show_value(["<&>"]) == r'["\u003c\u0026\u003e"]'
+    assert errors.show_value("<&>") == '"<&>"'
