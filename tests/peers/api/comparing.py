@@ -24,7 +24,8 @@ def plain(value: Any, key: str = "") -> Any:
     if key == "resourceVersion":
         return value and "<version>"
     if key == "managedFields":
-        return {_manager(each): list(_paths(plain(each["fieldsV1"]))) for each in value}
+        managers = {_manager(each): list(_paths(plain(each["fieldsV1"]))) for each in value}
+        return managers if value == sorted(value, key=_rank) else managers | {"entries": ["unsorted"]}
     if key == "conditions" and isinstance(value, list):
         return {each["type"]: plain(each) for each in value} | {_ORDER: [each["type"] for each in value]}
     if key in ("resourceRules", "nonResourceRules"):
@@ -51,6 +52,11 @@ def event_form(event: Object) -> str:
     }
     names = sorted(fields.keys() - {"series", "apiVersion", "kind"})
     return ",".join(name if fields[name] else f"{name}={fields[name]!r}" for name in names)
+
+
+def _rank(entry: Object) -> list[str]:
+    """Return Kubernetes' sort key for managedFields. It includes the time, so each side is checked alone."""
+    return [entry.get(key, "") for key in ("operation", "time", "manager", "apiVersion", "subresource")]
 
 
 def _manager(entry: Object) -> str:

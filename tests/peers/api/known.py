@@ -24,7 +24,7 @@ OF_VERSION: dict[str, str] = {
         "pkg/kubeapiserver/default_storage_factory_builder.go: 1.34 still stores them in a beta version"
     ),
     r"terminatingReplicas: absent ≠": "pkg/features/kube_features.go: its gate is on since 1.35",
-    r"Event/StatefulSet/.*: ((create|delete) .*: seen ≠ absent|(Create|Delete) .*: absent ≠ seen)$": (
+    r"Event/StatefulSet/.*: ((create|delete) .*: seen.* ≠ absent|(Create|Delete) .*: absent ≠ seen.*)$": (
         "pkg/controller/statefulset/stateful_pod_control.go: messages begin with a capital"
     ),
 }

@@ -14,7 +14,6 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from tests.conformance import wire
 from tests.conformance.client import ApiError, Client
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.fakeapi.merging import merge
@@ -170,8 +169,6 @@ class Life:
             body = request()
         except ApiError as error:
             body, code = error.status, error.code
-        if not self._client.dynamic:  # in protobuf, a field that is no pointer is the same unset and zero
-            body = wire.decode(wire.encode(body))
         self._answers[step] = {"code": code, "warnings": self._client.warnings, **plain(body)}
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from collections import Counter
 from collections.abc import Callable
 from typing import Any
 
@@ -113,7 +114,10 @@ class Stage:
             while key in found:
                 key += "'"
             found[key] = obj
-        return found | {"Event/" + _told(self._plain(each)): "seen" for each in events}
+        counts: Counter[str] = Counter()
+        for event in map(self._plain, events):
+            counts["Event/" + _told(event)] += event.get("count", 1)
+        return found | {key: _times(key, count) for key, count in counts.items()}
 
     def _objects(self, kind: str) -> list[Object]:
         found = self.api(kind).list()
@@ -140,9 +144,16 @@ def _content(found: tuple[str, Object]) -> str:
     return json.dumps([kind, meta.labels(obj), obj.get("status", {}).get("phase")], sort_keys=True)
 
 
+def _times(told: str, count: int) -> str:
+    """Say how often an Event was recorded. Each retry repeats a failure, so its count depends on timing."""
+    is_retried = " Warning " in told or " FailedBinding " in told
+    return "seen" if count == 1 or is_retried else f"seen {count} times"
+
+
 def _told(event: Object) -> str:
     about = f"{event['involvedObject']['kind']}/{event['involvedObject']['name']}"
     source = event["source"].get("component") or event["reportingComponent"]
     manager = next(iter(event["metadata"]["managedFields"])).split()[0]
     origin = f"from {source} by {manager} with {event_form(event)}"
+    origin += " in a series" if "series" in event else ""
     return f"{about} {event['type']} {event['reason']} {origin}: {event['message']}"

@@ -31,7 +31,9 @@ _SLEEPERS = dict.fromkeys(("PodDisruptionBudget", "DaemonSet", "StatefulSet"), "
 _SUFFIX = re.compile(r"(?<=-)([bcdfghjklmnpqrstvwxz2456789]{5}|[0-9a-f]{8})\b")
 _ADDRESS = re.compile(r"\b(10\.96|192\.0)\.\d+\.\d+")
 _OF_A_STALE_CACHE = re.compile(r'the object has been modified|" already exists|" not found|unbound immediate')
-_NOT_SHOWN = ("Node", "ServiceAccount", "ConfigMap", "Event")
+_CERTIFICATE = re.compile(r'-----BEGIN CERTIFICATE[^"]*')
+_CHOSEN_BUDGET = re.compile(r'(?<=Chose )"[^"]+"(?= arbitrarily)')
+_NUMBER = re.compile(r"\b\d+\b|(?<=hash)\d+")
 _BY_CHANCE = ("observedGeneration", _WOKEN)
 # Their generation counts the writes of a controller, which may join several changes into one.
 _WRITTEN_IN_STEPS = ("ReplicaSet", "EndpointSlice")
@@ -203,11 +205,11 @@ class Actor:
     # The picture
 
     def picture(self) -> Object:
-        """Return the objects and the kinds of events, without what each side draws by chance."""
+        """Return the objects and the events, without what each side draws by chance."""
         found: Object = {"answer": self.answer}
         # In a foreground deletion, a StatefulSet's revisions are collected and made again, in any order.
         is_ending = ("StatefulSet", "Foreground") in self._deletions
-        hidden = (*_NOT_SHOWN, "ControllerRevision") if is_ending else _NOT_SHOWN
+        hidden = ("Event", "ControllerRevision") if is_ending else ("Event",)
         objects = [each for each in self.mirror.objects(self.namespace) if each["kind"] not in hidden]
         for obj in map(self._plain, self._sorted(objects)):
             key = f"{obj['kind']}/{meta.name_of(obj)}"
@@ -225,10 +227,17 @@ class Actor:
             found[key] = obj
         passed = self._passed_reasons()
         return found | {
-            f"Event/{each['involvedObject']['kind']} {each['type']} {each['reason']} {event_form(each)}": "seen"
+            self._told(each): "seen"
             for each in self._objects("Event")
             if not _OF_A_STALE_CACHE.search(each.get("message", "")) and each["reason"] not in passed
         }
+
+    def _told(self, event: Object) -> str:
+        """Describe an Event. The numbers in its message depend on which passing states a controller saw."""
+        message = _NUMBER.sub("N", self._plain(event).get("message", ""))
+        message = _CHOSEN_BUDGET.sub("*", message)
+        about = f"{event['involvedObject']['kind']} {event['type']} {event['reason']}"
+        return f"Event/{about} {event_form(event)}: {message}"
 
     def _passed_reasons(self) -> set[str]:
         """Return the reasons of a budget's events whose cause is gone. A controller may have missed that moment."""
@@ -252,7 +261,7 @@ class Actor:
 
     def _plain(self, obj: Object) -> Object:
         text = json.dumps(plain(_comparable(obj))).replace(self.namespace, "here")
-        text = OF_ALL_NODES.sub("no node", text)
+        text = _CERTIFICATE.sub("<certificate>", OF_ALL_NODES.sub("no node", text))
         for drawn, word in self._hashes.items():
             text = text.replace(drawn, word)
         return _ordered(json.loads(_ADDRESS.sub("<address>", _SUFFIX.sub("*", text))))

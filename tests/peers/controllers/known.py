@@ -14,12 +14,15 @@ OF_VERSION: dict[str, str] = {
     r"^\.Job/\S+\.status\.active: absent ≠ \d+$|^\.Job/.* /status/active: absent ≠ owned$": (
         "pkg/controller/job/job_controller.go of 1.37: a Job counts its active pods during a backoff too"
     ),
-    r"^\.Event/StatefulSet Warning DiffersFromKubernetes \S+: absent ≠ seen$": (
+    r"^\.Event/StatefulSet Warning DiffersFromKubernetes .*: absent ≠ seen$": (
         "pkg/controller/statefulset/stateful_set_control.go: Balsa warns of what MaxUnavailableStatefulSet changes"
+    ),
+    r"^\.Event/StatefulSet \w+ \w+ \S+: ((create|delete) .*: seen ≠ absent|(Create|Delete) .*: absent ≠ seen)$": (
+        "pkg/controller/statefulset/stateful_pod_control.go: messages begin with a capital"
     ),
     r'\[kube-scheduler .*"DisruptionTarget"\S*: owned ≠ absent$': "the manager of the next entry's condition",
     # A preemption that only one side makes still shows in the pod's deletionTimestamp.
-    r"DisruptionTarget: .*'PreemptionByScheduler'.* ≠ absent$|^\.Event/Pod Normal Preempted \S+: seen ≠ absent$": (
+    r"DisruptionTarget: .*'PreemptionByScheduler'.* ≠ absent$|^\.Event/Pod Normal Preempted .*: seen ≠ absent$": (
         "pkg/scheduler/framework/preemption/executor.go: a victim that is terminating already is left alone"
     ),
 }

@@ -161,6 +161,14 @@ gaps:
     line: '^Thing apply\S*\+unknown object\.metadata\.generation: '
   - why: a port that is there twice is reported once; Kubernetes first gives both one node port, and reports that too
     line: '^Service create\S*\+keys\S* cause spec\.ports\[\d+\]\.nodePort FieldValueDuplicate .*: seen ≠ absent$'
+  - why: an update that repeats a node port is invalid; Kubernetes fails earlier, in its allocator, with a 500
+    line: '^Service (?!create)\S+ code 500 ≠ 422: duplicate nodePort: '
+  - why: the selector of a Scale names each value once; Kubernetes repeats a value that the workload repeats
+    line: '^\S+ \w+/scale\S* object\.status\.selector: .*[(,]([\w.-]+),\1[,)].* ≠ '
+  - why: an error quotes a string as it is; Kubernetes escapes < and > if the string has a Go type of its own, such as Protocol
+    line: ' (text \S+ \w+: (\w+ value): "\\u003ca\\u003e"(.*) ≠ \2: "<a>"\3|cause \S+ \w+ \w+ value: "\\u003ca\\u003e".*: seen ≠ absent)$'
+  - why: the keys of managed fields have < and > as they are; Kubernetes escapes them
+    line: ' object\.managedFields\[[^]]*\] .*/[kv]:.*(\\u003ca\\u003e.*: owned ≠ absent|<a>.*: absent ≠ owned)$'
   - why: who removes a field takes all owners below it along; in Kubernetes those of fields that were never stored stay
     line: ' object\.managedFields\[[^]]*; missing\] .*: owned ≠ absent$'
   - why: an atomic list keeps its owner while its JSON stays the same; Kubernetes compares Go's values, in which 1000m is not 1

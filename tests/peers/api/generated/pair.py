@@ -29,9 +29,9 @@ _METHODS = {"create": "POST", "update": "PUT", "get": "GET", "list": "GET", "del
 _DRAWN = re.compile(
     rb'\b10\.96\.(?!0\.(?:7[78]|10[12])\b)\d+\.\d+|(?<=odePort":)(?!3000[78])3[0-2]\d{3}\b|(?<=drawn-)\w{5}\b'
 )
-# Kubernetes prints such a value from its internal Go type, with other names and fields than the API has.
+# Kubernetes prints an object or an empty value from its internal Go type, whose fields differ from the API's.
 _COMPOSITE = re.compile(
-    r"^((?:Invalid|Duplicate|Unsupported) value|Not found): (?:null|[\[{].*?[\]}])(?=: |$)", re.DOTALL
+    r"^((?:Invalid|Duplicate|Unsupported) value|Not found): (?:null|\[\]|\[?\{.*?\}\]?)(?=: |$)", re.DOTALL
 )
 _PATCHED = re.compile(r'^Invalid value: "(?:[^"\\]|\\.)*"')  # the whole patched object
 
@@ -210,13 +210,8 @@ def _comparable(request: Request, code: int, warnings: list[str], raw: bytes) ->
             **found,
         }
     if request.verb == "list":
-        body = {
-            "names": [
-                each["metadata"]["name"]
-                for each in body["items"]
-                if "walk" in each["metadata"].get("labels", ())
-            ]
-        }
+        items = [each for each in body["items"] if "walk" in each["metadata"].get("labels", ())]
+        body["items"] = [_plain_object(each) for each in items]
     return {
         "code": code,
         "warnings": _warnings(warnings),
@@ -234,7 +229,7 @@ def _plain_object(body: Object) -> Object:
     metadata = dict(body.get("metadata") or {})
     if metadata.get("resourceVersion"):
         metadata["resourceVersion"] = "<version>"
-    managers = plain(_unescaped(metadata.pop("managedFields", [])), "managedFields")
+    managers = plain(metadata.pop("managedFields", []), "managedFields")
     if body.get("kind") == "SelfSubjectRulesReview":  # the rules come in the order of Go's maps
         rules = body["status"].items()
         body = body | {
@@ -242,11 +237,6 @@ def _plain_object(body: Object) -> Object:
         }
     text = plain(orjson.dumps(body | {"metadata": metadata}).decode())
     return orjson.loads(text) | {"managedFields": managers}
-
-
-def _unescaped(value: Any) -> Any:
-    """Go escapes these two in JSON, and so in the keys of managed fields."""
-    return orjson.loads(orjson.dumps(value).replace(rb"\\u003c", b"<").replace(rb"\\u003e", b">"))
 
 
 def _cause(cause: Object) -> list[str]:
@@ -259,7 +249,6 @@ def _cause(cause: Object) -> list[str]:
     elif message.startswith("Forbidden"):
         message = message.partition("\n")[0]  # a diff follows
     message = re.sub(r"(?<=selfType)\d+", "", message)  # the time at which a rule was compiled
-    message = message.replace("\\u003c", "<").replace("\\u003e", ">")
     return [where, cause.get("reason", ""), known.reworded(message)]
 
 
