@@ -49,6 +49,7 @@ def at_a_glance(actor: Actor, pod: Object, events: list[Object]) -> Object:
         {
             "status": status | {"conditions": {each["type"]: each for each in status.get("conditions", ())}},
             "container": {each["name"]: each for each in statuses(pod)},
+            "containers in order": " ".join(each["name"] for each in statuses(pod)),
             "deletion": pod["metadata"].get("deletionGracePeriodSeconds"),
             "alive": dict.fromkeys(actor.waiting_programs(), "yes"),
             "journal": _journal((actor.journal / "all").read_text().splitlines()),
