@@ -279,8 +279,9 @@ def test_schema(what: str, schema: Object, expected: list[str]) -> None:
 
 def shown(rule: str, message_expression: str = "") -> str:
     """A rule as messages show it."""
+    quoted = json.dumps(rule).replace(">", r"\u003e")
     return (
-        f'{{"Rule":{json.dumps(rule)},"Message":"","MessageExpression":"{message_expression}","Reason":null,'
+        f'{{"Rule":{quoted},"Message":"","MessageExpression":"{message_expression}","Reason":null,'
         '"FieldPath":"","OptionalOldSelf":null}'
     )
 
