@@ -5,7 +5,7 @@ The result is a list of pieces, since even to copy a whole answer may take long.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import TypeGuard
 
 from msgspec.structs import astuple
@@ -16,7 +16,6 @@ from store.api.grpc import responses
 from store.api.methods import YIELD_RECORDS
 from store.client import channel_codec
 from store.client import types as t
-from store.mvcc.lazy import Encode, LazyRecords
 from store.mvcc.messages import DeleteRangeResponse, PutResponse, RangeResponse, Record, TxnResponse
 from store.mvcc.slices import Steps
 
@@ -41,13 +40,10 @@ def _count(response: object) -> int:
     return count
 
 
-def _pieces(encode: Encode, records: Sequence[Record]) -> Steps[list[bytes]]:
+def _pieces(encode: Callable[[Sequence[Record]], bytes], records: Sequence[Record]) -> Steps[list[bytes]]:
     pieces = []
     for start in range(0, len(records), YIELD_RECORDS):
-        part = slice(start, start + YIELD_RECORDS)
-        pieces.append(
-            records.encoded(part, encode) if isinstance(records, LazyRecords) else encode(records[part])
-        )
+        pieces.append(encode(records[start : start + YIELD_RECORDS]))
         yield
     return pieces
 
@@ -102,12 +98,8 @@ def as_json(header: bytes, response: _Answer) -> Steps[list[bytes]]:
 
 
 def _json_list(records: Sequence[Record]) -> Steps[list[bytes]]:
-    pieces = yield from _pieces(_json_items, records)
+    pieces = yield from _pieces(lambda part: b"," + b",".join(map(json_encode.encode_record, part)), records)
     return [b"[" + pieces[0][1:], *pieces[1:], b"]"]
-
-
-def _json_items(records: Sequence[Record]) -> bytes:
-    return b"," + b",".join(map(json_encode.encode_record, records))
 
 
 # -- the channel --

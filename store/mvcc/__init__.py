@@ -3,7 +3,6 @@
 store              the state machine
 messages, errors   its requests, responses and errors
 query, txn         range reads and transactions; `slices` splits long ones into steps
-lazy               converts a long answer as it is encoded, and caches listings of keys
 index, log         the records by key, and the changes by revision
 sorted_keys        the order of the index's keys
 turnover           what a part of the log has created and deleted, for counts in the past

@@ -13,13 +13,12 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import islice, repeat
 from operator import attrgetter
 from sys import maxsize
-from typing import Any
+from typing import Any, overload
 
 from store.mvcc import slices
 from store.mvcc.cold import ColdRecord, read_together
 from store.mvcc.errors import Compacted, EmptyKey, FutureRevision
 from store.mvcc.index import TO_THE_END, KeyIndex
-from store.mvcc.lazy import LazyRecords, Listings
 from store.mvcc.log import RevisionLog
 from store.mvcc.messages import KeptRecord, RangeRequest, RangeResponse, Record
 from store.mvcc.slices import Steps
@@ -70,16 +69,11 @@ def read_range(
 
 
 def reading_range(
-    index: KeyIndex,
-    log: RevisionLog,
-    request: RangeRequest,
-    revision: int,
-    now: int,
-    listings: Listings | None = None,
+    index: KeyIndex, log: RevisionLog, request: RangeRequest, revision: int, now: int, is_lazy: bool = False
 ) -> Steps[RangeResponse]:
     """Answer a range request as of `revision`, yielding between slices of the work.
 
-    With the store's `listings`, a long answer is lazy: its values are read only as its records are used.
+    With `is_lazy`, the values of a long answer are read only as its records are used.
     """
     key, end = request.key, request.range_end
     if not end:
@@ -97,18 +91,39 @@ def reading_range(
     count = len(found)
     if count == sought:
         count = yield from _count_in_steps(index, log, key, end, revision)
-    is_selected = _needs_all(request) or request.sort_target != "KEY"
-    if is_selected:
+    if _needs_all(request) or request.sort_target != "KEY":
         found = yield from _selecting(request, found)
     more = 0 < request.limit < len(found)
     kvs = found[: request.limit] if more else found
     show = _without_values if request.keys_only else plain
     if len(kvs) <= slices.SLICE_KEYS:
         return RangeResponse(now, show(kvs), more, count)
-    if listings is None:
-        return RangeResponse(now, (yield from slices.mapping(show, kvs)), more, count)
-    is_listing = request.keys_only and not is_selected
-    return RangeResponse(now, LazyRecords(kvs, show, listings if is_listing else None), more, count)
+    shown = _LazyRecords(kvs, show) if is_lazy else (yield from slices.mapping(show, kvs))
+    return RangeResponse(now, shown, more, count)
+
+
+class _LazyRecords(Sequence[Record]):
+    """Records that are converted when they are used, so that a long answer does not hold all its values twice.
+
+    A kept record never changes, and it keeps its scratch file open. So a later compaction does not affect it.
+    """
+
+    def __init__(self, kept: list[KeptRecord], show: Callable[[Sequence[KeptRecord]], list[Record]]) -> None:
+        self._kept, self._show = kept, show
+
+    def __len__(self) -> int:
+        return len(self._kept)
+
+    @overload
+    def __getitem__(self, index: int) -> Record: ...
+
+    @overload
+    def __getitem__(self, index: slice) -> list[Record]: ...
+
+    def __getitem__(self, index: int | slice) -> Record | list[Record]:
+        if isinstance(index, slice):
+            return self._show(self._kept[index])
+        return self._show([self._kept[index]])[0]
 
 
 def walk(

@@ -27,7 +27,6 @@ from store.mvcc.cold import ColdValues
 from store.mvcc.compression import Compression
 from store.mvcc.errors import Compacted, FutureRevision, LeaseNotFound
 from store.mvcc.index import RECORD_OVERHEAD_BYTES, KeyIndex
-from store.mvcc.lazy import Listings
 from store.mvcc.log import Checksum, RevisionLog
 from store.mvcc.messages import (
     CompactionRequest,
@@ -75,7 +74,6 @@ class MvccStore:
         self.leases = leases
         self.pins = 0  # snapshot views in progress: nothing is released meanwhile
         self._events: list[Event] = []
-        self._listings = Listings()
         self._read_floors: list[int] = []  # for each read in slices, the compact revision when it began
         self._released = 0  # changes at the start of the log whose keys are compacted already
         self._to_free: list[list[KeptRecord]] = []  # a long revision's records, which leave the log at once
@@ -164,8 +162,7 @@ class MvccStore:
         revision = read_revision(request.revision, now, floor)
         self._read_floors.append(floor)
         try:
-            listings = self._listings if is_lazy else None
-            return (yield from reading_range(self.index, self.log, request, revision, now, listings))
+            return (yield from reading_range(self.index, self.log, request, revision, now, is_lazy))
         finally:
             self._read_floors.remove(floor)
 
@@ -270,7 +267,7 @@ class MvccStore:
         if first_kept == 0 and self._released == end:
             return self._repack_some(limit)
         batch = self.log.slice(self._released, min(limit, end - self._released))
-        for key in dict.fromkeys([record.key for record in batch]):  # Neighbours are faster in their order.
+        for key in {record.key for record in batch}:
             self.size_bytes -= self.index.compact(key, self.compact_revision)
         self._released += len(batch)
         # The log begins with a whole revision, as a snapshot needs it.

@@ -31,7 +31,6 @@ from store.auth import tokens
 from store.bbolt import pages, writer
 from store.client import channel_frames, fence, transport
 from store.lease.table import MAX_LEASES
-from store.mvcc import lazy
 from store.mvcc import snapshot as key_snapshot
 from store.mvcc.txn import MAX_TXN_OPS
 from store.raft import codec, config, disk, log, record, segment_file, snapshot, stretch
@@ -65,7 +64,6 @@ PROMISED = {
     "leases |": [MAX_LEASES],
     "tokens of logged-in clients": [tokens.MAX_TOKENS, tokens.TOKEN_TTL_S],
     "sessions of [named writes]": [sessions.MAX_SESSIONS, sessions.MAX_RESULT_BYTES],
-    "cache of encoded key listings": [lazy.MAX_LISTING_BYTES],
     "history that is searched for a lost write": [fence._MAX_HISTORY_REVISIONS],
     "an answer that the API server reads from the store": [
         http_connection.MAX_RESPONSE_BYTES,
