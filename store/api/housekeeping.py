@@ -19,13 +19,13 @@ from component_base.program.scratch import ScratchSpace
 from component_base.program.ticks import POLL_S, tick
 from store.api.flags import Retention
 from store.api.http1 import Server
-from store.api.service import RELEASE_STEP, StoreService, pause_release
+from store.api.service import RELEASE_STEP, StoreService
 from store.mvcc.errors import Compacted, RequestError
 from store.mvcc.messages import CompactionRequest
 from store.raft.interface import Role
 
 RELEASE_INTERVAL_S = POLL_S
-RELEASE_PAUSE_S = 0.002  # between steps, for others to run
+RELEASE_PAUSE_S = 0.005  # between steps, for others to run
 SCRATCH_PAUSE_S = 0.05  # between steps, for the WAL to have the disk
 SHRINK_INTERVAL_S = 60.0
 SWEEP_INTERVAL_S = 4.0
@@ -43,10 +43,8 @@ log = logs.get("housekeeping")
 
 async def release_memory(service: StoreService) -> None:
     while True:
-        limit = RELEASE_STEP
-        while service.machine.release_some(limit):
-            limit = await pause_release(RELEASE_PAUSE_S)
-        await tick(RELEASE_INTERVAL_S)
+        more = service.machine.release_some(RELEASE_STEP)
+        await (asyncio.sleep(RELEASE_PAUSE_S) if more else tick(RELEASE_INTERVAL_S))
 
 
 async def tend_scratch(scratch: ScratchSpace) -> None:

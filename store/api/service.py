@@ -88,9 +88,7 @@ STATUS_AGE_S = 0.02
 NEVER_COMPACTED = -1  # etcd reports this value
 _MIDWAY_POLL_S = 0.01
 # A write needs several rounds of the event loop. Without a real pause, it would wait for one step in each round.
-_RELEASE_PAUSE_S = 0.001
-_SHORT_RELEASE_STEP = 100  # This takes about a millisecond.
-_LEAST_RELEASED_PER_S = 40_000  # This is more than clients can write.
+_RELEASE_PAUSE_S = 0.002
 _CATCH_UP_WITHOUT_USERS_S = 1.0  # This is short, since authentication is very probably off.
 _QUOTA_INTERVAL_S = POLL_S
 _LEARNER = Role.LEARNER  # members of an enumeration are slow to look up
@@ -471,14 +469,11 @@ class StoreService:
 
     async def release(self) -> None:
         """Free the memory of compacted history in steps, letting other tasks run in between."""
-        more, limit, first_revision = True, RELEASE_STEP, self.machine.store.revision
+        more, first_revision = True, self.machine.store.revision
         while more:
-            more = self.machine.store.release_some(limit)
+            more = self.machine.store.release_some(RELEASE_STEP)
             has_writers = self.counters.proposals_pending or self.machine.store.revision > first_revision
-            if more and has_writers:
-                limit = await pause_release(_RELEASE_PAUSE_S)
-            else:
-                await asyncio.sleep(0)
+            await asyncio.sleep(_RELEASE_PAUSE_S if more and has_writers else 0)
 
     # -- proposing and reading --
 
@@ -607,19 +602,6 @@ class StoreService:
 
 
 RELEASE_STEP = 500  # compacted changes freed before other requests get their turn
-
-
-async def pause_release(pause_s: float) -> int:
-    """Pause between two steps of freeing compacted history, and return how many changes the next step may free.
-
-    Steps are short, since a write can wait for one at each of its hops. On a busy member the pause lasts longer
-    than requested, and the steps grow, so that freeing keeps up with the writes.
-    """
-    loop = asyncio.get_running_loop()
-    began_s = loop.time()
-    await asyncio.sleep(pause_s)
-    due = int((loop.time() - began_s) * _LEAST_RELEASED_PER_S)
-    return min(max(due, _SHORT_RELEASE_STEP), RELEASE_STEP)
 
 
 def _is_serializable(request: TxnRequest) -> bool:
