@@ -28,7 +28,6 @@ _COMPARISONS = (
 _IN_WORDS = {
     r"renewals of a lease.*": "renewing leases",
     r"renewals .* one at a time.*": "renewing many leases one at a time",
-    r".* of .* keys without their values.*": "listing keys for the first time",
     r".* keys without their values.*": "listing keys without their values",
     r"reads of (.*) keys at once.*": r"reading \1 keys at once",
     r"the worst small put during a compaction.*": "the slowest write during a compaction",
