@@ -41,7 +41,7 @@ def make_room(args: argparse.Namespace, lost: Forgotten) -> None:
     data."""
     directory = flags.data_dir(args)
     if not is_unused(directory, OsDisk()):  # only the user can know what the data there is worth
-        remedy = f"Or move {directory / 'member'} aside, and --rejoin replaces the member for you"
+        remedy = f"Or move {directory / 'member'} out of its directory, and --rejoin replaces the member"
         raise FatalError(f"{lost}. {remedy}", status=EXIT_FORGOTTEN)
     log.warning("the data of this member is gone; it comes back as a new one", name=args.name)
     shutil.rmtree(directory / "member", ignore_errors=True)

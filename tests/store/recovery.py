@@ -206,7 +206,7 @@ def _remedies(start: _Start) -> Iterator[str]:
     """Yield what the members' last words tell the user to do, apart from putting a file back."""
     for words in start.words.values():
         found = re.search(
-            r"delete \S+ and start|[Mm]ove \S+ out of|can be read|snapshot save|--cluster-reset|new cluster",
+            r"delete \S+ and start|[Mm]ove \S+ out of|can read and write|snapshot save|--cluster-reset|new cluster",
             words,
         )
         assert found, f"no remedy: {words}"
