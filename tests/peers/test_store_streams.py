@@ -62,6 +62,9 @@ KNOWN: dict[str, str] = {  # patterns of `call: etcd ≠ Balsa`, with their reas
     r"canceled: true ≠ nothing \| Watch \d+ by the client's library": (
         "etcd keeps the ID of a compacted watch until its client cancels it. Balsa frees the ID at once."
     ),
+    r": at 0 watch_id: \S+ canceled: true compact_revision: \d+ ≠ nothing \| Compact ": (
+        "etcd lets new watches catch up only every 100 ms, so a compaction can overtake one that has no events."
+    ),
 }
 _NO_ACCESS = "invalid auth token|permission denied|user name is empty"
 _CONVERGENCE_S = 1.5
