@@ -106,6 +106,7 @@ class Response:
     lingers: bool = (
         False  # the client may take hours to read its end, and what an upgraded one sent outlives it
     )
+    stream_bytes: int | None = None  # the length of the stream, if that is known before it starts
 
     def size_bytes(self) -> int:
         return len(self.body) + sum(map(len, self.rest))

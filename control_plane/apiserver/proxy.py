@@ -134,18 +134,24 @@ def _answered(request: Request, answer: aiohttp.ClientResponse, target: Target) 
     response = response_head(answer, without=("location",))
     if location := answer.headers.get("Location"):
         response.repeated = [*response.repeated, ("Location", rewrite(location))]
-    if request.method == "HEAD" or answer.status in WITHOUT_BODY:
+    if answer.status in WITHOUT_BODY:
         answer.release()
         return response
-    has_links = not location and is_page(answer.status, answer.headers)
+    has_links = request.method != "HEAD" and not location and is_page(answer.status, answer.headers)
+    if has_links:
+        response.stream_bytes = None  # rewriting the links changes the length
     response.stream = partial(copy_body, answer, rewrite=rewrite if has_links else None)
     return response
 
 
 def response_head(answer: aiohttp.ClientResponse, without: Collection[str] = ()) -> Response:
-    """Return a response with a backend's status and the headers that are passed on, but no body yet."""
-    headers = end_to_end(answer.headers, _OF_OURS.union(without))
-    return Response(answer.status, content_type=answer.headers.get("Content-Type", ""), repeated=headers)
+    """Return a response with a backend's status, length and the headers that are passed on, but no body yet."""
+    return Response(
+        answer.status,
+        content_type=answer.headers.get("Content-Type", ""),
+        repeated=end_to_end(answer.headers, _OF_OURS.union(without)),
+        stream_bytes=answer.content_length,
+    )
 
 
 async def copy_body(

@@ -216,17 +216,38 @@ class HttpConnection(asyncio.Protocol):
 
     async def _stream(self, incoming: Incoming, response: Response, stream: Stream) -> None:
         """Send a streaming response. The stream runs for HEAD too, because it owns what it reads from."""
-        if incoming.is_http_10 or incoming.method == "HEAD":
+        is_head = incoming.method == "HEAD"
+        if response.stream_bytes is not None:
+            response.headers["Content-Length"] = str(response.stream_bytes)
+            await self.wire.write(self._head(incoming, response))
+            await self._send_exactly(stream, 0 if is_head else response.stream_bytes)
+        elif incoming.is_http_10 or is_head:
             incoming.keep_alive = False
             await self.wire.write(self._head(incoming, response))
-            await stream(_hang_up if incoming.method == "HEAD" else self.wire.write)
-            return
-        response.headers["Transfer-Encoding"] = "chunked"
-        await self.wire.write(self._head(incoming, response))
-        await stream(self.wire.write_chunk)
-        await self.wire.write(LAST_CHUNK)
+            await stream(_hang_up if is_head else self.wire.write)
+        else:
+            response.headers["Transfer-Encoding"] = "chunked"
+            await self.wire.write(self._head(incoming, response))
+            await stream(self.wire.write_chunk)
+            await self.wire.write(LAST_CHUNK)
         if self._serving.draining and self._serving.ends_unannounced:  # draining began after the head
             incoming.keep_alive = False
+
+    async def _send_exactly(self, stream: Stream, size_bytes: int) -> None:
+        """Send a stream of a declared length. Raises ConnectionError if the stream has another length, because the
+        client could not find the start of the next response."""
+        missing_bytes = size_bytes
+
+        async def write(piece: bytes) -> None:
+            nonlocal missing_bytes
+            missing_bytes -= len(piece)
+            if missing_bytes < 0:
+                raise ConnectionResetError("the body is longer than its declared length")
+            await self.wire.write(piece)
+
+        await stream(write)
+        if missing_bytes:
+            raise ConnectionResetError("the body is shorter than its declared length")
 
     def _head(self, incoming: Incoming, response: Response) -> bytes:
         may_skip_body = not incoming.is_complete and "Expect" in incoming.headers  # no 100 Continue was sent

@@ -293,6 +293,14 @@ def test_answers_lead_through_the_proxy_again(api) -> None:
         assert (answer.status, answer.raw, "transfer-encoding" in answer.headers) == (status, b"", False)
 
 
+@pytest.mark.parametrize(("method", "body"), [("GET", b"12345"), ("HEAD", b"")])
+def test_a_proxied_response_keeps_its_length(api, method: str, body: bytes) -> None:
+    api.answer = web.Response(text="12345")
+    answer = api.request(method, f"{PODS}/one/proxy/")
+    assert (answer.raw, answer.headers.get("content-length")) == (body, "5")
+    assert not {"transfer-encoding", "connection"} & {name.lower() for name in answer.headers}
+
+
 @pytest.mark.parametrize(
     ("path", "expected"),
     [

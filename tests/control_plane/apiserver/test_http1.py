@@ -40,6 +40,8 @@ async def handler(request):
                 return Response(413)
         case "/stream":
             return Response(stream=stream)
+        case "/counted":
+            return Response(stream=stream, stream_bytes=int(request.raw_query))
         case "/upgrade":
             return Response(101, upgrade=upgrade)
         case "/forged":
@@ -89,6 +91,10 @@ CASES = {
     ),
     "stream": (ask(b"GET /stream") + LAST, b"[200]1\r\na\r\n2\r\nbc\r\n0\r\n\r\n[200]/last"),
     "stream of HTTP/1.0": (b"GET /stream HTTP/1.0\r\n\r\n", b"[200]abc"),
+    "stream with a length": (ask(b"GET /counted?3") + LAST, b"[200]abc[200]/last"),
+    "stream shorter than its length": (ask(b"GET /counted?4") + LAST, b"[200]abc"),
+    "stream longer than its length": (ask(b"GET /counted?2") + LAST, b"[200]a"),
+    "HEAD of a stream with a length": (ask(b"HEAD /counted?3") + LAST, b"[200]"),
     "HEAD": (ask(b"HEAD /1") + ask(b"HEAD /stream"), b"[200][200]"),
     "not modified": (ask(b"GET /same") + LAST, b"[304][200]/last"),
     "absolute URL": (ask(b"GET https://x/a%20b?c#d") + LAST, b"[200]/a b[200]/last"),

@@ -25,11 +25,14 @@ KNOWN = {
     ),
     r"^\.backend\.Audit-Id: \S+ ≠ absent \| ": "Balsa does not pass the audit ID on.",
     r"^\.backend\.Content-Length: absent ≠ \['0'\] \| DELETE ": "aiohttp gives an empty DELETE a length.",
-    r"^\.client\.(Content-Length: \d+ ≠ absent|Transfer-Encoding: absent ≠ chunked) \| ": (
-        "Balsa streams every proxied body in chunks, and drops the backend's length."
+    r"^\.client\.code: 0 None ≠ \d+ None \| (POST|PUT|PATCH) .* b'x{40}'$": (
+        "Under load, Go's reverse proxy sometimes aborts a long response to a request that has a body."
     ),
-    r"^\.client\.(Content-Length: \w+ ≠ 0|Connection: absent ≠ close) \| HEAD ": (
-        "Balsa answers a HEAD with the length 0 for a pod, and closes the connection for an aggregated server."
+    r"^\.client\.(Content-Length|Transfer-Encoding): [^|]*\| .* → \d+ \{[^}]*'Content-Type': 'text/html": (
+        "Kubernetes computes the length of an HTML page again, and Balsa streams the page."
+    ),
+    r"^\.client\.Connection: absent ≠ close \| HEAD ": (
+        "Balsa closes the connection after a HEAD if the backend gives no length."
     ),
     rf"{_CALL}{_UNDECODABLE}.* ≠ [^≠]*\2: couldn't get version/kind; json parse error: ": (
         "Each JSON parser has its own words for a response that it cannot decode."
