@@ -95,8 +95,14 @@ def show_value(value: Any) -> str:
     """Format a value as Go prints it inside a field error."""
     if isinstance(value, str):
         return quote(value)
-    text = json.dumps(value, separators=(",", ":"), ensure_ascii=False)
-    return text.replace("<", "\\u003c").replace(">", "\\u003e").replace("&", "\\u0026")
+    return with_go_escapes(json.dumps(value, separators=(",", ":"), ensure_ascii=False))
+
+
+def with_go_escapes(json_text: str) -> str:
+    """Escape the characters that Go's encoding/json escapes and other JSON encoders do not."""
+    for character in "&<>\u2028\u2029":
+        json_text = json_text.replace(character, f"\\u{ord(character):04x}")
+    return json_text
 
 
 def quote(text: str) -> str:

@@ -12,7 +12,7 @@ import orjson
 
 from control_plane.api import defaults, meta, nulls
 from control_plane.api.copying import copied
-from control_plane.api.errors import StatusError, is_already_exists
+from control_plane.api.errors import StatusError, is_already_exists, with_go_escapes
 from control_plane.api.meta import Object
 from control_plane.api.selectors import LabelSelector
 from control_plane.client.client import Client
@@ -30,8 +30,6 @@ MAX_PREFIX_CHARS = 223
 
 New = Callable[[Object, Sequence[Object]], Object]  # makes the owner's next revision
 
-_GO_ESCAPES = {"&": b"\\u0026", "<": b"\\u003c", ">": b"\\u003e", "\u2028": b"\\u2028", "\u2029": b"\\u2029"}
-
 
 def data_of(owner: Object) -> Object:
     """Return a ControllerRevision's data: a strategic merge patch that restores the owner's pod template."""
@@ -40,10 +38,7 @@ def data_of(owner: Object) -> Object:
 
 def encoded(data: Object) -> bytes:
     """Encode the data as Go's encoding/json writes a map."""
-    written = orjson.dumps(data, option=orjson.OPT_SORT_KEYS)
-    for character, escape in _GO_ESCAPES.items():
-        written = written.replace(character.encode(), escape)
-    return written
+    return with_go_escapes(orjson.dumps(data, option=orjson.OPT_SORT_KEYS).decode()).encode()
 
 
 def find(owner: Object, history: Sequence[Object]) -> Object | None:

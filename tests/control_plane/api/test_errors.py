@@ -114,5 +114,5 @@ def test_predicates_take_any_exception() -> None:
 
 
 def test_html_characters_are_escaped_in_a_list_but_not_in_a_string() -> None:
-    assert errors.show_value(["<&>"]) == r'["\u003c\u0026\u003e"]'
+    assert errors.show_value(["<&>\u2028"]) == r'["\u003c\u0026\u003e\u2028"]'
     assert errors.show_value("<&>") == '"<&>"'
