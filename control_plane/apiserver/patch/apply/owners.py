@@ -9,7 +9,7 @@ from control_plane.api.meta import Object
 from control_plane.api.schema import Node
 from control_plane.apiserver.patch.apply import fields, trees
 from control_plane.apiserver.patch.apply.fields import NOTHING, Paths
-from control_plane.apiserver.patch.apply.tracking import APPLY, UPDATE, in_places
+from control_plane.apiserver.patch.apply.tracking import APPLY, UPDATE, in_places, make_entry
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,16 +94,5 @@ class Managers:
 
 
 def _managed_fields_entry(manager: Manager, owned: Owned) -> Object:
-    entry: Object = {
-        "manager": manager.name,
-        "operation": manager.operation,
-        "apiVersion": owned.api_version,
-        "time": owned.time,
-        "fieldsType": "FieldsV1",
-        "fieldsV1": fields.to_fields_v1(owned.paths),
-    }
-    if not owned.time:
-        del entry["time"]
-    if manager.subresource:
-        entry["subresource"] = manager.subresource
-    return entry
+    identity = (manager.name, manager.operation, owned.api_version, manager.subresource)
+    return make_entry(identity, fields.to_fields_v1(owned.paths), owned.time)

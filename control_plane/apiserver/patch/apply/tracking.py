@@ -72,7 +72,7 @@ def track_create(
         for entry in [entry for entry in entries if _identity(entry) == creator]:
             owned = trees.united(entry["fieldsV1"], owned) if entry["fieldsV1"] else owned
             entries.remove(entry)
-        entries.append(_make_entry(creator, owned, now))
+        entries.append(make_entry(creator, owned, now))
     if entries:
         metadata["managedFields"] = in_places(entries)
 
@@ -171,7 +171,7 @@ def _updated_entries(entries: list[Object], writer: Identity, changes: Changes, 
     if left:
         moved = bool(changed) or left != before
         time = now if moved or own is None else own.get("time", "")
-        found.append(_make_entry(writer, left, time))
+        found.append(make_entry(writer, left, time))
     return in_places(_bounded(found))
 
 
@@ -216,7 +216,7 @@ def _bounded(entries: list[Object]) -> list[Object]:
 
 def _merge_as_ancient(known: Object, entry: Object) -> Object:
     fields = trees.united(known.get("fieldsV1") or {}, entry.get("fieldsV1") or {})
-    return _make_entry((ANCIENT, UPDATE, entry.get("apiVersion", ""), ""), fields, entry.get("time", ""))
+    return make_entry((ANCIENT, UPDATE, entry.get("apiVersion", ""), ""), fields, entry.get("time", ""))
 
 
 def _managed(obj: Object) -> Object:
@@ -270,7 +270,8 @@ def _place(entry: Object) -> tuple[str, str, str, str, str]:
     return operation, entry.get("time") or "", manager, api_version, subresource
 
 
-def _make_entry(identity: Identity, fields: Tree, time: str) -> Object:
+def make_entry(identity: Identity, fields: Tree, time: str) -> Object:
+    """Return an entry of managedFields. An empty time or subresource is omitted."""
     manager, operation, api_version, subresource = identity
     entry: Object = {
         "manager": manager,
