@@ -30,7 +30,7 @@ _IN_WORDS = {
     r"renewals .* one at a time.*": "renewing many leases one at a time",
     r".* keys without their values.*": "listing keys without their values",
     r"reads of (.*) keys at once.*": r"reading \1 keys at once",
-    r"the worst small put during a compaction.*": "the slowest write during a compaction",
+    r"the worst small put during a compaction.*": "writing during a compaction",
     r"transactions of (\d+) puts.*": r"transactions of \1 puts",
     r"turns at one lock.*": "a contended lock",
     r"create .*, 1 client": "creating objects from one client",
@@ -96,9 +96,14 @@ def _losses(page: str) -> Iterator[str]:
         loads = sorted((speed, title) for each in comparisons for title, speed in _speeds(page, each).items())
         lost = list(dict.fromkeys(_in_words(title) for speed, title in loads if speed.is_loss))
         if len(lost) > _MAX_NAMED_LOSSES:
-            lost[_MAX_NAMED_LOSSES:] = [f"{len(lost) - _MAX_NAMED_LOSSES} more"]
-        if lost:
-            yield f"Balsa is slower than {peer} at {' and '.join(filter(None, (', '.join(lost[:-1]), lost[-1])))}."
+            largest = _listed(lost[:_MAX_NAMED_LOSSES])
+            yield f"Balsa is slower than {peer} in {len(lost)} kinds of workload. It loses most at {largest}."
+        elif lost:
+            yield f"Balsa is slower than {peer} at {_listed(lost)}."
+
+
+def _listed(items: list[str]) -> str:
+    return " and ".join(filter(None, (", ".join(items[:-1]), items[-1])))
 
 
 def _in_words(title: str) -> str:

@@ -143,6 +143,13 @@ def test_the_readme_names_losses_of_one_kind_once_and_in_words() -> None:
     assert " than Kubernetes at creating objects from one client." in text
 
 
+def test_the_readme_counts_many_losses_and_names_the_largest() -> None:
+    speeds = {"a": 9, "b": 6, "c": 8, "d": 7}
+    lost = [each for title, speed in speeds.items() for each in rounds(title, "per_s", (speed, 10))]
+    text = readme.figures(measured(EMPTY, "new", durability=DURABILITY | {"rounds": lost}))
+    assert ' than Kubernetes in 4 kinds of workload. It loses most at "b", "d" and "c".' in text
+
+
 def test_the_readme_names_a_loss_that_rounds_to_one() -> None:
     lost = rounds("create pod, 1 client", "per_s", (999, 1000))
     page = measured(EMPTY, "new", durability=DURABILITY | {"rounds": lost})
