@@ -9,7 +9,8 @@ WORKERS ?= $(shell cores=$$(nproc 2>/dev/null || echo 1); echo $$((cores < 4 ? c
 BIN := .venv/bin
 INSTALL = exec env VERSIONS='$(VERSIONS)' GOALS='$(MAKECMDGOALS)' sh scripts/install.sh
 # Each worker takes whole files, so that the fixtures of a file are set up once.
-PARALLEL = -n $(WORKERS) --dist loadfile --no-loadscope-reorder -p no:benchmark
+# A crashed worker ends the run, because its replacement would retry the test that crashed.
+PARALLEL = -n $(WORKERS) --dist loadfile --no-loadscope-reorder --max-worker-restart=0 -p no:benchmark
 CHOSEN = $(filter -k% -m% tests%,$(ARGS))
 
 # Many containers set this variable. Each command would then compile a thousand files again.

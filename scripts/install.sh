@@ -3,7 +3,7 @@
 #
 #   scripts/install.sh run PYTHON       install Balsa itself
 #   scripts/install.sh test|dev|docs    add the tools for `make test`, for all development, or for the manual
-#   scripts/install.sh is-intact        succeed if .venv was installed completely, and in this directory
+#   scripts/install.sh is-intact        succeed if .venv is complete, was installed here, and still has its Python
 #   scripts/install.sh lock [FLAG...]   write requirements.lock; the flags go to `uv pip compile`
 #
 # VERSIONS chooses the dependencies' versions: locked (the default), lowest or newest.
@@ -76,9 +76,22 @@ for requirement in tomllib.load(sys.stdin.buffer)["project"]["optional-dependenc
   pip_install --no-compile --requirement "$stamp.txt" && commit
 }
 
-# A virtual environment cannot be moved or copied. Releases up to 0.5 left .unfinished in an interrupted one.
+# Releases up to 0.5 left .unfinished in an interrupted installation.
 is_intact() {
-  grep -qsF "$(pwd -P)/.venv/" .venv/bin/balsa && [ ! -e .venv/.unfinished ]
+  was_installed_here && has_its_python && [ ! -e .venv/.unfinished ]
+}
+
+# A virtual environment cannot be moved or copied, because its programs name Python by an absolute path.
+# That path follows `#!`, or `exec` if it is long or has spaces.
+was_installed_here() {
+  bin=$(pwd -P)/.venv/bin/
+  grep -qsF -e "#!$bin" -e "' $bin" -e " \"$bin" -e " '$bin" .venv/bin/balsa
+}
+
+# An upgrade of the system can remove the Python from which the virtual environment was created.
+has_its_python() {
+  base=$(sed -n 's/^executable = //p' .venv/pyvenv.cfg 2>/dev/null)
+  [ -x $VENV_PYTHON ] && [ -x "${base:-$VENV_PYTHON}" ]
 }
 
 # ---- The transaction

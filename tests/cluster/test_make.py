@@ -108,6 +108,30 @@ def test_what_does_not_work_is_installed_anew(checkout: Checkout, mishap: str) -
     assert checkout.asked()[-len(INSTALLED) :] == INSTALLED
 
 
+def test_a_copy_whose_path_ends_the_original_path_is_installed_anew(checkout: Checkout) -> None:
+    """For example, a container mounts /home/me/balsa at /balsa."""
+    checkout.make("up")
+    program = checkout.directory / ".venv/bin/balsa"
+    program.write_text(program.read_text().replace('exec "/', 'exec "/home/me/'))
+    checkout.asked()
+    assert checkout.make("up").returncode == 0
+    assert checkout.asked() == INSTALLED
+
+
+@pytest.mark.parametrize("change", ["removed", "upgraded"])
+def test_an_installation_that_has_lost_its_python_is_replaced(checkout: Checkout, change: str) -> None:
+    checkout.make("up")
+    environment, missing = checkout.directory / ".venv", checkout.directory / "python3.11"
+    if change == "removed":
+        (environment / "bin/python").unlink()
+        (environment / "bin/python").symlink_to(missing)
+    else:  # The link to `python3` still works, but now leads to another version.
+        (environment / "pyvenv.cfg").write_text(f"version = 3.11.2\nexecutable = {missing}\n")
+    checkout.asked()
+    assert checkout.make("up").returncode == 0
+    assert checkout.asked() == INSTALLED
+
+
 def test_why_an_installation_fails_is_shown(checkout: Checkout) -> None:
     checkout.broken.touch()
     done = checkout.make("up")
@@ -285,3 +309,19 @@ def test_all_tiers_run_and_the_failed_ones_are_named(checkout):
     runner.write_text('#!/bin/sh\ncase "$1" in --tier=integration) exit 5 ;; *) exit 1 ;; esac\n')
     runner.chmod(0o755)
     assert "tiers that failed: quick upgrade\n" in checkout.make("test-all").stderr
+
+
+@pytest.mark.slow
+def test_a_test_that_crashes_its_worker_is_not_retried(checkout):
+    checkout.make(".venv/.dev")
+    runner = checkout.directory / ".venv/bin/pytest"
+    runner.write_text(
+        f'#!/bin/sh\nexec "{sys.executable}" -m pytest --disable-plugin-autoload -pxdist.plugin "$@"\n'
+    )
+    runner.chmod(0o755)
+    (checkout.directory / "test_it.py").write_text(
+        "import os\ndef test_crash(): os._exit(1)\ndef test_later(): ..."
+    )
+    done = checkout.make("test", "WORKERS=1", "ARGS=-k test_")
+    assert "crashed while running 'test_it.py::test_crash'" in done.stdout
+    assert " 1 failed in " in done.stdout
