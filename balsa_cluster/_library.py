@@ -23,6 +23,7 @@ _PRIVATE_NAMES = {
     "store": "_balsa_store",
     "component_base": "_balsa_base",
     "control_plane": "_balsa_control_plane",
+    "cluster": "_balsa_launcher",
 }
 
 

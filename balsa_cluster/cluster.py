@@ -18,6 +18,7 @@ from types import TracebackType
 from typing import Any
 
 from balsa_cluster import ambient
+from balsa_cluster._library import load
 from balsa_cluster.balsa import Balsa
 from balsa_cluster.errors import BalsaError, CommandFailed
 from balsa_cluster.objects import TIMEOUT_S, Namespace
@@ -171,9 +172,8 @@ class Cluster(Namespace):
         """Inject any fault of `balsa chaos` while the block runs, such as `fault("slow-network", "node-2",
         delay="200ms")`, and yield the names of its targets. Raises CommandFailed.
         """
-        ends_itself = kind in ("pod-kill", "pod-delete", "pod-oom", "rollout", "time-skip") or (
-            kind == "drain" and "hosting" in options
-        )
+        declared = load("cluster.faults.kinds").KINDS.get(kind)  # The command rejects an unknown kind.
+        ends_itself = (declared and not declared.is_leased) or (kind == "drain" and "hosting" in options)
         lasting = {} if ends_itself else {"for": "24h"}
         words = [
             f"{name}={str(value).lower() if isinstance(value, bool) else value}"

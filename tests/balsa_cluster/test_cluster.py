@@ -14,6 +14,7 @@ from balsa_cluster import Cluster, api, pytest_session
 from balsa_cluster.balsa import Balsa
 from balsa_cluster.errors import BalsaError, CommandFailed
 from balsa_cluster.states import States
+from cluster.faults.kinds import KINDS
 from tests.cluster.conftest import sim, utc, virtual_time  # noqa: F401
 from tests.cluster.simulated.cluster import names_in
 
@@ -113,6 +114,21 @@ def test_faults_end_with_their_blocks(machine):
             "store-1",
         ]
     assert machine.asked == ["prepare", "snapshot latest", "restore a 1.5"]
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_only_a_fault_that_lasts_is_given_a_duration(monkeypatch, tmp_path, kind):
+    """`balsa chaos inject` refuses the option `for` on any other fault."""
+    asked = []
+
+    def run(_, *words, timeout_s=0):
+        asked.extend(words)
+        return 0, '{"id": 0, "struck": []}', ""
+
+    monkeypatch.setattr(Balsa, "run", run)
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    with Cluster().fault(kind, "a-target"):
+        assert ("for=24h" in asked) == KINDS[kind].is_leased
 
 
 INNER = """
