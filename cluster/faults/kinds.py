@@ -79,6 +79,8 @@ class Kind:
     is_graceful: bool = False  # pods get their grace period, so a sound application loses no request
     of_link: bool = False  # it acts on the packets between its pods and those of the option `to`
     takes_bare_pods: bool = False  # it also strikes pods without a controller
+    # If this is false, a ready replica with the fault counts as healthy, and the others may be restarted.
+    blocks_restarts: bool = True
 
 
 OPTIONS = {  # as the help text shows them; a range is the default
@@ -99,6 +101,7 @@ KINDS = {
     "kill": Kind(
         help="the process is killed and held down; the supervisor is replaced at once",
         kills=True,
+        blocks_restarts=False,
         usual=(
             "store leader",
             "apiserver",
@@ -108,7 +111,9 @@ KINDS = {
             "supervisor",
         ),
     ),
-    "pause": Kind(help="the process is frozen", pauses=True, usual=("store leader", "apiserver")),
+    "pause": Kind(
+        help="the process is frozen", pauses=True, blocks_restarts=False, usual=("store leader", "apiserver")
+    ),
     "partition": Kind(
         help="the process is cut off; for a node, so are its pods",
         options=("direction",),
@@ -119,6 +124,7 @@ KINDS = {
         help="incoming traffic is delayed; for a node, so is its pods' traffic",
         options=("delay",),
         hooks=lambda fault: {"delay_s": fault.delay_s},
+        blocks_restarts=False,
         usual=("store", "node"),
     ),
     "slow-disk": Kind(
@@ -126,6 +132,7 @@ KINDS = {
         component="store",
         options=("delay",),
         hooks=lambda fault: {"sync_delay_s": fault.delay_s},
+        blocks_restarts=False,
     ),
     "full-disk": Kind(
         help="all disk writes by a store member fail, including writes to its Raft log",
@@ -143,6 +150,7 @@ KINDS = {
         help="the process's wall clock jumps",
         options=("offset",),
         hooks=lambda fault: {"clock_ahead_s": fault.offset_s},
+        blocks_restarts=False,
     ),
     "node-loss": Kind(
         help="a node loses its power, with all its pods",

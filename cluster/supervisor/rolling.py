@@ -17,6 +17,7 @@ from cluster import control, health
 from cluster.client import ClusterClient
 from cluster.components import COMPONENTS, not_back
 from cluster.errors import ClusterError, StartFailed
+from cluster.faults.kinds import KINDS
 from cluster.health import Row
 from cluster.home import Home
 from cluster.state import spec_file
@@ -27,8 +28,6 @@ from component_base.program.waiting import Polls
 POLL_INTERVAL_S = 0.05
 TIMEOUT_S = 60.0
 _REPLICATED = ("store", "apiserver")  # clients notice when too few of them run
-_SHOWN_BY_STATE = ("kill", "pause")  # A process that runs again is well, even if such a fault has time left.
-_STILL_SERVING = ("slow-disk", "slow-network", "clock")  # A replica with such a fault counts if it is ready.
 
 Waiting = Callable[[str], object]  # this is called repeatedly with what is being waited for
 
@@ -196,7 +195,8 @@ def _await_replicas(client: ClusterClient, name: str, waiting: Waiting) -> None:
 
 
 def _blocks_restarts(fault: str) -> bool:
-    return fault.partition(" ")[0] not in (*_SHOWN_BY_STATE, *_STILL_SERVING)
+    kind = KINDS.get(fault.partition(" ")[0])
+    return kind is None or kind.blocks_restarts
 
 
 def _describe_unready_processes(client: ClusterClient, rows: Sequence[Row]) -> Iterator[str]:
