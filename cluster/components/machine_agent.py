@@ -11,6 +11,8 @@ from control_plane.api import releases
 NAME, COUNT = "machine-agent", "machine_agents"
 OF_VXLAN = "vxlan-agent"  # a worker's agent, which a joined control-plane machine runs too
 FOR_SERVERS = "server-agent"  # the certificate that the agent shows to other control-plane machines
+# These node flags are passed on to other machines. The table of settings is in a higher layer, so the list cannot
+# be derived from it. A test fails if a shared setting is missing here.
 FOR_ALL_NODES = ("--egress=", "--proxy-mode=", "--pull=", "--seccomp-default", "--quick-stop")
 
 

@@ -139,7 +139,9 @@ def test_a_setting_is_saved_adopted_and_asked_about_exactly_if_it_says_so(tmp_pa
         "shared": setting.get(adopted) == setting.get(changed),
         "reaches": bool(settings.risks({setting.key: value})),
     }
-    assert " ".join(name for name, holds in found.items() if holds) == expected, "see DECLARED in this file"
+    assert " ".join(name for name, holds in found.items() if holds) == expected, (
+        "see DECLARED in this file; a shared flag of nodes also belongs in machine_agent.FOR_ALL_NODES"
+    )
     assert (setting.is_saved, setting.is_shared) == (found["saved"], found["shared"])
     assert setting.risks(setting.get(before)) == []
 

@@ -42,7 +42,9 @@ def test_every_kind_comes_and_is_explained() -> None:
         if not (kind.of_pods or kind.is_graceful or kind.component == MACHINE or name == TIME_SKIP)
     }
     round_count = sum(len(KINDS[name].usual) for name in process_faults)
-    assert {each.fault.kind for [each] in rounds(f"--rounds {round_count}")} == process_faults
+    assert {each.fault.kind for [each] in rounds(f"--rounds {round_count}")} == process_faults, (
+        "each fault of a process needs a target in `usual`, so that it joins the default plan"
+    )
     assert [
         kind for kind in KINDS if f"\n  {kind} " not in EPILOG or f"| `{kind}` |" not in FAULTS_PAGE
     ] == [], "each fault needs a line in the help and a row in docs/faults.md"
