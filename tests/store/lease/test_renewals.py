@@ -3,13 +3,14 @@
 import pytest
 
 from store.api import commands as c
+from store.api.errors import NoLeader, ServerStopped, TimedOut
 from store.api.leases import LeaseKeeper
 from store.api.machine import StoreMachine
 from store.api.service import Limits, StoreService
 from store.auth import messages as auth
 from store.mvcc.errors import RequestError
 from store.raft.codec import SESSIONS_VERSION
-from store.raft.interface import OutcomeUnknown, ReadTimeout
+from store.raft.interface import OutcomeUnknown, ReadTimeout, Stopped
 from tests.store.api.doubles import InstantEngine
 
 TTL_S = 10
@@ -119,6 +120,23 @@ async def test_a_leader_without_a_quorum_cannot_repeat_a_renewal(leader):
     leader.engine.read_failure = ReadTimeout()
     with pytest.raises(RequestError):
         await leader.renew(1)
+
+
+@pytest.mark.parametrize(
+    "call",
+    [lambda service: service.renew_together([1]), lambda service: service.lease_time_to_live(1, keys=False)],
+    ids=["repeated renewal", "time to live"],
+)
+@pytest.mark.parametrize(
+    ("failure", "keeps_leader", "expected"),
+    [(ReadTimeout, False, NoLeader), (ReadTimeout, True, TimedOut), (Stopped, False, ServerStopped)],
+)
+async def test_a_call_about_a_lease_reports_a_lost_leader(leader, call, failure, keeps_leader, expected):
+    await leader.renew(1)
+    leader.engine.read_failure = failure()
+    leader.before("read_index", lambda: setattr(leader.engine, "has_leader", keeps_leader))
+    with pytest.raises(expected):
+        await call(leader.service)
 
 
 async def test_a_repeated_renewal_sees_a_revocation_that_the_member_had_missed(leader):
