@@ -77,7 +77,7 @@ STORED = {each.group_resource: each for each in Registry.builtin(resources.OFF_B
 
 
 def test_every_stored_resource_is_in_the_table() -> None:
-    assert STORED.keys() == EXPECTED.keys()
+    assert STORED.keys() == EXPECTED.keys(), "add kube-apiserver's key for a new resource to PLACES"
 
 
 @pytest.mark.parametrize("name", EXPECTED)
