@@ -3,7 +3,7 @@ etcd's.
 
     RequestError (store.mvcc.errors)
     ├── … what the state machine answers
-    ├── NoLeader, TooManyRequests             certainly not applied
+    ├── NoLeader, TooManyRequests             certainly not applied, except for a renewal (see `keep_alive`)
     ├── TimedOut, ServerStopped               a write may have been applied
     ├── RequestTooLarge, MessageTooLarge, BadRequest, Unimplemented
     ├── SessionExpired                        the write's name is forgotten; this attempt was not applied

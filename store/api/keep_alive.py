@@ -2,6 +2,9 @@
 
 A client with many leases sends their renewals without waiting. All that have come are proposed together, and so
 share one entry of the log and one sync; one after another, they would take longer than the leases last.
+
+As in etcd, a renewal that fails for want of a leader ends in NoLeader, even if it may still be applied. That is
+safe, because a renewal can be repeated, and its client does not count on one that failed.
 """
 
 from __future__ import annotations
@@ -10,6 +13,7 @@ import asyncio
 from collections.abc import AsyncGenerator, Callable
 from itertools import islice
 
+from store.api.errors import TimedOut
 from store.api.leader_check import checking_leader, require_leader_after_election
 from store.api.machine import LeaseResult
 from store.api.service import StoreService
@@ -31,26 +35,30 @@ async def renewals(
     """
     if wants_leader:
         await require_leader_after_election(service)
-    with checking_leader(service, wake, wants_leader) as check_leader:
+    with checking_leader(service, wake, wants_leader) as leader:
         while not has_ended():
-            check_leader()
+            leader.check()
             wake.clear()
             if not (ids := list(islice(iter(take, None), MAX_RENEWALS_AT_ONCE))):
                 await wake.wait()
                 continue
             if wants_leader:
                 await require_leader_after_election(service)
-            if together := await service.renew_together(ids):
-                yield together
-                continue
-            results: list[LeaseResult] = []
-            for outcome in await _renew_all(service, ids):
-                if isinstance(outcome, RequestError):
-                    if results:
-                        yield results
-                    raise outcome
-                results.append(outcome)
-            yield results
+            try:
+                if together := await leader.unless_failed(service.renew_together(ids)):
+                    yield together
+                    continue
+                results: list[LeaseResult] = []
+                for outcome in await leader.unless_failed(_renew_all(service, ids)):
+                    if isinstance(outcome, RequestError):
+                        if results:
+                            yield results
+                        raise outcome
+                    results.append(outcome)
+                yield results
+            except TimedOut:
+                service.require_leader()
+                raise
 
 
 async def _renew_all(service: StoreService, ids: list[int]) -> list[LeaseResult | RequestError]:

@@ -6,8 +6,9 @@ Its client then tries another member, instead of waiting on one that is cut off.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Iterator
 from contextlib import contextmanager
+from typing import TypeVar
 
 from component_base.program.ticks import until_tick
 from store.api.errors import NoLeader
@@ -16,6 +17,8 @@ from store.api.service import StoreService
 LEADER_CHECK_S = 1.0  # at every other heartbeat of an idle store
 LEADERLESS_S = 3.0
 _ELECTION_POLL_S = 0.02
+
+_T = TypeVar("_T")
 
 
 async def require_leader_after_election(service: StoreService) -> None:
@@ -31,29 +34,28 @@ async def require_leader_after_election(service: StoreService) -> None:
 
 
 @contextmanager
-def checking_leader(
-    service: StoreService, wake: asyncio.Event, is_wanted: bool
-) -> Iterator[Callable[[], None]]:
-    """Yield a function that raises NoLeader once the member has been without a leader for too long; `wake` is set
+def checking_leader(service: StoreService, wake: asyncio.Event, is_wanted: bool) -> Iterator[LeaderCheck]:
+    """Yield a check that raises NoLeader once the member has been without a leader for too long; `wake` is set
     at that moment. Raises NoLeader at once if there is no leader now. Nothing is checked unless `is_wanted`.
     """
-    poller = _Poller(service, wake)
+    leader = LeaderCheck(service, wake)
     if is_wanted:
         service.require_leader()
-        poller.poll()
+        leader.poll()
     try:
-        yield poller.check
+        yield leader
     finally:
-        poller.stop()
+        leader.stop()
 
 
 # A closure that schedules itself would be a cycle, which a member never collects (see `tend_collector`).
-class _Poller:
+class LeaderCheck:
     def __init__(self, service: StoreService, wake: asyncio.Event) -> None:
         self._service, self._wake = service, wake
         self._timer: asyncio.TimerHandle | None = None
         self._leaderless_since: float | None = None
         self._has_failed = False
+        self._work: asyncio.Timeout | None = None
 
     def poll(self) -> None:
         loop = asyncio.get_running_loop()
@@ -65,10 +67,22 @@ class _Poller:
         elif loop.time() - self._leaderless_since > LEADERLESS_S - LEADER_CHECK_S / 2:  # checks are not exact
             self._has_failed = True
             self._wake.set()
+            if self._work is not None and not self._work.expired():
+                self._work.reschedule(loop.time())
 
     def check(self) -> None:
         if self._has_failed:
             raise NoLeader
+
+    async def unless_failed(self, work: Awaitable[_T]) -> _T:
+        """Return the result of `work`, or cancel it and raise NoLeader if the check fails first."""
+        try:
+            async with asyncio.timeout(None) as self._work:
+                return await work
+        except TimeoutError:
+            raise NoLeader from None
+        finally:
+            self._work = None
 
     def stop(self) -> None:
         if self._timer is not None:

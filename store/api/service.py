@@ -347,7 +347,7 @@ class StoreService:
             return None
         covered = self.leases.covered()
         if covered.issuperset(ids):
-            await self._ask_leader()  # This shows any revocation, and fails without a quorum.
+            await self.linearize()  # This shows any revocation, and fails without a quorum.
             if machine.auth.enabled:
                 return None
             leases = list(filter(None, map(machine.leases.find, ids)))
@@ -364,21 +364,17 @@ class StoreService:
         self.counters.leases_renewed += len(renewed)
         return results
 
-    async def _ask_leader(self) -> None:
-        """Linearize a call that only the leader answers in etcd, and that fails there with NoLeader without one."""
-        try:
-            await self.linearize()
-        except TimedOut:
-            self.require_leader()
-            raise
-
     def _authorize_renewal(self, id: int) -> None:
         self.auth.require_user()
         if (caller := self.caller) is not None:
             authorize.check_lease(self.machine.auth, caller, self.machine.leases.keys_of(id))
 
     async def lease_time_to_live(self, id: int, keys: bool) -> LeaseTimeToLiveResponse:
-        await self._ask_leader()
+        try:
+            await self.linearize()
+        except TimedOut:
+            self.require_leader()  # etcd asks the leader, and reports that there is none.
+            raise
         await self.between_entries()
         self.auth.require_user()
         lease = self.machine.leases.find(id)

@@ -123,20 +123,14 @@ async def test_a_leader_without_a_quorum_cannot_repeat_a_renewal(leader):
 
 
 @pytest.mark.parametrize(
-    "call",
-    [lambda service: service.renew_together([1]), lambda service: service.lease_time_to_live(1, keys=False)],
-    ids=["repeated renewal", "time to live"],
-)
-@pytest.mark.parametrize(
     ("failure", "keeps_leader", "expected"),
     [(ReadTimeout, False, NoLeader), (ReadTimeout, True, TimedOut), (Stopped, False, ServerStopped)],
 )
-async def test_a_call_about_a_lease_reports_a_lost_leader(leader, call, failure, keeps_leader, expected):
-    await leader.renew(1)
+async def test_time_to_live_reports_a_lost_leader(leader, failure, keeps_leader, expected):
     leader.engine.read_failure = failure()
     leader.before("read_index", lambda: setattr(leader.engine, "has_leader", keeps_leader))
     with pytest.raises(expected):
-        await call(leader.service)
+        await leader.service.lease_time_to_live(1, keys=False)
 
 
 async def test_a_repeated_renewal_sees_a_revocation_that_the_member_had_missed(leader):
