@@ -228,7 +228,9 @@ class Changes:
         self._happened = asyncio.Event()
         self._records: deque[Record] = deque()
         self._cleanup = ExitStack()
-        self._leader = self._cleanup.enter_context(checking_leader(service, self._happened, wants_leader))
+        self._check_leader = self._cleanup.enter_context(
+            checking_leader(service, self._happened, wants_leader)
+        )
         self._stream = self._hub.open_stream(self._happened.set)
         self._cleanup.callback(self._hub.close_stream, self._stream)
         self._hub.create(self._stream, spec, start_revision, progress_notify=False)
@@ -236,7 +238,7 @@ class Changes:
     async def next(self) -> Record | None:
         """Wait for the next change and return it, or None if it has been compacted. Raises RequestError."""
         while not self._records:
-            self._leader.check()
+            self._check_leader()
             self._happened.clear()
             for response in self._stream.take():
                 if response.batch is not None:

@@ -35,9 +35,9 @@ async def renewals(
     """
     if wants_leader:
         await require_leader_after_election(service)
-    with checking_leader(service, wake, wants_leader) as leader:
+    with checking_leader(service, wake, wants_leader) as check_leader:
         while not has_ended():
-            leader.check()
+            check_leader()
             wake.clear()
             if not (ids := list(islice(iter(take, None), MAX_RENEWALS_AT_ONCE))):
                 await wake.wait()
@@ -45,11 +45,11 @@ async def renewals(
             if wants_leader:
                 await require_leader_after_election(service)
             try:
-                if together := await leader.unless_failed(service.renew_together(ids)):
+                if together := await check_leader.unless_failed(service.renew_together(ids)):
                     yield together
                     continue
                 results: list[LeaseResult] = []
-                for outcome in await leader.unless_failed(_renew_all(service, ids)):
+                for outcome in await check_leader.unless_failed(_renew_all(service, ids)):
                     if isinstance(outcome, RequestError):
                         if results:
                             yield results

@@ -35,7 +35,7 @@ async def require_leader_after_election(service: StoreService) -> None:
 
 @contextmanager
 def checking_leader(service: StoreService, wake: asyncio.Event, is_wanted: bool) -> Iterator[LeaderCheck]:
-    """Yield a check that raises NoLeader once the member has been without a leader for too long; `wake` is set
+    """Yield a callable that raises NoLeader once the member has been without a leader for too long; `wake` is set
     at that moment. Raises NoLeader at once if there is no leader now. Nothing is checked unless `is_wanted`.
     """
     leader = LeaderCheck(service, wake)
@@ -70,7 +70,7 @@ class LeaderCheck:
             if self._work is not None and not self._work.expired():
                 self._work.reschedule(loop.time())
 
-    def check(self) -> None:
+    def __call__(self) -> None:
         if self._has_failed:
             raise NoLeader
 

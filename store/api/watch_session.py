@@ -90,11 +90,11 @@ class WatchSession(ABC):
     async def _serve_requests(self) -> None:
         if self._wants_leader:
             await leader_check.require_leader_after_election(self._service)
-        with leader_check.checking_leader(self._service, self._wake, self._wants_leader) as leader:
+        with leader_check.checking_leader(self._service, self._wake, self._wants_leader) as check_leader:
             while not self.ended():
                 if self._writer.done():
                     self._writer.result()  # raises what has ended it
-                leader.check()
+                check_leader()
                 self._wake.clear()
                 room = _REQUESTS_AT_ONCE if self._watch.takes_requests else 0
                 if messages := list(islice(iter(self.take, None), room)):
