@@ -211,8 +211,9 @@ def test_only_hollow_nodes_beyond_their_number_are_deleted(cluster):
         [{"operator": "In", "values": ["node-2", "node-1"]}],
         [{"operator": "In", "values": ["node-2"]}, {"operator": "In", "values": ["node-1"]}],
         [{"operator": "Exists"}],
+        [],
     ],
-    ids=["all other nodes", "two nodes", "two terms", "any node"],
+    ids=["all other nodes", "two nodes", "two terms", "any node", "no terms"],
 )
 def test_a_volume_that_other_nodes_can_use_stays(cluster, rules):
     terms = [{"matchExpressions": [{"key": node_removal.HOSTNAME, **rule}]} for rule in rules]
