@@ -9,6 +9,7 @@ from typing import Any
 from cluster import control
 from cluster.errors import ClusterError
 from cluster.home import Home
+from cluster.state import spec_file
 from cluster.wording import some
 from node.offline import is_offline
 from node.runtime.process import decisions
@@ -71,9 +72,12 @@ def remark(pods: Iterable[dict[str, Any]], runs_host_files: Callable[[str], bool
 def situation(home: Home) -> str:
     """Return what a user should know about where images come from, or "" if nothing is unusual."""
     if is_offline():
+        spec = spec_file.load(home)
+        must_pull = spec is not None and spec.flag_value("node", "--pull", "") == "always"
         return (
             "BALSA_OFFLINE is set: only registries on this machine are asked. A container whose image is missing "
-            "runs this machine's programs instead; see `balsa image --help`"
+            + ("does not start" if must_pull else "runs this machine's programs instead")
+            + "; see `balsa image --help`"
         )
     if names := decided_for_host(home):
         return (

@@ -85,6 +85,13 @@ def test_what_a_start_adds_to_its_advice(sim, monkeypatch):
 
 
 @pytest.mark.slow
+def test_an_offline_cluster_that_must_pull_promises_no_fallback(sim, monkeypatch):
+    monkeypatch.setattr(images, "is_offline", lambda: True)
+    for command in (f"up {SMALL} --nodes 1 --pull always", "status"):
+        assert "A container whose image is missing does not start;" in sim.balsa(command)
+
+
+@pytest.mark.slow
 def test_a_new_cluster_below_another_one(sim, monkeypatch):
     monkeypatch.delenv("BALSA_HOME")
     sim.up(TINY)
