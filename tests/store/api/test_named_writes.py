@@ -130,6 +130,13 @@ async def test_a_large_session_passes_through_a_snapshot_in_pieces(member, monke
     assert [await copy.write(session, number) for number in (1, 2, 3)] == first
 
 
+async def test_members_of_the_first_version_with_sessions_can_use_them(member):
+    member.engine.version = SESSIONS_VERSION
+    session = await member.open()
+    assert await member.write(session, 1) == await member.write(session, 1)
+    assert member.machine.version == SESSIONS_VERSION
+
+
 async def test_beside_an_older_member_nothing_new_enters_the_log_or_a_snapshot(member):
     member.engine.version = PROTOCOL_VERSION
     with pytest.raises(Unimplemented):

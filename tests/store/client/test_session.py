@@ -160,3 +160,25 @@ async def test_calls_that_ask_for_a_new_token_together_share_one_login():
     await token.get(post)
     headers = await asyncio.gather(token.get(post, is_renewed=True), token.get(post, is_renewed=True))
     assert headers == [b"Authorization: 2\r\n"] * 2
+
+
+@pytest.mark.parametrize(
+    ("user", "password", "is_terminal", "expected"),
+    [
+        ("ann:a:b", "", False, Login("ann", "a:b")),
+        ("ann:", "", True, Login("ann", "")),
+        ("ann:a", "b", False, Login("ann:a", "b")),
+        ("ann", "", True, Login("ann", "typed")),
+    ],
+)
+def test_a_login_is_read_from_flags_as_by_etcdctl(monkeypatch, user, password, is_terminal, expected):
+    monkeypatch.setattr("sys.stdin", SimpleNamespace(isatty=lambda: is_terminal))
+    monkeypatch.setattr("getpass.getpass", lambda: "typed")
+    assert Login.from_flags(user, password) == expected
+
+
+def test_a_password_is_asked_for_only_on_a_terminal(monkeypatch):
+    monkeypatch.setattr("sys.stdin", SimpleNamespace(isatty=lambda: False))
+    monkeypatch.setattr("getpass.getpass", lambda: "typed")
+    with pytest.raises(ValueError, match="--user needs a password"):
+        Login.from_flags("ann", "")

@@ -1,0 +1,93 @@
+"""Which requests `balsa store snapshot save` sends, and what it makes of a gateway's refusals."""
+
+from __future__ import annotations
+
+import io
+from argparse import Namespace
+from functools import partial
+
+import orjson
+import pytest
+
+from component_base.program.process import FatalError
+from store.api import credentials, snapshot_download
+
+PIECE = b'{"result": {"blob": "YQ=="}}\n'
+DENIED = (403, b'{"code": 7, "message": "permission denied"}')
+
+
+class Gateway:
+    """Gives the prepared responses in turn, and records each request's scheme, path and body."""
+
+    def __init__(self) -> None:
+        self.responses, self.requests = [], []
+
+    def connect(self, scheme: str, *_, **__) -> Gateway:
+        self._scheme = scheme
+        return self
+
+    def request(self, method, path, body=None, headers=None) -> None:
+        self.requests.append((self._scheme, path, body and orjson.loads(body)))
+
+    def getresponse(self) -> io.BytesIO:
+        status, body = self.responses.pop(0)
+        response = io.BytesIO(body)
+        response.status = status
+        return response
+
+    def close(self) -> None:
+        pass
+
+    def download(self, *responses: tuple[int, bytes], **flags) -> bytes:
+        self.responses = list(responses)
+        defaults = {"endpoints": "member:2379", "cacert": None, "cert": None, "user": "", "password": ""}
+        return b"".join(snapshot_download.download(Namespace(**defaults | flags), 1))
+
+
+@pytest.fixture
+def gateway(monkeypatch) -> Gateway:
+    made = Gateway()
+    monkeypatch.setattr(snapshot_download, "HTTPConnection", partial(made.connect, "http"))
+    monkeypatch.setattr(snapshot_download, "HTTPSConnection", partial(made.connect, "https"))
+    monkeypatch.setattr(credentials, "context", lambda _: None)
+    monkeypatch.delenv("ETCDCTL_USER", raising=False)
+    monkeypatch.delenv("ETCDCTL_PASSWORD", raising=False)
+    return made
+
+
+def test_an_empty_list_of_endpoints_is_refused(gateway) -> None:
+    with pytest.raises(FatalError, match="--endpoints names no member"):
+        gateway.download(endpoints="")
+
+
+@pytest.mark.parametrize(
+    ("flags", "scheme"), [({}, "http"), ({"cacert": "ca.crt"}, "https"), ({"cert": "client.crt"}, "https")]
+)
+def test_a_certificate_flag_turns_on_tls_for_an_endpoint_without_a_scheme(gateway, flags, scheme) -> None:
+    assert gateway.download((200, PIECE), **flags) == b"a"
+    assert gateway.requests == [(scheme, "/v3/maintenance/snapshot", None)]
+
+
+def test_the_password_can_come_from_a_variable(gateway, monkeypatch) -> None:
+    monkeypatch.setenv("ETCDCTL_PASSWORD", "secret")
+    assert gateway.download((200, b'{"token": "t"}'), (200, PIECE), user="root") == b"a"
+    assert gateway.requests[0][2] == {"name": "root", "password": "secret"}
+
+
+@pytest.mark.parametrize(
+    ("variable", "response", "error"),
+    [
+        ("", DENIED, "permission denied"),
+        ("root:pw", (503, b'{"code": 14, "message": "no leader"}'), "no leader"),
+        ("", (502, b"Bad Gateway"), "HTTP 502: Bad Gateway"),
+        ("", (200, PIECE + b'{"error": {"code": 14, "message": "server stopped"}}\n'), "server stopped"),
+    ],
+    ids=["no user to try", "a login would not help", "an error in plain text", "an error in the stream"],
+)
+def test_a_failure_is_reported_without_a_second_request(
+    gateway, monkeypatch, variable, response, error
+) -> None:
+    monkeypatch.setenv("ETCDCTL_USER", variable)
+    with pytest.raises(FatalError, match=f"member:2379: .*{error}"):
+        gateway.download(response)
+    assert len(gateway.requests) == 1
