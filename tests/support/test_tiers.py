@@ -116,7 +116,9 @@ def test_a_skip_is_told_in_the_last_line_and_fails_the_gate(run):
 @pytest.mark.slow
 def test_a_worker_that_crashes_fails_the_run(run):
     more = {"test_it.py": "import os\ndef test_it(): os._exit(0)\ndef test_later(): ..."}
-    assert run("-pxdist.plugin", "-n2", "--dist=loadfile", "-Wignore", more=more).returncode == 1
+    done = run("-pxdist.plugin", "-n2", "--dist=loadfile", "-Wignore", more=more)
+    # xdist reports an internal error if it sends work to the worker before it has noticed the crash.
+    assert done.returncode in (pytest.ExitCode.TESTS_FAILED, pytest.ExitCode.INTERNAL_ERROR)
 
 
 @pytest.mark.slow
