@@ -293,8 +293,9 @@ def test_without_linux_nothing_is_installed(checkout, tmp_path, monkeypatch):
 
 def test_the_installer_runs_without_make(checkout):
     def install(*words):
+        environment = {key: value for key, value in os.environ.items() if key not in UNSET}
         return subprocess.run(
-            ["sh", "scripts/install.sh", *words], cwd=checkout.directory, check=False
+            ["sh", "scripts/install.sh", *words], cwd=checkout.directory, env=environment, check=False
         ).returncode
 
     assert install("unknown") == 2
