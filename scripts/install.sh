@@ -88,10 +88,14 @@ was_installed_here() {
   grep -qsF -e "#!$bin" -e "' $bin" -e " \"$bin" -e " '$bin" .venv/bin/balsa
 }
 
-# An upgrade of the system can remove the Python from which the virtual environment was created.
+# An upgrade of the system can remove the virtual environment's Python, or point the link `python3` to another
+# version, which does not find the installed packages.
 has_its_python() {
-  base=$(sed -n 's/^executable = //p' .venv/pyvenv.cfg 2>/dev/null)
-  [ -x $VENV_PYTHON ] && [ -x "${base:-$VENV_PYTHON}" ]
+  [ -x $VENV_PYTHON ] || return
+  program=$(readlink -f $VENV_PYTHON 2>/dev/null)
+  case $program in
+    */python3.[0-9][0-9]) [ -d ".venv/lib/${program##*/}" ] ;;
+  esac
 }
 
 # ---- The transaction

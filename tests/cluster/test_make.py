@@ -118,18 +118,21 @@ def test_a_copy_whose_path_ends_the_original_path_is_installed_anew(checkout: Ch
     assert checkout.asked() == INSTALLED
 
 
-@pytest.mark.parametrize("change", ["removed", "upgraded"])
-def test_an_installation_that_has_lost_its_python_is_replaced(checkout: Checkout, change: str) -> None:
+@pytest.mark.parametrize(
+    ("target", "expected"),
+    [("removed", INSTALLED), ("python3.12", INSTALLED), ("python3.11", [".venv/bin/balsa up"])],
+)
+def test_an_installation_that_has_lost_its_python_is_replaced(checkout, target: str, expected: list) -> None:
     checkout.make("up")
-    environment, missing = checkout.directory / ".venv", checkout.directory / "python3.11"
-    if change == "removed":
-        (environment / "bin/python").unlink()
-        (environment / "bin/python").symlink_to(missing)
-    else:  # The link to `python3` still works, but now leads to another version.
-        (environment / "pyvenv.cfg").write_text(f"version = 3.11.2\nexecutable = {missing}\n")
+    link = checkout.directory / ".venv/bin/python"
+    (checkout.directory / ".venv/lib/python3.11").mkdir(parents=True)
+    for name in ("python3.11", "python3.12"):
+        shutil.copy(link, checkout.directory / name)
+    link.unlink()
+    link.symlink_to(checkout.directory / target)
     checkout.asked()
     assert checkout.make("up").returncode == 0
-    assert checkout.asked() == INSTALLED
+    assert checkout.asked() == expected
 
 
 def test_why_an_installation_fails_is_shown(checkout: Checkout) -> None:
