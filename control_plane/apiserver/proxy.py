@@ -137,7 +137,7 @@ def _answered(request: Request, answer: aiohttp.ClientResponse, target: Target) 
     if answer.status in WITHOUT_BODY:
         answer.release()
         return response
-    has_links = request.method != "HEAD" and not location and is_page(answer.status, answer.headers)
+    has_links = not location and is_page(answer.status, answer.headers)
     if has_links:
         response.stream_bytes = None  # rewriting the links changes the length
     response.stream = partial(copy_body, answer, rewrite=rewrite if has_links else None)

@@ -301,6 +301,13 @@ def test_a_proxied_response_keeps_its_length(api, method: str, body: bytes) -> N
     assert not {"transfer-encoding", "connection"} & {name.lower() for name in answer.headers}
 
 
+@pytest.mark.parametrize("encoding", [{}, {"Content-Encoding": "gzip"}])
+def test_a_head_of_a_page_has_no_length_because_its_links_are_rewritten(api, encoding: dict) -> None:
+    api.answer = web.Response(text='<a href="/x">x</a>', content_type="text/html", headers=encoding)
+    answer = api.request("HEAD", f"{PODS}/one/proxy/")
+    assert (answer.status, answer.raw, answer.headers.get("content-length")) == (200, b"", None)
+
+
 @pytest.mark.parametrize(
     ("path", "expected"),
     [

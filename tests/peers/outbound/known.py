@@ -32,7 +32,7 @@ KNOWN = {
         "Kubernetes computes the length of an HTML page again, and Balsa streams the page."
     ),
     r"^\.client\.Connection: absent ≠ close \| HEAD ": (
-        "Balsa closes the connection after a HEAD if the backend gives no length."
+        "Balsa closes the connection after a HEAD of an HTML page, or if the backend gives no length."
     ),
     rf"{_CALL}{_UNDECODABLE}.* ≠ [^≠]*\2: couldn't get version/kind; json parse error: ": (
         "Each JSON parser has its own words for a response that it cannot decode."
