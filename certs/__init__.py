@@ -1,7 +1,7 @@
 """Certificates, keys and kubeconfig files: everything that says who a process is.
 
 ca                   certificate authorities, and the certificates that they issue
-serviceaccount       the keys that sign and verify service-account tokens
+serviceaccount       the keys that sign and verify service-account tokens; `token_keys` converts keys for PyJWT
 tls                  TLS contexts; `key_exchange` limits them to elliptic curves, and `openssl` calls OpenSSL
                      directly
 verification         verifies certificate chains by Go's rules, with `name_constraints`

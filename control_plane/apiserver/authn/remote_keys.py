@@ -14,6 +14,7 @@ from typing import Any
 import jwt
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
+from certs.token_keys import as_jwk
 from control_plane.apiserver.authn.interface import Unauthenticated
 
 MAX_LOOKUPS = 3  # the burst of lookups; one more may follow every REFRESH_S
@@ -64,14 +65,17 @@ class RemoteKeys:
 
         The token names the algorithm, since keys need not (RFC 7517 §4.4).
         """
-        wanted = jwt.get_unverified_header(token).get("kid")
+        header = jwt.get_unverified_header(token)
+        wanted, algorithm = header.get("kid"), header.get("alg", "")
+        if algorithm not in algorithms:
+            return False
         for each in self._keys:
             if wanted and each.key_id != wanted:
                 continue
             if not isinstance(each.key, rsa.RSAPublicKey | ec.EllipticCurvePublicKey):
                 continue
             try:
-                jwt.PyJWS().decode_complete(token, each.key, algorithms=list(algorithms))
+                jwt.PyJWS().decode_complete(token, as_jwk(each.key, algorithm), [algorithm])
             except (jwt.PyJWTError, TypeError, ValueError):
                 continue
             return True

@@ -10,6 +10,7 @@ from typing import Any
 import jwt
 
 from certs.serviceaccount import PrivateKey, algorithm, key_id
+from certs.token_keys import as_jwk
 from control_plane.api import errors, meta, service_accounts
 from control_plane.api.meta import Object
 from control_plane.apiserver.admission.interface import Reader
@@ -33,9 +34,9 @@ class TokenIssuer:
         clock: Callable[[], float] = time.time,
         new_id: Callable[[], str] = lambda: str(uuid.uuid4()),
     ) -> None:
-        self._key = key
         self._key_id = key_id(key.public_key())
         self._algorithm = algorithm(key.public_key())
+        self._key = as_jwk(key, self._algorithm)
         self._issuer = issuer
         self._clock = clock
         self._new_id = new_id

@@ -11,6 +11,7 @@ import jwt
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
 from tests.control_plane.apiserver.webhook_server import WebhookServer
+from tests.support.tokens import sign
 
 CLIENT = "kubernetes"
 
@@ -44,7 +45,7 @@ class Issuer:
 
     def signed(self, key: Any, algorithm: str, headers: dict[str, str], **claims: Any) -> str:
         whole = {"iss": self.url, "aud": CLIENT, "sub": "ann", "exp": int(time.time()) + 600, **claims}
-        return jwt.encode(whole, key, algorithm, headers)
+        return sign(whole, key, algorithm, headers)
 
 
 @cache

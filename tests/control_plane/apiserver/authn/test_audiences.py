@@ -8,7 +8,6 @@ import time
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 
-import jwt
 import pytest
 import yaml
 
@@ -22,6 +21,7 @@ from tests.control_plane.apiserver.authn.fakes import FakeReader, obj
 from tests.control_plane.apiserver.authn.issuer import CLIENT, Issuer
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.apiserver.webhook_server import WebhookServer
+from tests.support.tokens import sign
 
 API = ("https://api.example", "internal")
 BOOTSTRAP = "abcdef.0123456789abcdef"
@@ -54,7 +54,7 @@ class World:
         KubeConfig(server.url("/review"), server.ca_pem).write(directory / "webhook.kubeconfig")
         key_file = directory / "sa.key"
         create_key(key_file, directory / "sa.pub")
-        legacy = jwt.encode(LEGACY, load_private_key(key_file), algorithm="ES256")
+        legacy = sign(LEGACY, load_private_key(key_file), algorithm="ES256")
         self.tokens = {
             "static": "static",
             "bootstrap": BOOTSTRAP,

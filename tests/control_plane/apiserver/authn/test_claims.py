@@ -25,6 +25,7 @@ from control_plane.apiserver.authn.webhook import WebhookAuthenticator
 from control_plane.apiserver.review_client import ReviewFailed
 from tests.control_plane.apiserver.authn.fakes import FakeReader
 from tests.support.tables import Clock, awaited, outcome, parsed
+from tests.support.tokens import sign
 
 URL = "https://m.invalid"
 DISCOVERY = "/.well-known/openid-configuration"
@@ -39,7 +40,7 @@ def public(key, **fields: str) -> dict:
 
 def token(key=KEY, key_id: str = "", **claims) -> str:
     payload = json.dumps({"iss": URL, "aud": "us", "sub": "ann", "exp": 2**40} | claims).encode()
-    return jwt.PyJWS().encode(payload, key, "ES256", {"kid": key_id} if key_id else {})
+    return sign(payload, key, "ES256", {"kid": key_id} if key_id else {})
 
 
 class Web:
@@ -119,7 +120,7 @@ async def test_what_a_token_must_say(web: Web, claims: dict, expected) -> None:
 async def test_a_token_without_an_end_has_expired_and_a_text_is_no_token(web: Web) -> None:
     issuer = TokenIssuer(URL, ["us"], wall=Clock(0.5))
     assert "is expired" in await awaited(
-        Unauthenticated, issuer.claims(jwt.encode({"iss": URL, "aud": "us"}, KEY, "ES256"))
+        Unauthenticated, issuer.claims(sign({"iss": URL, "aud": "us"}, KEY, "ES256"))
     )
     assert await issuer.claims("text") is None
     assert web.asked == []
@@ -210,7 +211,7 @@ async def test_a_token_that_names_a_key_is_held_to_it(key_id: str, expected) -> 
 
 async def test_a_published_secret_signs_nothing() -> None:
     keys = Keys({"kty": "oct", "k": "c2VjcmV0" * 6}, public(KEY))
-    assert await keys.verify(jwt.encode({}, "secret" * 6, "HS256"), "HS256") == UNSIGNED
+    assert await keys.verify(sign({}, "secret" * 6, "HS256"), "HS256") == UNSIGNED
     assert "fetching keys" in await Keys().verify(token())
 
 

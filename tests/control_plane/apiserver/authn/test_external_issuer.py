@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import base64
+import json
 import math
 import time
 from typing import Any
 
-import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 
@@ -15,6 +16,7 @@ from control_plane.apiserver.authn.interface import Unauthenticated
 from control_plane.apiserver.authn.remote_keys import MAX_LOOKUPS, REFRESH_S
 from tests.control_plane.apiserver.authn.issuer import CLIENT, Issuer, rsa_key
 from tests.control_plane.apiserver.webhook_server import WebhookServer
+from tests.support.tokens import sign
 
 pytestmark = pytest.mark.costly
 
@@ -132,6 +134,18 @@ async def test_only_what_is_allowed(issuer: Issuer, server: WebhookServer, allow
         await trusted.claims(issuer.signed(None, "none", {}))
 
 
+@pytest.mark.parametrize("algorithm", ["none", "HS256", "XX256", "ES256", "EdDSA"])
+async def test_an_allowed_algorithm_that_does_not_fit_the_key_is_refused(
+    issuer: Issuer, server: WebhookServer, algorithm: str
+) -> None:
+    trusted = TokenIssuer(issuer.url, [CLIENT], [algorithm], server.ca_pem.decode())
+    issuer.publish({}, key := rsa_key("other 1"))
+    header = base64.urlsafe_b64encode(json.dumps({"alg": algorithm}).encode()).decode().rstrip("=")
+    _, claims, signature = issuer.signed(key, "RS256", {}).split(".")
+    with pytest.raises(Unauthenticated, match="failed to verify signature"):
+        await trusted.claims(f"{header}.{claims}.{signature}")
+
+
 async def test_an_issuer_that_is_away_comes_back(world: World, issuer: Issuer, server: WebhookServer) -> None:
     document = server.documents.pop("/.well-known/openid-configuration")
     token = issuer.token(exp=NOW_S + 600)
@@ -144,7 +158,7 @@ async def test_an_issuer_that_is_away_comes_back(world: World, issuer: Issuer, s
 async def test_googles_older_name() -> None:
     """The issuer is the same; nobody else's name is taken for another."""
     named = {"iss": "accounts.google.com", "exp": time.time() + 600}
-    token = jwt.encode(named, "s" * 32, "HS256")
+    token = sign(named, "s" * 32, "HS256")
     with pytest.raises(Unauthenticated, match="expected audience"):
         await TokenIssuer("https://accounts.google.com", [CLIENT]).claims(token)
     assert await TokenIssuer("https://accounts.example.com", [CLIENT]).claims(token) is None

@@ -27,6 +27,7 @@ from store.client.errors import Unavailable
 from tests.control_plane.apiserver.authn.fakes import NOW_S, FakeReader, WithoutStore, obj
 from tests.support import builders
 from tests.support.tables import awaited, outcome, parsed
+from tests.support.tokens import sign
 
 KEY, OTHER_KEY = (ec.derive_private_key(each, ec.SECP256R1()) for each in (1234, 5678))
 ROBOT = Reference("robot", "uid-5")
@@ -171,7 +172,7 @@ async def verdict(token: str, reader: FakeReader, usage: TokenUsage | None = Non
 )
 async def test_only_our_issuers_count(issuer, expected) -> None:
     claims = {"exp": NOW_S, "kubernetes.io": BoundToken("ns", ROBOT).claims()}
-    token = jwt.PyJWS().encode(json.dumps(claims | {"iss": issuer}).encode(), KEY, "ES256")
+    token = sign(json.dumps(claims | {"iss": issuer}).encode(), KEY, "ES256")
     assert await verdict(token, FakeReader(serviceaccounts=[ACCOUNT])) == expected
 
 
@@ -185,7 +186,7 @@ async def test_an_issuer_that_sorts_before_the_legacy_one_issues_bound_tokens() 
 
 
 async def test_a_legacy_token_counts_while_its_secret_holds_it_and_is_noted() -> None:
-    token, writer = jwt.encode(LEGACY, KEY, "ES256"), Writer()
+    token, writer = sign(LEGACY, KEY, "ES256"), Writer()
 
     async def verdict_with(held: str):
         secret = obj("s", "ns", data={"token": held})
@@ -200,7 +201,7 @@ async def test_a_legacy_token_counts_while_its_secret_holds_it_and_is_noted() ->
 
 
 async def test_a_token_marked_invalid_is_refused_but_its_use_is_noted() -> None:
-    token, writer = jwt.encode(LEGACY, KEY, "ES256"), Writer()
+    token, writer = sign(LEGACY, KEY, "ES256"), Writer()
     data, labels = {"token": base64.b64encode(token.encode()).decode()}, {INVALID_SINCE: "2020-01-01"}
     secret = obj("s", "ns", data=data, metadata={"labels": labels})
     reader = FakeReader(serviceaccounts=[ACCOUNT], secrets=[secret])
@@ -236,22 +237,22 @@ def test_each_key_is_tried_unless_the_token_names_one() -> None:
     signatures = TokenSignatures([each.public_key() for each in keys])
     for key, other in (keys, keys[::-1]):
         own_id, other_id = key_id(key.public_key()), key_id(other.public_key())
-        assert signatures.verify(jwt.encode({"a": 1}, key, "ES256")) == {"a": 1}
-        assert signatures.verify(jwt.encode({"a": 1}, key, "ES256", {"kid": own_id})) == {"a": 1}
-        assert signatures.verify(jwt.encode({"a": 1}, key, "ES256", {"kid": other_id})) is None
+        assert signatures.verify(sign({"a": 1}, key, "ES256")) == {"a": 1}
+        assert signatures.verify(sign({"a": 1}, key, "ES256", {"kid": own_id})) == {"a": 1}
+        assert signatures.verify(sign({"a": 1}, key, "ES256", {"kid": other_id})) is None
     assert signatures.verify(jwt.encode({"a": 1}, None, "none")) is None
     assert signatures.verify("a.b.c") is None
 
 
 def test_a_signature_says_nothing_about_times_and_names() -> None:
     claims = {"exp": 1, "nbf": 2**40, "iat": 2**40, "aud": "x", "iss": "x", "sub": 1, "jti": 1}
-    token = jwt.PyJWS().encode(json.dumps(claims).encode(), KEY, "ES256")
+    token = sign(json.dumps(claims).encode(), KEY, "ES256")
     assert TokenSignatures([KEY.public_key()]).verify(token) == claims
 
 
 def test_the_signature_that_was_used_longest_ago_is_forgotten() -> None:
     signatures = TokenSignatures([KEY.public_key()], max_remembered=2)
-    a, b, c = (jwt.encode({"n": each}, KEY, "ES256") for each in "abc")
+    a, b, c = (sign({"n": each}, KEY, "ES256") for each in "abc")
     first = {each: signatures.verify(each) for each in (a, b)}
     assert signatures.verify(a) is first[a]
     signatures.verify(c)
@@ -391,7 +392,7 @@ def test_a_published_modulus_has_no_leading_zeros() -> None:
 
 async def test_a_server_with_a_writer_notes_uses(tmp_path) -> None:
     create_key(tmp_path / "sa.key", tmp_path / "sa.pub")
-    token = jwt.encode(LEGACY, load_private_key(tmp_path / "sa.key"), "ES256")
+    token = sign(LEGACY, load_private_key(tmp_path / "sa.key"), "ES256")
     secret = obj("s", "ns", data={"token": base64.b64encode(token.encode()).decode()})
     options = AuthenticationOptions(service_account_key_files=[tmp_path / "sa.pub"])
     built = build_authenticator(
@@ -411,16 +412,14 @@ async def test_a_token_is_bound_to_a_secret_that_only_the_store_has() -> None:
 
 
 async def test_a_legacy_token_ends_with_its_secret() -> None:
-    assert (
-        await verdict(jwt.encode(LEGACY, KEY, "ES256"), FakeReader(serviceaccounts=[ACCOUNT])) == INVALIDATED
-    )
+    assert await verdict(sign(LEGACY, KEY, "ES256"), FakeReader(serviceaccounts=[ACCOUNT])) == INVALIDATED
 
 
 async def test_a_server_without_a_writer_accepts_legacy_tokens_and_one_without_keys_leaves_them(
     tmp_path,
 ) -> None:
     create_key(tmp_path / "sa.key", tmp_path / "sa.pub")
-    token = jwt.encode(LEGACY, load_private_key(tmp_path / "sa.key"), "ES256")
+    token = sign(LEGACY, load_private_key(tmp_path / "sa.key"), "ES256")
     secret = builders.secret("s", namespace="ns", text={"token": token})
     reader = FakeReader(serviceaccounts=[ACCOUNT], secrets=[secret])
     with_keys = build_authenticator(
@@ -448,8 +447,8 @@ async def test_what_the_cache_has_is_issued_and_accepted_without_the_store() -> 
 
 def test_forged_tokens_push_no_good_one_out_of_the_cache() -> None:
     signatures = TokenSignatures([KEY.public_key()], max_remembered=1)
-    claims = signatures.verify(good := jwt.encode({"a": 1}, KEY, "ES256"))
-    assert signatures.verify(jwt.encode({"a": 1}, OTHER_KEY, "ES256")) is None
+    claims = signatures.verify(good := sign({"a": 1}, KEY, "ES256"))
+    assert signatures.verify(sign({"a": 1}, OTHER_KEY, "ES256")) is None
     assert signatures.remembered(good) is claims
 
 

@@ -24,6 +24,7 @@ from control_plane.apiserver.authn.interface import Unauthenticated
 from control_plane.apiserver.authn.token_file import MalformedTokenFile, parse_token_file
 from control_plane.apiserver.authn.token_signatures import TokenSignatures
 from tests.control_plane.apiserver.authn.fakes import NOW_S, FakeReader, obj, request
+from tests.support.tokens import sign
 
 ISSUER = "https://kubernetes.default.svc"
 
@@ -178,7 +179,7 @@ async def test_audiences(world: World) -> None:
 
 async def test_a_forged_token(world: World) -> None:
     claims = jwt.decode((await world.token())["status"]["token"], options={"verify_signature": False})
-    forged = jwt.encode(claims, ec.generate_private_key(ec.SECP256R1()), algorithm="ES256")
+    forged = sign(claims, ec.generate_private_key(ec.SECP256R1()), algorithm="ES256")
     with pytest.raises(Unauthenticated, match="signature"):
         await world.authenticate(forged)
     unsigned = jwt.encode(claims, None, algorithm="none")
@@ -225,7 +226,7 @@ def legacy_token(world: World) -> str:
         prefix + "service-account.name": "robot",
         prefix + "service-account.uid": "u1",
     }
-    return jwt.encode(claims, load_private_key(world.key_file), algorithm="ES256")
+    return sign(claims, load_private_key(world.key_file), algorithm="ES256")
 
 
 async def test_legacy_token_lives_while_its_secret_holds_it(world: World) -> None:
@@ -283,7 +284,7 @@ async def test_keys_that_another_cluster_has_left(tmp_path: Path, curve: ec.Elli
     account = reader.objects[("", "serviceaccounts")][0]
     token = (await authn.token_requests.create(account, {"spec": {}}))["status"]["token"]
     claims = jwt.decode(token, options={"verify_signature": False})
-    for each in (token, jwt.encode(claims, newer, "ES256")):
+    for each in (token, sign(claims, newer, "ES256")):
         found = await authn.tokens.authenticate_token(each, ())
         assert found is not None
         assert found.user.name == "system:serviceaccount:ns:robot"

@@ -17,11 +17,10 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-import jwt
-
 from certs.ca import CertificateAuthority
 from node.images.credentials import Credentials
 from tests.node.images.build import Image
+from tests.support.tokens import sign
 from tests.support.waiting import TIMEOUT_S, stretched, until
 
 TEMPLATE = Path(__file__).with_name("nginx.conf")
@@ -123,4 +122,4 @@ class Site:
         chain = [base64.b64encode(ssl.PEM_cert_to_DER_cert(signer.cert_pem.decode())).decode()]
         access = [{"type": "repository", "name": each, "actions": ["pull"]} for each in repositories]
         claims = {"iss": NAME, "aud": NAME, "nbf": now, "exp": now + 86_400, "access": access}
-        return jwt.encode(claims, signer.key_pem, "ES256", {"x5c": chain})
+        return sign(claims, signer.key_pem, "ES256", {"x5c": chain})
