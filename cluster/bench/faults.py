@@ -19,6 +19,7 @@ from cluster.client import ClusterClient
 from cluster.errors import ClusterError
 from cluster.faults.kinds import KINDS
 from cluster.health import absences
+from component_base.program.tasks import shielded
 from component_base.program.waiting import Polls
 
 RECOVERY_TIMEOUT_S, RECOVERY_INTERVAL_S = 60.0, 0.2
@@ -84,7 +85,7 @@ class Faults:
         )
         self._landings.append(asyncio.ensure_future(landing))
         # The injection is shielded, since a thread cannot be cancelled, and `heal` needs its lease.
-        _, struck = await asyncio.shield(self._landings[-1])
+        _, struck = await shielded(self._landings[-1])
         from_s = began[0] - zero_s
         self.blows.append(
             InjectedFault(str(strike.fault), struck, strike.entry.leader, from_s, from_s + strike.for_s)

@@ -1,4 +1,4 @@
-"""Runs coroutines side by side, so that none of them outlives its caller."""
+"""Ways to wait for other coroutines and tasks."""
 
 from __future__ import annotations
 
@@ -20,3 +20,13 @@ async def gather_all(*work: Awaitable[_T]) -> list[_T]:
         if isinstance(each, BaseException):
             raise each
     return cast(list[_T], results)
+
+
+async def shielded(future: asyncio.Future[_T]) -> _T:
+    """Return the result of a future, which keeps running if the caller is cancelled.
+
+    Use this instead of `asyncio.shield` if other code handles an error that comes after the cancellation. From
+    Python 3.14 on, `asyncio.shield` logs such an error as unhandled.
+    """
+    await asyncio.wait([future])
+    return future.result()

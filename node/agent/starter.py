@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from component_base.program import logs
+from component_base.program.tasks import shielded
 from control_plane.api.meta import Object
 from node.agent import (
     confinement,
@@ -288,7 +289,7 @@ async def _to_its_end(call: Coroutine[None, None, None]) -> None:
     """
     task = asyncio.create_task(call)
     try:
-        await asyncio.shield(task)
+        await shielded(task)
     except asyncio.CancelledError:
         deadline_s = asyncio.get_running_loop().time() + START_ANSWER_TIMEOUT_S
         while not task.done() and (left_s := deadline_s - asyncio.get_running_loop().time()) > 0:

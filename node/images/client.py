@@ -13,6 +13,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from component_base.program.tasks import shielded
 from node.images import errors
 from node.images.errors import ImagesError, PullFailed
 
@@ -73,7 +74,7 @@ class PullClient:
         if task is None:
             task = self._under_way[key] = asyncio.create_task(self._pull_and_time(request))
             task.add_done_callback(lambda done: self._on_pull_done(key, done))
-        return await asyncio.shield(task)
+        return await shielded(task)
 
     def _on_pull_done(self, key: str, task: asyncio.Task[float]) -> None:
         self._under_way.pop(key, None)

@@ -13,6 +13,7 @@ from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Hashable
 from typing import Generic, TypeVar
 
+from component_base.program.tasks import shielded
 from component_base.program.ticks import IDLE_S, until_tick
 
 SWEEP_INTERVAL_S = IDLE_S
@@ -28,7 +29,7 @@ async def open_endpoint(protocol: asyncio.DatagramProtocol, made: socket.socket)
     loop = asyncio.get_running_loop()
     opening = loop.create_task(loop.create_datagram_endpoint(lambda: protocol, sock=made))
     try:
-        return (await asyncio.shield(opening))[0]
+        return (await shielded(opening))[0]
     except asyncio.CancelledError:
         opening.add_done_callback(_close_opened)
         raise

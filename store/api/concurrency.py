@@ -19,6 +19,7 @@ from contextlib import ExitStack, closing, suppress
 
 import msgspec
 
+from component_base.program.tasks import shielded
 from store.api.errors import TextError
 from store.api.leader_check import checking_leader, require_leader_after_election
 from store.api.service import StoreService
@@ -134,7 +135,7 @@ class Concurrency:
         cleaner = self._service.on_behalf_of(self._service.caller)  # it can act after the token is revoked
         entry = asyncio.ensure_future(self._enter(key, own_lease, value or b""))
         try:
-            record, revision = await asyncio.shield(entry)
+            record, revision = await shielded(entry)
             contender = LeaderKey(name, key, record.create_revision, own_lease, revision)
             if value is not None and value != record.value:
                 await self.proclaim(contender, value)

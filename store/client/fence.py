@@ -26,6 +26,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeGuard
 
+from component_base.program.tasks import shielded
 from store.client import types as t
 from store.client.errors import OutcomeUnknown, StoreError, Unavailable
 
@@ -98,7 +99,7 @@ class Fence:
             self._next_read = asyncio.create_task(self._read_revision())
             # If all callers are cancelled, nobody else retrieves the error.
             self._next_read.add_done_callback(lambda read: read.cancelled() or read.exception())
-        return await asyncio.shield(self._next_read)
+        return await shielded(self._next_read)
 
     async def _read_revision(self) -> int:
         self._next_read = None

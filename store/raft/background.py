@@ -22,6 +22,7 @@ from contextlib import ExitStack, suppress
 from typing import Any, Protocol, TypeVar, runtime_checkable
 
 from component_base.program import logs
+from component_base.program.tasks import shielded
 from store.raft.codec import SESSIONS_VERSION
 from store.raft.errors import Corrupted
 from store.raft.interface import StateMachine, Stopped
@@ -200,7 +201,7 @@ async def _in_thread(function: Callable[..., _T], *arguments: Any) -> _T:
     """Call a function in a thread. A cancelled caller still waits for it, so that no file is closed under it."""
     call = asyncio.get_running_loop().run_in_executor(None, function, *arguments)
     try:
-        return await asyncio.shield(call)
+        return await shielded(call)
     except asyncio.CancelledError:
         await asyncio.gather(call, return_exceptions=True)
         raise
