@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import jwt
 
 from certs.serviceaccount import PrivateKey, PublicKey
 
 
-def as_jwk(key: PrivateKey | PublicKey, algorithm: str) -> jwt.PyJWK:
-    """Bind a key to one algorithm, such as ES256.
+def pyjwt_key(key: PrivateKey | PublicKey, algorithm: str) -> Any:
+    """Return the `key` argument with which PyJWT uses the key for one algorithm, such as ES256.
 
-    An unknown algorithm, or one that needs another type of key, raises PyJWTError.
-
-    PyJWT 2.16 deprecates plain keys. Its `jwt.Key` is missing from the earlier versions that Balsa supports.
+    PyJWT 2.16 deprecates plain keys in favour of `jwt.Key`, which earlier versions lack. A key that does not
+    fit the algorithm causes an error either here or when the key is used.
     """
-    try:
-        fields = jwt.get_algorithm_by_name(algorithm).to_jwk(key, as_dict=True)
-    except (NotImplementedError, TypeError) as error:
-        raise jwt.InvalidAlgorithmError(f"the key cannot be used with {algorithm}") from error
-    return jwt.PyJWK(fields, algorithm)
+    key_class = getattr(jwt, "Key", None)
+    return key if key_class is None else key_class.load(key, algorithm)

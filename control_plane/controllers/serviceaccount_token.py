@@ -9,7 +9,7 @@ import base64
 import jwt
 
 from certs.serviceaccount import algorithm, key_id
-from certs.token_keys import as_jwk
+from certs.token_keys import pyjwt_key
 from control_plane.api import meta, service_accounts
 from control_plane.api.errors import missing_is_fine
 from control_plane.api.meta import Object
@@ -118,8 +118,8 @@ class ServiceAccountTokenController(Controller):
         assert self.key is not None
         public = self.key.public_key()
         headers = {"kid": key_id(public), "typ": None}
-        key = as_jwk(self.key, algorithm(public))
-        return jwt.encode(claims(secret, account), key, algorithm=key.algorithm_name, headers=headers)
+        name = algorithm(public)
+        return jwt.encode(claims(secret, account), pyjwt_key(self.key, name), algorithm=name, headers=headers)
 
     async def _delete(self, secret: Object) -> None:
         name, namespace = meta.name_of(secret), meta.namespace_of(secret)

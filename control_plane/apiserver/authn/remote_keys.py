@@ -14,7 +14,7 @@ from typing import Any
 import jwt
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
-from certs.token_keys import as_jwk
+from certs.token_keys import pyjwt_key
 from control_plane.apiserver.authn.interface import Unauthenticated
 
 MAX_LOOKUPS = 3  # the burst of lookups; one more may follow every REFRESH_S
@@ -75,7 +75,7 @@ class RemoteKeys:
             if not isinstance(each.key, rsa.RSAPublicKey | ec.EllipticCurvePublicKey):
                 continue
             try:
-                jwt.PyJWS().decode_complete(token, as_jwk(each.key, algorithm), [algorithm])
+                jwt.PyJWS().decode_complete(token, pyjwt_key(each.key, algorithm), [algorithm])
             except (jwt.PyJWTError, TypeError, ValueError):
                 continue
             return True

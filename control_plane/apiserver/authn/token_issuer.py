@@ -10,7 +10,7 @@ from typing import Any
 import jwt
 
 from certs.serviceaccount import PrivateKey, algorithm, key_id
-from certs.token_keys import as_jwk
+from certs.token_keys import pyjwt_key
 from control_plane.api import errors, meta, service_accounts
 from control_plane.api.meta import Object
 from control_plane.apiserver.admission.interface import Reader
@@ -36,7 +36,7 @@ class TokenIssuer:
     ) -> None:
         self._key_id = key_id(key.public_key())
         self._algorithm = algorithm(key.public_key())
-        self._key = as_jwk(key, self._algorithm)
+        self._key = pyjwt_key(key, self._algorithm)
         self._issuer = issuer
         self._clock = clock
         self._new_id = new_id

@@ -18,7 +18,7 @@ import orjson
 from jwt.types import Options
 
 from certs.serviceaccount import PublicKey, algorithm, key_id
-from certs.token_keys import as_jwk
+from certs.token_keys import pyjwt_key
 
 MAX_REMEMBERED_TOKENS = 4096
 
@@ -36,7 +36,7 @@ _TIMES_UNCHECKED: Options = {
 
 class TokenSignatures:
     def __init__(self, keys: Sequence[PublicKey], max_remembered: int = MAX_REMEMBERED_TOKENS) -> None:
-        self._keys = [(key_id(key), as_jwk(key, algorithm(key))) for key in keys]
+        self._keys = [(key_id(key), key) for key in keys]
         self._good: OrderedDict[bytes, Mapping[str, Any]] = OrderedDict()
         self._max_remembered = max_remembered
 
@@ -63,10 +63,9 @@ class TokenSignatures:
         for identifier, key in self._keys:
             if wanted and wanted != identifier:
                 continue
+            name = algorithm(key)
             try:
-                claims: Mapping[str, Any] = jwt.decode(
-                    token, key, [key.algorithm_name], options=_TIMES_UNCHECKED
-                )
+                claims: Mapping[str, Any] = jwt.decode(token, pyjwt_key(key, name), [name], _TIMES_UNCHECKED)
             except jwt.PyJWTError:
                 continue
             return claims

@@ -146,6 +146,11 @@ async def test_an_allowed_algorithm_that_does_not_fit_the_key_is_refused(
         await trusted.claims(f"{header}.{claims}.{signature}")
 
 
+async def test_a_key_of_another_type_is_passed_over(world: World, issuer: Issuer) -> None:
+    issuer.publish({}, ec.generate_private_key(ec.SECP256R1()), key := rsa_key("other 1"))
+    assert await world.accepts(issuer.signed(key, "RS256", {}, exp=NOW_S + 600))
+
+
 async def test_an_issuer_that_is_away_comes_back(world: World, issuer: Issuer, server: WebhookServer) -> None:
     document = server.documents.pop("/.well-known/openid-configuration")
     token = issuer.token(exp=NOW_S + 600)
