@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any
 
+from component_base.program.tasks import shielded
 from node.network.namespaces import unbound_socket
 
 AT_ONCE = 16
@@ -34,7 +35,7 @@ class SpareSockets:
         wanted = ("::" if ":" in address else "0.0.0.0", kind)
         spare = self._spare.setdefault(wanted, [])
         while not spare:
-            await asyncio.shield(self._ensure_refill_task(wanted))
+            await shielded(self._ensure_refill_task(wanted))
         taken = spare.pop()
         if len(spare) < FEW:
             self._ensure_refill_task(wanted)
