@@ -34,7 +34,7 @@ KUBELET_WORDINGS = (
 )
 # These are replaced on both sides. Each runtime has its own words for these causes, which decide when events merge.
 WORDINGS = (
-    (r"^(Warning Failed \S+ )\(combined from similar events\): ", r"\1"),
+    (r"^(Warning (Failed|Unhealthy) \S+ )\(combined from similar events\): ", r"\1"),
     (
         r"error during container init: mkdir \S+: not a directory|cannot enter the working directory .*",
         "<bad cwd>",

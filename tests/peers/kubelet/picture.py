@@ -55,7 +55,7 @@ def at_a_glance(actor: Actor, pod: Object, events: list[Object]) -> Object:
             "journal": _journal((actor.journal / "all").read_text().splitlines()),
             "file": {name: dict.fromkeys(lines, "seen") for name, lines in seen.items()},
             "event": dict.fromkeys(map(_event, events), "seen"),
-            "form": sorted({_form(event) for event in events}),
+            "form": sorted({_form(event) for event in events if not _is_combined(event)}),
             "order": " ".join(condition["type"] for condition in status.get("conditions", ())),
         },
         actor,
@@ -144,6 +144,11 @@ def _event(event: Object) -> str:
     if (path := event["involvedObject"].get("fieldPath", "")) != f"spec.{field}{{{container}}}":
         container = path  # Only the expected path is abbreviated.
     return f"{event['type']} {event['reason']} [{container}] {event.get('message', '')}"
+
+
+def _is_combined(event: Object) -> bool:
+    """Tell whether an event stands for similar ones. It has its own form, and may exist on only one side."""
+    return event.get("message", "").startswith("(combined from similar events): ")
 
 
 def _form(event: Object) -> str:
