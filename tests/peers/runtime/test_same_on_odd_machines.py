@@ -53,7 +53,8 @@ TREE = [
 OWN = [
     Case("variables", f"{VARIABLES}; date -d @0"),
     Case("priority", "cut -d' ' -f19,41 /proc/self/stat"),
-    Case("hook", "while [ ! -e /tmp/done ]; do sleep 0.1; done", container={"lifecycle": {"postStart": run_in(f"{PROCESS}; touch /tmp/done")}}),
+    # The container waits until the hook's process is gone, because its own end would kill the hook.
+    Case("hook", "until [ -s /tmp/pid ] && [ ! -e /proc/$(cat /tmp/pid) ]; do sleep 0.1; done", container={"lifecycle": {"postStart": run_in(f"{PROCESS}; echo $$ >/tmp/pid")}}),
     resources("guaranteed", "cat /proc/self/oom_score_adj | sed s/-997/0/", limits={"cpu": "500m", "memory": "64Mi"}),
     resources("best-effort", "cat /proc/self/oom_score_adj"),
     Case("not-ascii", "echo $A 日本; cat /müsli; ls /日本; pwd", layers=TREE, container={"env": [{"name": "A", "value": "größe €"}], "workingDir": "/ü€", "volumeMounts": [{"name": "v", "mountPath": "/日本", "subPath": "€"}]}, pod={"volumes": [{"name": "v", "configMap": {"name": "settings", "items": [{"key": "a", "path": "€/ü"}]}}]}, shows="Completed"),
