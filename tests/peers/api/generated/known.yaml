@@ -11,6 +11,9 @@ version:
   - why: 1.34 keeps a request's tolerations without the gate DRADeviceTaints; 1.36 drops them (pkg/api/resourceclaimspec/util.go)
     line: '^ResourceClaim(Template)? \S+ object(\.spec)+\.devices\.requests\S+\.tolerations: .* ≠ absent$'
     gated: true
+  - why: 'pkg/apis/core/validation/validation.go: only with restart rules must a container that leaves `terminated` be in the spec'
+    line: '^Pod \w+/status\S* warning .*is no longer terminated.*: absent ≠ seen$'
+    gated: true
   - why: before 1.36, Kubernetes only warns of an IP address that programs read in different ways; Balsa always refuses it
     line: '(must not be an IPv4-mapped IPv6 address|must not have leading 0s|must not have bits set beyond the prefix length)(.*: absent ≠ seen)?$'
   - why: an older release refuses a later CEL library in the compiler's words, and at the path of its internal type
