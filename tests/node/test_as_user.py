@@ -15,7 +15,7 @@ import pytest
 
 from node import subordinate_ids
 from node.runtime.process.shim.probe import INITIAL_USER_NAMESPACE
-from tests.support import privileges
+from tests.support import ordinary_user, privileges
 from tests.support.waiting import stretched
 
 pytestmark = pytest.mark.integration
@@ -48,7 +48,7 @@ def _python() -> list[str]:
 
 def _as_user(command: list[str], prefix: Sequence[str] = ()) -> subprocess.CompletedProcess[str]:
     if os.geteuid() == 0:
-        prefix = [*prefix, "runuser", "-u", USER, "--"]
+        prefix = [*ordinary_user.hiding_target(), *prefix, "runuser", "-u", USER, "--"]
     return subprocess.run(
         [*prefix, *command],
         capture_output=True,

@@ -6,6 +6,7 @@ from __future__ import annotations
 import os
 import pwd
 import shutil
+import stat
 import subprocess
 import sys
 from collections.abc import Sequence
@@ -18,6 +19,7 @@ ROOT = Path(__file__).resolve().parents[2]
 USER = "nobody"
 USUAL_RANGES = ("400000:65536",)
 _MOUNT = 'for each in {files}; do touch $each && mount --bind "$0" $each || exit; done; exec "$@"'
+_COVER = 'mount -t tmpfs -o mode=755 none "$0" && exec "$@"'
 _TRIAL = "from node import subordinate_ids; raise SystemExit(subordinate_ids.enter_user_namespace() or 0)"
 
 
@@ -37,6 +39,17 @@ def becoming(directory: Path, ranges: Sequence[str] = USUAL_RANGES) -> list[str]
     variables = [f"HOME={home}", f"USER={USER}", f"LOGNAME={USER}"]
     unset = [f"--unset={each}" for each in os.environ if each.startswith("XDG_")]
     return [*with_ranges(directory, ranges), *identity, "env", *unset, *variables]
+
+
+def hiding_target(link: Path = ROOT / ".balsa") -> list[str]:
+    """Return the words after which a link into a private directory merely dangles.
+
+    pytest cannot list a checkout with a link that it may not follow, such as the `.balsa` of root's `make up`.
+    """
+    for directory in reversed(link.resolve().parents):
+        if directory.exists() and not directory.stat().st_mode & stat.S_IXOTH:
+            return ["unshare", "--mount", "sh", "-c", _COVER, str(directory)]
+    return []
 
 
 def obstacle(directory: Path, programs: Sequence[str] = ()) -> str:

@@ -74,7 +74,7 @@ def _run_rootless(arguments: Sequence[str]) -> int:
             f"HYPOTHESIS_STORAGE_DIRECTORY={directory}/user",
             f"{failures.REPEAT_WITH}=.venv/bin/python -m tests.support.rootless_first --as={ROOTLESS_USER}",
         )
-        user = [*ordinary_user.becoming(directory), *variables]
+        user = [*ordinary_user.hiding_target(), *ordinary_user.becoming(directory), *variables]
         return foreground.call([*user, *PYTEST, "-p", "no:cacheprovider", *arguments])
 
 

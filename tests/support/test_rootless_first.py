@@ -6,9 +6,12 @@ import os
 import signal
 import subprocess
 import sys
+import tempfile
+from pathlib import Path
 
 import pytest
 
+from tests.support import ordinary_user, privileges
 from tests.support.ordinary_user import ROOT
 from tests.support.rootless_first import NEED_CGROUPS, ROOTLESS, divide
 
@@ -49,3 +52,19 @@ def test_after_ctrl_c_pytest_has_time_to_stop_its_clusters() -> None:
         assert wrapper.stdout.readline() == b"running\n"
         os.killpg(wrapper.pid, signal.SIGINT)
         assert wrapper.stdout.read() == b"stopped\n"
+
+
+@pytest.mark.integration
+def test_the_user_can_list_a_checkout_with_a_link_to_a_cluster_of_root() -> None:
+    privileges.need_namespaces()
+    with tempfile.TemporaryDirectory() as name:
+        (directory := Path(name)).chmod(0o755)
+        (directory / "root").mkdir(mode=0o700)
+        (link := directory / ".balsa").symlink_to(directory / "root/cluster")
+        follow = [*ordinary_user.becoming(directory), "LC_ALL=C", "stat", "-L", str(link)]
+        plain, hidden = (
+            subprocess.run(command, capture_output=True, text=True, check=False).stderr
+            for command in (follow, [*ordinary_user.hiding_target(link), *follow])
+        )
+    assert "Permission denied" in plain
+    assert "No such file" in hidden
