@@ -19,6 +19,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from certs.ca import CertificateAuthority
+from certs.token_keys import pyjwt_key
 from control_plane.api.meta import Object, rfc3339
 from control_plane.client.gvr import (
     CERTIFICATE_SIGNING_REQUESTS,
@@ -36,7 +37,6 @@ from control_plane.controllers.serviceaccount_token import ServiceAccountTokenCo
 from tests.control_plane.controllers.objects import NOW
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock
-from tests.support.tokens import bound
 
 KEY = ec.generate_private_key(ec.SECP256R1())
 CLIENT_USAGES = ("digital signature", "key encipherment", "client auth")
@@ -221,7 +221,8 @@ async def test_a_secret_gets_its_accounts_token_and_goes_with_it() -> None:
         await clock.advance(1)
         data = (api.get(SECRETS, "its-token", "default") or {})["data"]
         assert base64.b64decode(data["ca.crt"]) == b"PEM"
-        claims = jwt.decode(base64.b64decode(data["token"]), bound(KEY.public_key()), algorithms=["ES256"])
+        key = pyjwt_key(KEY.public_key(), "ES256")
+        claims = jwt.decode(base64.b64decode(data["token"]), key, algorithms=["ES256"])
         assert claims["sub"] == "system:serviceaccount:default:robot"
         assert claims["kubernetes.io/serviceaccount/secret.name"] == "its-token"
         api.delete(SERVICE_ACCOUNTS, "robot", "default")
