@@ -6,6 +6,8 @@ mvcc/       keys and revisions; lease/, watch/ and auth/ hold the rest of the re
 bbolt/      the file format of etcd's snapshots
 client/     a client, which works with a real etcd too
 alarms      explains a member's alarm
+
+`certificate_login` has the header with which Balsa's client asks to be identified by its certificate.
 """
 
 from balsa_compat import hook

@@ -49,6 +49,7 @@ class HttpConnection(Connection):
 
 class HttpClient(Client[HttpConnection]):
     ALPN = "http/1.1"
+    EXTRA_HEADERS = ""
 
     async def request(
         self,
@@ -63,7 +64,7 @@ class HttpClient(Client[HttpConnection]):
         connection = self.free() or await self.connected()
         head = (
             f"{method} {connection.prefix}{path} HTTP/1.1\r\n"
-            f"Host: {connection.host}\r\nUser-Agent: {USER_AGENT}\r\nAccept: {accept}\r\n"
+            f"Host: {connection.host}\r\nUser-Agent: {USER_AGENT}\r\nAccept: {accept}\r\n{self.EXTRA_HEADERS}"
         )
         if self.server.token:
             head += f"Authorization: {self.server.token}\r\n"

@@ -25,6 +25,7 @@ from control_plane.client.blocking import connection
 from control_plane.client.blocking.connection import FAILURES as FAILURES
 from control_plane.client.blocking.connection import REQUEST_TIMEOUT_S as REQUEST_TIMEOUT_S
 from control_plane.client.blocking.connection import request as request
+from store import certificate_login
 
 if TYPE_CHECKING:
     from certs.kubeconfig import KubeConfig
@@ -169,6 +170,14 @@ def store_context(home: Home) -> ssl.SSLContext:
     return tls.client_context(
         home.pki / "store-ca.crt", home.pki / "store-client.crt", home.pki / "store-client.key"
     )
+
+
+def store_post(
+    url: str, context: ssl.SSLContext, body: bytes = b"{}", timeout_s: float = REQUEST_TIMEOUT_S
+) -> tuple[int, bytes]:
+    """POST to a store member's JSON gateway as the user whom the certificate names, and return the status and the
+    body. Raises `FAILURES`."""
+    return request("POST", url, context, body, certificate_login.HEADERS, timeout_s)
 
 
 def get(url: str, context: ssl.SSLContext) -> tuple[int, bytes]:

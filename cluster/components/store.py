@@ -53,6 +53,8 @@ def _command_line_flags(place: Place) -> tuple[str, ...]:
         f"--peer-key-file={home.pki / name}.key",
         f"--peer-trusted-ca-file={home.pki}/store-ca.crt",
         "--rejoin",
+        f"--join-cert-file={home.pki}/store-client.crt",
+        f"--join-key-file={home.pki}/store-client.key",
         *([f"--election-timeout={ELECTION_TIMEOUT_MS}"] if _is_shared(spec, name) else []),
         *(["--stay-learner"] if spec.other_servers() else []),  # `machines.voters` promotes it
     )

@@ -160,7 +160,7 @@ def store_statuses(home: Home, rows: Sequence[Row]) -> Iterator[tuple[str, dict[
         if not absence(row):
             url = f"https://127.0.0.1:{row['port']}/v3/maintenance/status"
             with suppress(*client.FAILURES, orjson.JSONDecodeError):
-                status, body = client.request("POST", url, context, b"{}")
+                status, body = client.store_post(url, context)
                 if status == 200:
                     yield row["name"], orjson.loads(body)
 

@@ -191,8 +191,8 @@ def ask(api: ClusterClient, besides: str, path: str, body: dict[str, Any], first
         if name == besides or name in absent:
             continue
         try:
-            status, data = client.request(
-                "POST", f"{endpoint}/v3/cluster/{path}", api.store_context, orjson.dumps(body)
+            status, data = client.store_post(
+                f"{endpoint}/v3/cluster/{path}", api.store_context, orjson.dumps(body)
             )
             answer: dict[str, Any] = orjson.loads(data)
         except (OSError, http.client.HTTPException, orjson.JSONDecodeError) as error:

@@ -1,7 +1,7 @@
 """The member's end of a channel (see `store.client.channel_frames`): the transport that Balsa's own client prefers.
 
-It leads to the same service as the other transports, and its calls are counted under the same names. Like a request
-of the JSON gateway without a token, a call is made in nobody's name.
+It leads to the same service as the other transports, and its calls are counted under the same names. As over gRPC,
+the client's certificate names the user.
 """
 
 from __future__ import annotations
@@ -50,6 +50,7 @@ class ChannelConnection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)  # uvloop's transports do not subclass it
         self._writer = frames.FrameWriter(self._transport)
+        self._service = self._service.for_certificate(self._server.peer_name(transport))
         self._server.connections.add(self)
 
     def connection_lost(self, exc: Exception | None) -> None:

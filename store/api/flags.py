@@ -169,6 +169,14 @@ def _member_flags(parser: Parser) -> None:
     )
     parser.add_bool("--stay-learner", False, "with --rejoin: stay a learner until you promote this member")
     add(
+        "--join-cert-file",
+        default="",
+        metavar="FILE",
+        help="client certificate that --rejoin and --join-endpoints use; with authentication on, its common name "
+        "must be a user with the role root; default: the peer certificate",
+    )
+    add("--join-key-file", default="", metavar="FILE", help="private key of --join-cert-file")
+    add(
         "--initial-cluster-token",
         default="etcd-cluster",
         help="name that keeps clusters with the same URLs apart",
@@ -347,6 +355,8 @@ def check(args: argparse.Namespace) -> None:
     # In a configuration file, false only keeps certificates from naming users. They are still required.
     if not (args.client_cert_auth or args.config_file) or not args.peer_client_cert_auth:
         raise FatalError("client certificates cannot be turned off")
+    if bool(args.join_cert_file) != bool(args.join_key_file):
+        raise FatalError("--join-cert-file and --join-key-file must be given together")
     retention(args)
     args.max_request_bytes = min(args.max_request_bytes, _LARGEST_REQUEST_BYTES)
     if any(each.has_tls for each in metrics_addresses(args)) or has_tls_clients(args):

@@ -92,6 +92,13 @@ class Server:
     stopping: bool = False
     _drained: asyncio.Event = field(default_factory=asyncio.Event)
     extra_request_bytes: int = 0  # by so much a request may exceed the usual limit
+    certificates_name_users: bool = False
+
+    def peer_name(self, transport: asyncio.BaseTransport) -> str:
+        """Return the user whom the client's certificate names, or "". TLS has verified the certificate."""
+        certificate = transport.get_extra_info("peercert") if self.certificates_name_users else None
+        subject = dict(pair for part in (certificate or {}).get("subject", ()) for pair in part)
+        return str(subject.get("commonName", ""))
 
     def remove(self, connection: ServedConnection) -> None:
         self.connections.discard(connection)
@@ -130,6 +137,7 @@ class HttpConnection(asyncio.Protocol):
         self._task: asyncio.Task[None] | None = None
         self._stream: Stream | None = None
         self._path = b""  # of the request that `_task` serves
+        self._peer_name = ""
         self._last_active = 0.0
         self._reading = True
         self._can_write = asyncio.Event()
@@ -145,6 +153,7 @@ class HttpConnection(asyncio.Protocol):
             self._server.refused += 1
             self._refuse(503, "too many connections")
             return
+        self._peer_name = self._server.peer_name(transport)
         self._server.connections.add(self)
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -195,6 +204,8 @@ class HttpConnection(asyncio.Protocol):
             self._transport.write(CONTINUE)
 
     def _on_event(self, event: Event) -> None:
+        if isinstance(event, Request):
+            event.peer_name = self._peer_name
         match event:
             case Request() if event.path in self._server.application.streams:
                 self._stream = Stream(self, is_chunked=not event.is_http_10)

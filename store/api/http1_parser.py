@@ -26,6 +26,7 @@ class Request:
     query: bytes = b""
     length: int = 0  # the body's length as the head declares it, or CHUNKED
     is_http_10: bool = False
+    peer_name: str = ""  # the user whom the client's certificate names
 
 
 @dataclass(slots=True)

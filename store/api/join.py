@@ -2,15 +2,18 @@
 
 The member was added before (`member add`), by its peer URLs; that is how it finds itself in the list. The member
 that answers may not have applied the addition yet, and is asked again for a while. The member shows its peer
-certificate, which the store's CA has signed as it has the clients'.
+certificate, which the store's CA has signed as it has the clients', or else the one in `--join-cert-file`.
 """
 
 from __future__ import annotations
 
+import argparse
 import asyncio
 import ssl
 from collections.abc import Sequence
 
+from certs.errors import CertsError
+from certs.tls import client_context
 from component_base.program.overload import stretched
 from component_base.program.process import FatalError
 from store.client import PermissionDenied, StoreClient, StoreError
@@ -19,6 +22,16 @@ from store.raft import Join, Member
 TIMEOUT_S = 10.0
 ATTEMPT_TIMEOUT_S = 2.0
 PAUSE_S = 0.2
+
+
+def join_context(args: argparse.Namespace, peer_tls: ssl.SSLContext) -> ssl.SSLContext:
+    """Return the TLS context for this member's requests to the other members' client URLs. Raises FatalError."""
+    if not args.join_cert_file:
+        return peer_tls
+    try:
+        return client_context(args.peer_trusted_ca_file, args.join_cert_file, args.join_key_file)
+    except CertsError as error:
+        raise FatalError(str(error)) from error
 
 
 async def ask_cluster(endpoints: Sequence[str], tls: ssl.SSLContext, peer_urls: Sequence[str]) -> Join:
@@ -36,8 +49,9 @@ async def ask_cluster(endpoints: Sequence[str], tls: ssl.SSLContext, peer_urls: 
                 found = await _ask(endpoint, tls)
             except PermissionDenied as error:
                 raise FatalError(
-                    "--join-endpoints does not work while authentication is on; leave it out, and name the "
-                    "other members in --initial-cluster"
+                    "--join-endpoints does not work while authentication is on, unless --join-cert-file and "
+                    "--join-key-file give the certificate of a user. You can also leave --join-endpoints out, "
+                    "and name the other members in --initial-cluster"
                 ) from error
             except StoreError as error:
                 why = error

@@ -1,6 +1,7 @@
 """The JSON gateway's routes of the Auth, Lock and Election services, and how it identifies a request's user.
 
 As with etcd's gateway a user shows a token (`Authorization: TOKEN`); a certificate alone names nobody here.
+Balsa's own client can ask to be identified by its certificate (see `store.certificate_login`).
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from typing import Any
 
 import orjson
 
+from store import certificate_login
 from store.api import json_encode as encode
 from store.api.auth import Token, TokenKeeper
 from store.api.auth_messages import (
@@ -20,10 +22,14 @@ from store.api.auth_messages import (
     TokenResponse,
 )
 from store.api.concurrency import LeaderKey
+from store.api.http1_parser import Request
 from store.api.methods import Encoder
 from store.api.service import StoreService
 from store.auth.messages import Permission
 from store.mvcc.messages import Record
+
+_LOGIN_HEADER = certificate_login.NAME.lower().encode()
+_BY_CERTIFICATE = certificate_login.VALUE.encode()
 
 
 def _routes() -> dict[str, tuple[str, Encoder]]:
@@ -58,8 +64,15 @@ PATHS = {
 }
 
 
+def caller_of(service: StoreService, tokens: TokenKeeper, request: Request) -> StoreService:
+    """Return the service acting for the user who made the request. As in etcd, a token outranks a certificate."""
+    if request.headers.get(_LOGIN_HEADER) == _BY_CERTIFICATE:
+        service = service.for_certificate(request.peer_name)
+    return caller(service, tokens, request.headers)
+
+
 def caller(service: StoreService, tokens: TokenKeeper, headers: Mapping[bytes, bytes]) -> StoreService:
-    """Return the service acting for the user whose token is in the headers, or for an anonymous one."""
+    """Return the service acting for the user whose token is in the headers, or `service` if there is no token."""
     token = headers.get(b"authorization") or headers.get(b"grpc-metadata-token")
     return service.with_token(Token.from_header(tokens, token)) if token else service
 

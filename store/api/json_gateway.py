@@ -164,8 +164,8 @@ class JsonGateway:
             if request.headers.get(b"grpc-metadata-hasleader") == b"true":
                 self._service.require_leader()
             # A client whose token has expired may still send it.
-            headers = {} if request.path.endswith(b"/auth/authenticate") else request.headers
-            service = json_auth.caller(self._service, self._tokens, headers)
+            is_login = request.path.endswith(b"/auth/authenticate")
+            service = self._service if is_login else json_auth.caller_of(self._service, self._tokens, request)
             response = await handler(service, message)
             header = encode.encode_header(self._service.header(getattr(response, "revision", None)))
             if long_answers.is_long(response):
@@ -177,16 +177,17 @@ class JsonGateway:
     async def _own(self, request: HttpRequest) -> Response:
         """Serve an HTTP request from Balsa's own store client that opens a session or makes a deduplicated write.
 
-        No user is authenticated, just as on the upgraded connection that the client normally uses for these.
+        The certificate names the user, just as on the channel that the client normally uses for these.
         """
         if self._in_flight >= MAX_IN_FLIGHT:
             raise TooManyRequests
+        service = self._service.for_certificate(request.peer_name)
         self._in_flight += 1
         try:
             if request.path == SESSION_PATH.encode():
-                body = await named_writes.open_session(self._service)
+                body = await named_writes.open_session(service)
             else:
-                body = await named_writes.write(self._service, self._calls, request.body)
+                body = await named_writes.write(service, self._calls, request.body)
             return Response(200, body, "application/msgpack")
         finally:
             self._in_flight -= 1
@@ -194,7 +195,7 @@ class JsonGateway:
     async def _raft_view(self, request: HttpRequest) -> Response:
         if request.method != b"POST":
             return self.error(405, "Method Not Allowed")
-        auth = json_auth.caller(self._service, self._tokens, request.headers).auth
+        auth = json_auth.caller_of(self._service, self._tokens, request).auth
         await auth.admit(auth.require_user)
         return Response(200, orjson.dumps(self._service.engine.view()))
 

@@ -22,7 +22,7 @@ from store.api.concurrency import Concurrency
 from store.api.errors import BadRequest, TooManyRequests
 from store.api.http1 import Stream
 from store.api.http1_parser import Request as HttpRequest
-from store.api.json_auth import caller
+from store.api.json_auth import caller_of
 from store.api.json_gateway import StreamHandler, error_line
 from store.api.json_messages import MessageSplitter
 from store.api.json_names import decode
@@ -95,7 +95,7 @@ class JsonStreams:
         self._tokens = tokens
 
     def _for_caller(self, request: HttpRequest) -> StoreService:
-        return caller(self._service, self._tokens, request.headers)
+        return caller_of(self._service, self._tokens, request)
 
     def handlers(self) -> dict[bytes, StreamHandler]:
         return {

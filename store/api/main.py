@@ -44,7 +44,7 @@ from store.api.endings import fatal
 from store.api.grpc.listener import GrpcMethods, PlainProtocolSelector, ProtocolSelector, offer
 from store.api.hash_check import HashCheck, is_only_in_memory
 from store.api.http1 import Server
-from store.api.join import ask_cluster
+from store.api.join import ask_cluster, join_context
 from store.api.json_gateway import JsonGateway
 from store.api.json_streams import JsonStreams
 from store.api.leases import LeaseKeeper
@@ -172,6 +172,7 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     server = metrics.server = Server(gateway, args.max_concurrent_connections)
     server.extra_request_bytes = flags.extra_request_bytes(args)
     server.keepalive_min_time_s = args.grpc_keepalive_min_time
+    server.certificates_name_users = args.client_cert_auth
     server.upgrades[channel_frames.PROTOCOL] = partial(ChannelConnection, server, service, calls)
     methods = GrpcMethods(service, tokens, calls, certificates_name_users=args.client_cert_auth)
     listeners: list[asyncio.Server] = []
@@ -291,7 +292,9 @@ async def _raft_config(args: argparse.Namespace, reloaders: list[Reloader]) -> R
         members = flags.initial_cluster(args)
         join = None
         if flags.joins(args) and args.join_endpoints:
-            join = await ask_cluster(flags.split(args.join_endpoints), client, members[args.name])
+            join = await ask_cluster(
+                flags.split(args.join_endpoints), join_context(args, client), members[args.name]
+            )
         return RaftConfig(
             name=args.name,
             data_dir=flags.data_dir(args),

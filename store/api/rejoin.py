@@ -22,6 +22,8 @@ from component_base.program.overload import stretched
 from component_base.program.process import FatalError
 from store.api import flags
 from store.api.endings import fatal
+from store.api.join import join_context
+from store.auth.errors import UserNotFound
 from store.client import MemberInfo, PermissionDenied, StoreClient, StoreError
 from store.raft.discovery import who_is_there
 from store.raft.disk import OsDisk
@@ -77,16 +79,18 @@ async def replace_damaged(args: argparse.Namespace, tls: ssl.SSLContext, damage:
 async def take_place(args: argparse.Namespace, tls: ssl.SSLContext) -> None:
     """Have the cluster replace the member at this one's peer URLs with a new learner. Raises FatalError."""
     peer_urls = flags.initial_cluster(args)[args.name]
+    client_tls = join_context(args, tls)
     try:
         async with asyncio.timeout(stretched(DEADLINE_S)):
-            async with StoreClient(await _awaited_others(args, tls), tls) as client:
-                await _check_vacant(await _at(client, peer_urls), args.name, tls)
+            async with StoreClient(await _awaited_others(args, tls), client_tls) as client:
+                await _check_vacant(await _at(client, peer_urls), args.name, client_tls)
                 while not await _is_expected(client, peer_urls):  # noqa: ASYNC110  # there is no event to wait for
                     await asyncio.sleep(PAUSE_S)
     except PermissionDenied as error:
         raise FatalError(
-            "--rejoin does not work while authentication is on; replace this member with `etcdctl member` as "
-            "docs/guides/store-recovery.md describes, and start it without --rejoin",
+            "--rejoin does not work while authentication is on, unless --join-cert-file and --join-key-file give "
+            "the certificate of a user with the role root. You can also replace this member with `etcdctl member` "
+            "as docs/guides/store-recovery.md describes, and start it without --rejoin",
             status=EXIT_FORGOTTEN,
         ) from error
     except (StoreError, OSError, TimeoutError) as error:
@@ -156,6 +160,8 @@ async def _is_expected(client: StoreClient, peer_urls: Sequence[str]) -> bool:
         else:
             return True
     except StoreError as error:  # a lagging member or a lost answer also ends here; the caller retries
+        if isinstance(error, PermissionDenied) or error.message == UserNotFound.message:
+            raise PermissionDenied(error.message, error.code) from error
         log.info("the cluster does not take the member back yet", why=error)
     return False
 

@@ -24,7 +24,7 @@ import zlib
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
-from functools import partial
+from functools import lru_cache, partial
 from itertools import chain
 from typing import Any, NoReturn, TypeVar
 
@@ -92,6 +92,7 @@ _MIDWAY_POLL_S = 0.01
 _RELEASE_PAUSE_S = 0.002
 _CATCH_UP_WITHOUT_USERS_S = 1.0  # This is short, since authentication is very probably off.
 _QUOTA_INTERVAL_S = POLL_S
+_CACHED_CERTIFICATES = 256
 _LEARNER = Role.LEARNER  # members of an enumeration are slow to look up
 _RANGE_BOUNDS_S = exponential(0.0001, 2, 20)  # etcd's buckets
 
@@ -149,6 +150,8 @@ class StoreService:
         self._slice_turn = asyncio.Lock()  # at most one waiter for each call in flight
         self._raft_status: RaftStatus | None = None
         self._raft_status_at = 0.0
+        # The view for a client that is identified by the common name of its certificate.
+        self.for_certificate = lru_cache(_CACHED_CERTIFICATES)(self.on_behalf_of)
 
     # -- the caller's identity --
 

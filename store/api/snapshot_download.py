@@ -15,6 +15,7 @@ from urllib.parse import SplitResult, urlsplit
 import orjson
 
 from component_base.program.process import FatalError
+from store import certificate_login
 from store.api import credentials
 from store.client import login
 from store.client.errors import Code, StoreError
@@ -72,7 +73,9 @@ def _as_user(connect: _Connect, args: argparse.Namespace) -> Iterator[bytes]:
 
 def _pieces(connect: _Connect, user: str, password: str) -> Iterator[bytes]:
     with closing(connect()) as connection:
-        headers = _log_in(connection, login.Login.from_flags(user, password)) if user else {}
+        headers = (
+            _log_in(connection, login.Login.from_flags(user, password)) if user else certificate_login.HEADERS
+        )
         # A body would be sent separately, and a 0.6.0 member resets the connection if it has answered first.
         connection.request("POST", "/v3/maintenance/snapshot", headers=headers)
         with connection.getresponse() as response:

@@ -374,7 +374,7 @@ class StoreClient:
         send = partial(self._transport.ask, endpoint, "POST", path, codec.encode(request), timeout_s)
         response = await send()
         log_in = partial(self._transport.authorization, endpoint, timeout_s, is_renewed=True)
-        if response.status != 200 and await log_in():
+        if response.status != 200 and self._transport.has_login and await log_in():
             response = await send()
         if response.status != 200:
             raise error_of(response.status, response.body)

@@ -14,11 +14,13 @@ from typing import Any
 from store.client import channel_codec as codec
 from store.client.endpoints import Endpoints
 from store.client.errors import SessionExpired, StoreError, Unavailable, from_status
+from store.client.login import OUTDATED
 from store.mvcc.messages import RequestOp
 
 _RETRY_S = 1.0  # the pause after Balsa's store has refused a session
 _FOREIGN_RETRY_S = 600.0  # the pause after any other store has refused one
 _MAX_SESSIONS_PER_WRITE = 3
+_MAX_OVERTAKEN = 5  # attempts at a write that changes of users or roles keep overtaking
 
 
 class Session:
@@ -47,7 +49,20 @@ class Session:
     async def write(self, operation: RequestOp, unnamed: Callable[[], Awaitable[Any]]) -> Any:
         """Send a write under the session's ID and a sequence number, so that retries apply it only once, and return
         its result. If there is no session, call `unnamed` to send it plainly. Raises StoreError.
+
+        The store refuses a write if users or roles change between its check and its turn in the log. That refusal
+        is the recorded outcome of the sequence number, so the write is sent again under a new number.
         """
+        outcome = await self._outcome(operation, unnamed)
+        attempts = 1
+        while type(outcome) is codec.Refusal:
+            if attempts == _MAX_OVERTAKEN or not any(text in outcome.message for text in OUTDATED):
+                raise from_status(outcome.code, outcome.message)
+            outcome = await self._outcome(operation, unnamed)
+            attempts += 1
+        return outcome
+
+    async def _outcome(self, operation: RequestOp, unnamed: Callable[[], Awaitable[Any]]) -> Any:
         for _ in range(_MAX_SESSIONS_PER_WRITE):
             if self._id is None and self.is_wanted:
                 await self._try_to_open()
@@ -56,16 +71,12 @@ class Session:
             number = self._number = self._number + 1
             self._waiting[number] = None
             try:
-                outcome = await self._send(codec.encode((id, number, next(iter(self._waiting)), operation)))
+                return await self._send(codec.encode((id, number, next(iter(self._waiting)), operation)))
             except SessionExpired:
                 if self._id == id:
                     self._id = None
-                continue
             finally:
                 del self._waiting[number]
-            if type(outcome) is codec.Refusal:
-                raise from_status(outcome.code, outcome.message)
-            return outcome
         raise Unavailable("the store ends sessions as soon as they are opened")
 
     async def close(self) -> None:

@@ -16,6 +16,7 @@ import msgspec
 
 from component_base.program import faults
 from component_base.transport.http_connection import ConnectionClosed, ConnectionLost, Response
+from store import certificate_login
 from store.client import channel_codec, codec
 from store.client import channel_frames as frames
 from store.client import types as t
@@ -57,6 +58,7 @@ class Transport:
         self.endpoints = Endpoints(urls, ssl_context)
         self.renaming = renaming
         self._token = Token(login) if login is not None else None
+        self.has_login = login is not None
         self._failover = Failover(self.endpoints, request_timeout_s, longest_timeout_s)
         self._failover.outage = outage
         self._slots = asyncio.Semaphore(MAX_IN_FLIGHT)
@@ -116,9 +118,10 @@ class Transport:
             await self._repeat(t.RangeOp(key or b"\0", count_only=True))
 
     async def authorization(self, endpoint: Endpoint, timeout_s: float, is_renewed: bool = False) -> bytes:
-        """Return the header line with the user's token, if there is a user. Raises StoreError."""
+        """Return the header line that identifies the user: by a token if there is a login, and else by the client's
+        certificate. Raises StoreError."""
         if self._token is None:
-            return b""
+            return certificate_login.LINE
         if self._token.header is not None and not is_renewed:
             return self._token.header
         connect_s = min(self.endpoints.connect_timeout_s(len(self.endpoints.all) * 2), timeout_s)
@@ -268,7 +271,7 @@ class Transport:
     ) -> Response:
         """Send one request to exactly this endpoint, without failover, and return the response. Raises
         Unavailable."""
-        token = (self._token and self._token.header) or b""
+        token = certificate_login.LINE if self._token is None else self._token.header or b""
         try:
             connection = await endpoint.acquire(timeout_s)
             try:

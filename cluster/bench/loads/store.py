@@ -20,6 +20,7 @@ from cluster.bench.loads.watching import Watcher, Watchers
 from cluster.bench.multiplexing import Channel, ChannelClient
 from cluster.bench.plan import SCAN_KEYS, SERIALIZABLE, Operation, Step
 from component_base.encodings.protobuf import fields
+from store import certificate_login
 
 REVISION_BYTES = 200  # a store needs this much for a revision beside its value
 LEASE_TTL_S = 60  # the leases of a killed run expire by themselves
@@ -275,9 +276,13 @@ def _decode_response(message: bytes) -> _WatchResponse:
 _decode_shared_response = lru_cache(maxsize=_SHARED_RESPONSES)(_decode_response)
 
 
+class _GatewayClient(HttpClient):
+    EXTRA_HEADERS = certificate_login.LINE.decode()
+
+
 class GatewayLoad(StoreLoad[HttpClient]):
     def client(self, index: int) -> HttpClient:
-        return HttpClient(self._space.server, index)
+        return _GatewayClient(self._space.server, index)
 
 
 class JsonPut(GatewayLoad):

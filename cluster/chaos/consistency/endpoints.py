@@ -19,6 +19,7 @@ from cluster.chaos.consistency import wire
 from cluster.chaos.consistency.grpc import CallFailed, GrpcConnection
 from cluster.chaos.consistency.wire import Message, Method
 from component_base.transport.http_connection import Connection, ConnectionClosed, ConnectionLost
+from store import certificate_login
 
 _CONNECT_TIMEOUT_S = 5.0
 _MAX_IDLE_CONNECTIONS = 4
@@ -155,9 +156,8 @@ class JsonEndpoint(Endpoint):
 
 
 def _headers(needs_leader: bool) -> bytes:
-    return b"Content-Type: application/json\r\n" + (
-        b"Grpc-Metadata-hasleader: true\r\n" if needs_leader else b""
-    )
+    has_leader = b"Grpc-Metadata-hasleader: true\r\n" if needs_leader else b""
+    return b"Content-Type: application/json\r\n" + certificate_login.LINE + has_leader
 
 
 def _decode_json(method: Method, body: bytes) -> Message:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections.abc import Awaitable, Callable
-from functools import lru_cache, partial
+from functools import partial
 from typing import cast
 
 from component_base.transport import tcp_keepalive
@@ -31,7 +31,6 @@ from store.mvcc.errors import Code, RequestError
 
 ALPN_PROTOCOLS = ("http/1.1", "h2")
 FIRST_BYTES_TIMEOUT_S = 10.0
-_CACHED_NAMES = 256
 
 
 Stream = Callable[[StoreService, Call], Awaitable[None]]
@@ -69,7 +68,6 @@ class GrpcMethods:
         self._tokens = tokens
         self._calls = calls
         self._certificates_name_users = certificates_name_users
-        self._for_name = lru_cache(_CACHED_NAMES)(service.on_behalf_of)
         methods: dict[bytes, Method] = {path: partial(self._unary, row) for path, row in UNARY.items()}
         for path in MAY_BLOCK:
             methods[path] = partial(self._blocking_unary, UNARY[path])
@@ -110,7 +108,7 @@ class GrpcMethods:
             return self._service
         if token := head.headers.get(b"token") or head.headers.get(b"authorization"):
             return self._service.with_token(Token.from_header(self._tokens, token))
-        return self._for_name(peer_name) if self._certificates_name_users else self._service
+        return self._service.for_certificate(peer_name) if self._certificates_name_users else self._service
 
 
 class ProtocolSelector(asyncio.Protocol):
@@ -129,7 +127,7 @@ class ProtocolSelector(asyncio.Protocol):
         protocol: asyncio.Protocol = self._server.protocol()
         if speaks_http2:
             protocol = GrpcConnection(
-                self._server, self._methods.by_path, self._methods.short, _common_name(transport)
+                self._server, self._methods.by_path, self._methods.short, self._server.peer_name(transport)
             )
         else:  # HTTP/1.1 has no ping that would end the watch or the wait of a client that has vanished.
             tcp_keepalive.enable(transport, idle_s=30, interval_s=15, probes=9)
@@ -155,9 +153,3 @@ class PlainProtocolSelector(ProtocolSelector):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._silence.cancel()
-
-
-def _common_name(transport: asyncio.Transport) -> str:
-    """Return the common name of the client's certificate, which TLS has verified."""
-    certificate = transport.get_extra_info("peercert") or {}
-    return str(dict(pair for part in certificate.get("subject", ()) for pair in part).get("commonName", ""))

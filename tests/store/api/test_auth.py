@@ -353,15 +353,19 @@ async def test_a_new_member_serves_nobody_before_it_knows_that_authentication_is
 
 
 @pytest.mark.parametrize("flag", ["--rejoin", "--join-endpoints"])
-async def test_a_new_member_names_the_flag_that_authentication_rules_out(
+async def test_a_member_that_root_has_added_joins_while_authentication_is_on(
     tls: TlsFiles, tmp_path: Path, flag: str
 ) -> None:
     async with running_cluster(tmp_path, tls) as cluster:
         learner = await _add_learner(cluster, tmp_path)
         learner.flags += [flag] if flag == "--rejoin" else [flag, cluster.urls[0]]
         await learner.start()
-        _, message = await learner.ended()
-        assert f"{flag} does not work while authentication is on" in message
+        async with cluster.client(cluster.urls[0]) as client:
+
+            async def has_started() -> bool:
+                return "m2" in [member.name for member in await client.members()]
+
+            await eventually(has_started)
 
 
 async def test_a_token_ttl_of_zero_means_the_default(tls: TlsFiles, tmp_path: Path) -> None:

@@ -73,6 +73,17 @@ async def test_an_expired_session_is_replaced_once_however_late_a_write_learns_o
     assert await asyncio.gather(store.write(), store.write()) == [(2, 3, 2), (2, 4, 4)]
 
 
+@pytest.mark.parametrize("message", ["revision of auth store is old", "user name is empty"])
+async def test_a_write_that_a_change_of_users_has_overtaken_is_sent_under_a_new_number(message):
+    store = Store()
+    refusal = (0, codec.Refusal(Code.INVALID_ARGUMENT, f"etcdserver: {message}"))
+    store.outcomes = [refusal] * 4
+    assert await store.write() == (1, 5, 5)
+    store.outcomes = [refusal] * 5
+    with pytest.raises(StoreError, match=message):
+        await store.write()
+
+
 async def test_a_write_whose_outcome_is_unknown_gets_no_second_name():
     store = Store()
     store.outcomes = [(0, OutcomeUnknown(""))]
