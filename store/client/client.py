@@ -18,6 +18,7 @@ from typing import Any
 
 from store.client import channel_codec, codec, public_status
 from store.client import types as t
+from store.client.auth import Auth
 from store.client.channel_codec import Done, WriteOp
 from store.client.channel_frames import RAFT_PATH
 from store.client.endpoints import Endpoint
@@ -217,6 +218,13 @@ class StoreClient:
     async def leases(self) -> list[int]:
         body = codec.decode(codec.LeasesBody, await self._read("/v3/lease/leases", {}))
         return [lease.ID for lease in body.leases]
+
+    # -- users and roles --
+
+    @property
+    def auth(self) -> Auth:
+        """Return the calls that read and change users and roles, such as `await client.auth.users()`."""
+        return Auth(self._read, self._write)
 
     # -- cluster and maintenance --
 
