@@ -6,6 +6,7 @@ ClusterError               one line for the user, who can do something about it
 ├── Unavailable            it runs and cannot answer: no majority, no API server
 │   ├── ClocksDiffer       another machine's certificate is not valid at this one's time
 │   ├── ServiceMissing     its API answers, but a fault keeps another component away
+│   ├── StoreRefuses       its store is alive, but is at its quota, has an alarm, or wants a login
 │   └── Waiting            it has started, and waits for other machines
 ├── WrongDirectory         it is used for something else, or cannot be used
 ├── StateDamaged           a file of the state directory cannot be used
@@ -55,6 +56,9 @@ class ClocksDiffer(Unavailable): ...
 
 
 class ServiceMissing(Unavailable): ...
+
+
+class StoreRefuses(Unavailable): ...
 
 
 class Waiting(Unavailable): ...

@@ -20,7 +20,7 @@ from cluster.chaos.happenings import ELECTED, LEASED, LogReader
 from cluster.client import ClusterClient
 from cluster.components import COMPONENTS, not_back
 from cluster.errors import ClusterError
-from cluster.health import absences, monitor
+from cluster.health import absences, monitor, store_refusal
 from cluster.health.monitor import Monitor
 from control_plane.client.client import Client
 
@@ -67,6 +67,7 @@ class Aftermath:
             each.leader = self._leader(each.component)
         last = elections.before(cluster.home, time.time()) if "store" in self._struck else None
         self._term = last.term if last else 0
+        self._refusal = store_refusal.find(cluster.home)
         self._began = self._signalled = math.inf
         self._remarks: list[str] = []
 
@@ -89,13 +90,12 @@ class Aftermath:
                     is_over = all(map(self._is_over, self._struck.values()))
             lines = ["; ".join(self._clauses(each)) for each in self._struck.values()]
         away = absences.find([row for row in self._rows if row["component"] in self._struck])
-        return list(
-            filter(None, [*lines, *self._remarks, self._trouble() or absences.describe(away)])
-        ), is_over
+        trouble = self._trouble() or absences.describe(away)
+        return list(filter(None, [*lines, *self._remarks, trouble, str(self._refusal or "")])), is_over
 
     async def _begin_probing(self, opened: AsyncExitStack) -> None:
         for each in self._struck.values():
-            if each.component in _PROBES:
+            if each.component in _PROBES and self._can_read():
                 probe = await opened.enter_async_context(_PROBES[each.component](self._cluster))
                 probe = replace(probe, interval_s=0.02, notable_s=_NOTABLE_S, unexplained_s=_NOTABLE_S)
                 each.monitor = await opened.enter_async_context(Monitor(probe, time.time))
@@ -107,7 +107,7 @@ class Aftermath:
         deposed = [
             struck for name, struck in self._struck.items() if name in _WORKERS and struck.has_lost_leader
         ]
-        if not deposed or not self._can_remove_work():
+        if not deposed or self._refusal or not self._can_remove_work():
             return
         client = await opened.enter_async_context(
             Client(KubeConfig.load(self._cluster.home.admin), "balsa-probe")
@@ -141,6 +141,9 @@ class Aftermath:
         }
         self._looked = time.time()
 
+    def _can_read(self) -> bool:
+        return self._refusal is None or self._refusal.allows_reads
+
     def _trouble(self) -> str:
         return "" if self._cluster.spec.other_servers() else health.diagnose(self._rows)
 
@@ -161,6 +164,8 @@ class Aftermath:
             if self._is_kill and any(pid and self._pids.get(name) == pid for name, pid in each.pids.items()):
                 self._signalled = self._looked  # After SIGTERM, an outage may begin until the process ends.
             each.can_serve = self._awaits_return or self._can_serve(each.component)
+            if self._refusal and each.component != "store":  # Leases and readiness need writes.
+                each.can_serve = each.component == "apiserver" and self._can_serve(each.component)
             is_unlogged = (
                 each.has_lost_leader and not each.successor and time.time() > self._began + _UNLOGGED_S
             )
@@ -179,7 +184,8 @@ class Aftermath:
     def _awaited(self, struck: _Struck) -> list[str]:
         """List the processes of this machine that are to come back, and have not yet."""
         names = (name for name, pid in struck.pids.items() if pid and name not in struck.back_s)
-        return list(names) if self._awaits_return else []
+        can_become_ready = struck.component == "store" or not self._refusal
+        return list(names) if self._awaits_return and can_become_ready else []
 
     async def _await_return(self, name: str, struck: _Struck) -> None:
         while name not in struck.back_s:
@@ -232,6 +238,8 @@ class Aftermath:
             text = f"{seen.service} paused for less than {work.NOTABLE_S:g} s"
         if outage.length_s >= _NOTABLE_S:
             text = outages.describe(seen.service, outage.length_s, has_ended=watching.served_s > onset_s)
+            if self._refusal:  # The probe is a deletion, which the store accepts even at its quota.
+                text = text.replace("no write", "no answer from the store")
         return (
             f"{text}, and {seen.failed} of {seen.failed + seen.succeeded} probes failed"
             if seen.failed

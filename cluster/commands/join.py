@@ -21,6 +21,7 @@ from cluster.errors import ClusterError
 from cluster.health import machine_status
 from cluster.home import Home
 from cluster.lifecycle import launch, upgrade
+from cluster.lifecycle.long_waits import ExplainingProgress
 from cluster.lifecycle.progress import Progress
 from cluster.role import Role
 from cluster.state import kubeconfigs, spec_file
@@ -241,7 +242,7 @@ def up(home: Home) -> int:
     fork.import_aiohttp()
     from cluster.machines import member
 
-    progress = Progress(sys.stdout, time.monotonic())
+    progress = ExplainingProgress(sys.stdout, time.monotonic(), home)
     upgrade.upgrade(home, time.monotonic(), progress)
     progress.say(f"starting the node in {home.root}")
     if (why := member.start(home, progress)) == member.REMOVED:

@@ -30,6 +30,8 @@ _WITHOUT_WARNING = {
     if command.is_global or command.finds_own_cluster or command.ignores_version_skew
 }
 _BY_NAME = {each.name: each for each in commands.COMMANDS}
+# These commands report failed requests as their result, and not as an error.
+_JUDGING_REQUESTS = ("bench", "chaos")
 
 
 def run(words: list[str]) -> int:
@@ -81,7 +83,9 @@ def _run_command(args: argparse.Namespace) -> int:
         complain(str(error))
         return EXIT_INTERRUPTED
     except ClusterError as error:
-        return _fail(str(error), error)
+        _fail(str(error), error)
+        _note_refusal(args, str(error))
+        return 1
     except CertsError as error:
         return _fail(f"{error}; `balsa kubeconfig` creates missing certificates again", error)
     except BrokenPipeError:  # the reader of the output has closed the pipe
@@ -93,7 +97,20 @@ def _run_command(args: argparse.Namespace) -> int:
         if shortage.behind(error) is None:
             raise
         return _fail(str(error) or "the command cannot go on", error)
+    if status and args.command_name in _JUDGING_REQUESTS:
+        _note_refusal(args, "")
     return status
+
+
+def _note_refusal(args: argparse.Namespace, printed: str) -> None:
+    """After a command has failed, say that the cluster's store refuses requests, unless the command has done so."""
+    if args.command_name in selection.ABOUT_ALL or getattr(args, "endpoints", None):
+        return
+    from cluster.health import store_refusal
+
+    with suppress(ClusterError):
+        if (refusal := store_refusal.find(Home.find())) and refusal.says not in printed:
+            print(as_typed(f"note: {refusal}"), file=sys.stderr)
 
 
 def _fail(text: str, error: Exception) -> int:

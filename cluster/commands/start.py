@@ -22,6 +22,7 @@ from cluster.errors import ClusterError, ServiceMissing, StateDamaged, StateNewe
 from cluster.home import Home
 from cluster.lifecycle import up
 from cluster.lifecycle.changes import ChangeRequest
+from cluster.lifecycle.long_waits import ExplainingProgress
 from cluster.lifecycle.progress import Progress
 from cluster.settings.kinds import ON
 from cluster.state import spec_file
@@ -155,7 +156,7 @@ def start(
     contents = contents or Contents(described)
     _refuse_half_saved(home, described, contents)
     progress, has_objects = (
-        Progress(sys.stdout, time.monotonic() if began_s is None else began_s),
+        ExplainingProgress(sys.stdout, time.monotonic() if began_s is None else began_s, home),
         bool(described.charts or described.manifests),
     )
     stored = _try_load_spec(home)

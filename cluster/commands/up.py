@@ -26,6 +26,7 @@ from cluster.home import HOME_VARIABLE, Home
 from cluster.host import firewalls
 from cluster.lifecycle import changes, unfinished, up
 from cluster.lifecycle.changes import ChangeRequest
+from cluster.lifecycle.long_waits import ExplainingProgress
 from cluster.lifecycle.progress import Progress
 from cluster.role import Role
 from cluster.settings.kinds import ON, Group, Setting
@@ -196,7 +197,7 @@ def _start(
     if not args.dry_run:
         if dropped := project_link.drop_foreign(home):
             print(f"{dropped}; this folder gets a new cluster")
-        unfinished.clear(home, Progress(sys.stdout, began), from_saved=args.saved is not None)
+        unfinished.clear(home, ExplainingProgress(sys.stdout, began, home), from_saved=args.saved is not None)
     if home.role() is Role.WORKER:
         if (
             request != ChangeRequest({})
@@ -225,7 +226,7 @@ def _start(
         _link_state(home)
     owner.choose(home, args.delete_after)
     if args.cluster_reset:
-        _reset(home, request, Progress(sys.stdout, began))
+        _reset(home, request, ExplainingProgress(sys.stdout, began, home))
     try:
         urls = start.start(
             home,
@@ -259,7 +260,7 @@ def _start(
 
         recovery.free_leases(home)
     if home.role().has_joined:
-        _await_own_node(home, Progress(sys.stdout, began))
+        _await_own_node(home, ExplainingProgress(sys.stdout, began, home))
     _set_autostart(home, args.autostart, "cluster")
     if spec_file.is_store_only(home):
         print(f"the store is ready after {time.monotonic() - began:.1f} s. Now run:")

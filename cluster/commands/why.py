@@ -19,7 +19,7 @@ from cluster.commands import targets
 from cluster.commands.hints import as_typed
 from cluster.evidence import explained, mask
 from cluster.evidence.gather import Witness
-from cluster.health import machine_status
+from cluster.health import machine_status, store_refusal
 from cluster.home import Home
 from cluster.lifecycle import membership
 from cluster.log_view import attempts
@@ -76,15 +76,28 @@ def _answer(args: Namespace) -> int:
     namespace = args.namespace or source.default_namespace(state.home)
     if state.time_ms is not None:
         print(f"as of {history_text.local(state.time_ms)}:", file=sys.stderr)
+    elif (refusal := store_refusal.find(state.home)) and not refusal.allows_reads:
+        return _print_cause(args, store.of_refusal(refusal), ())
     explain = _explain_known_kind if target.resource_of(kind) else _explain_other_kind
     cause, world = state.ask(
         partial(explain, state, kind, name, namespace) if name else partial(_explain_whole_cluster, state)
     )
+    if name and world.refusal:
+        cause = _under_refusal(cause, world.refusal)
     if world.is_present:
         client = ClusterClient(*spec_file.existing())
         fails_on_logs = getattr(args, "fail_on_logs", False)  # a calling program may omit it
         cause = state.ask(partial(explained.with_evidence, client, world, cause, fails_on_logs=fails_on_logs))
     return _print_cause(args, cause, world.complaints, is_masked=world.is_present)
+
+
+def _under_refusal(cause: Cause, refusal: Cause) -> Cause:
+    """Add the store's refusal to the diagnosis of an object, whose status cannot be updated meanwhile."""
+    if cause.healthy:
+        return replace(
+            cause, facts=(*cause.facts, f"this may be outdated: the store {refusal.says}"), do=refusal.do
+        )
+    return replace(cause, because=(refusal, *cause.because))
 
 
 def _print_cause(args: Namespace, cause: Cause, complaints: Sequence[str], is_masked: bool = False) -> int:
@@ -107,7 +120,11 @@ def _print_cause(args: Namespace, cause: Cause, complaints: Sequence[str], is_ma
 def _explain_store(home: Home) -> Cause:
     survey = membership.survey(*spec_file.existing())
     rows = health.processes(home)
-    return store.explain(rows, dict(health.store_statuses(home, rows)), survey)
+    statuses = dict(health.store_statuses(home, rows))
+    cause = store.explain(rows, statuses, survey)
+    if refusal := store_refusal.of_members(statuses.items()):
+        return replace(store.of_refusal(refusal), because=() if cause.healthy else (cause,))
+    return cause
 
 
 def _explain_whole_cluster(state: Source) -> tuple[Cause, World]:
@@ -118,6 +135,8 @@ def _explain_whole_cluster(state: Source) -> tuple[Cause, World]:
     # With several machines, the survey covers the store.
     if spec and spec.store_names() and not spec.other_servers():
         causes += [each for each in [_explain_store(state.home)] if not each.healthy]
+    elif whole.refusal:
+        causes.append(whole.refusal)
     missing, remarks = _explain_processes(state.home, spec, whole, servers) if spec else ([], [])
     cause = namespaces.explain_all(fetch.by_namespace(whole), [*causes, *missing])
     cause = replace(cause, facts=(*cause.facts, *remarks))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from cluster.client import ClusterClient
+from cluster.cluster_spec import ClusterSpec
 from cluster.components import leased
 from cluster.components.component import Component, Count, Place, Stage
 
@@ -26,9 +27,21 @@ def _command_line_flags(place: Place) -> tuple[str, ...]:
     )
 
 
+def _creates_service_accounts(spec: ClusterSpec) -> bool:
+    if not (selection := spec.flag_value("controller-manager", "--controllers", "")):
+        return True
+    from control_plane.controllers import registry, serviceaccount  # These are slow to import.
+
+    return serviceaccount.ServiceAccountController in registry.enabled(selection)
+
+
 def _ready(client: ClusterClient) -> Stage:
     """Return the readiness check of the controller managers for a cluster's start. It waits for the default
-    service account, without which no pod can be created."""
+    service account, without which no pod can be created, unless `--controllers` leaves that account to another
+    program."""
+    if not _creates_service_accounts(client.spec):
+        names = COMPONENT.processes(client.spec)
+        return Stage("controller manager started", lambda: COMPONENT.not_back(client, names[0]))
     path = "/api/v1/namespaces/default/serviceaccounts/default"
     return Stage("default service account", lambda: client.api(path)[1])
 

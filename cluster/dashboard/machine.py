@@ -23,7 +23,7 @@ from cluster.dashboard.incidents import Incidents
 from cluster.dashboard.pulse import ApiPulse, Pulse
 from cluster.errors import ClusterError
 from cluster.faults import leases
-from cluster.health import absences, machine_status
+from cluster.health import absences, machine_status, store_refusal
 from cluster.home import Home
 from cluster.log_view import process_logs
 from cluster.state import spec_file
@@ -71,6 +71,7 @@ class Machine:
     pulse: Pulse = field(default_factory=Pulse)
     servers: Row = field(default_factory=dict)  # the control-plane machines, if there can be several
     api_pulse: ApiPulse = field(default_factory=ApiPulse)
+    refusal: str = ""  # why the store refuses requests, if it does
 
     async def run(self) -> None:
         turn, incidents = 0, Incidents(self.pulse, self.api_pulse)
@@ -114,7 +115,7 @@ class Machine:
         self.board.put("gauges", "machine", gauges, remember=turn % REMEMBERED == 0)
         if self.servers:
             self.board.put("gauges", "servers", self.servers, remember=turn % REMEMBERED == 0)
-        self.board.say("processes", "live")
+        self.board.say("processes", "live", self.refusal)
         self._record_incidents(rows, logs, incidents)
         if turn:  # the first poll has nothing to compare CPU times with
             self._record_load(rows, gauges)
@@ -226,6 +227,7 @@ class Machine:
         return round(max(used_s - before[2], 0) / max(now_s - before[1], 0.001), 3)
 
     def _ask_leaders(self) -> None:
+        self.refusal = str(store_refusal.find(self.home) or "")
         if self.spec.is_store_only:
             return
         client = ClusterClient(self.home, self.spec)

@@ -12,7 +12,7 @@ With `api=False` they ask only for the store.
 `absences` knows which processes are away, and for how long still. `monitor` measures outages.
 `machine_status` gathers the status of the control-plane machines, `store_damage` describes damaged members, and
 `shortages` finds out what the host has run out of. `helper_processes` finds `dns-standby` and `balsa-netns`.
-`store_quota` warns of a store that is nearly full.
+`store_quota` warns of a store that is nearly full. `store_refusal` explains why a living store refuses requests.
 """
 
 from __future__ import annotations

@@ -18,5 +18,5 @@ unfinished   finish, undo or refuse what a killed command has left
 obstacles    name the faults in the way of `up`
 membership   find what is wrong with the store's members; `store_repair` and `store_reset` put it right
 crash_loop   find out why a process keeps exiting
-progress     what a person sees meanwhile
+progress     what a person sees meanwhile; `long_waits` explains a wait that takes long
 """

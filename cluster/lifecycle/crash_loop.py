@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import time
 from collections import defaultdict
 
 from cluster import control, health
@@ -16,6 +17,7 @@ MAX_WORDS = 1200
 SILENT = "its log is empty"
 TAIL_BYTES = 64 * 1024
 _REPORT = re.compile(r"\S+Z (DEBUG|INFO|WARNING) ")
+_COMPLAINT = re.compile(r"(\S+Z) ((?:WARNING|ERROR) .*)")
 _REASON = re.compile(r'\breason=("(?:[^"\\]|\\.)*"|\S+)')
 _AWAITS_REPAIR = re.compile(
     r' WARNING \S+ the repair waits for other members needs="?(.+?)"? start="?([^"\s]+)'
@@ -90,6 +92,13 @@ def last_words(home: Home, process: str) -> str:
             return _unquote_log_value(found[1])[:MAX_WORDS]
     printed = [line.strip() for line in reversed(lines) if line.strip()] or [SILENT]
     return next((line for line in printed if not _REPORT.match(line)), printed[0])[:MAX_WORDS]
+
+
+def last_complaint(home: Home, process: str, since_s: float) -> str:
+    """Return the last warning or error that a process has logged since this Unix time, or ""."""
+    since = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(since_s))
+    found = (_COMPLAINT.match(line) for line in reversed(_last_lines(home, process) or []))
+    return next((each[2] for each in found if each and each[1] >= since), "")
 
 
 def _last_lines(home: Home, process: str) -> list[str] | None:

@@ -29,10 +29,11 @@ from cluster.errors import (
     NotRunning,
     StartFailed,
     StateDamaged,
+    StoreRefuses,
     Waiting,
     WrongDirectory,
 )
-from cluster.health import shortages
+from cluster.health import shortages, store_refusal
 from cluster.home import Home
 from cluster.lifecycle import (
     adaptation,
@@ -134,7 +135,7 @@ def _start_or_join(
     try:
         with launch.interrupted_by_signals():
             stored, spec, reached = _start(home, request, lock, exec_, began, progress, meanwhile)
-    except Waiting:
+    except (Waiting, StoreRefuses):
         raise
     except BaseException as error:
         progress.clear()
@@ -332,7 +333,7 @@ def _start(
                 grown = spec.with_counts({"nodes": grown.counts["nodes"]})
                 reconfigure.change_running(home, spec, grown, began, progress)
                 reached = _wait_for_stages(home, grown, supervisor.is_alive, began, progress)
-    except Waiting:
+    except (Waiting, StoreRefuses):  # The remedy needs a running store.
         raise
     except BaseException:
         supervisor.stop()
@@ -367,6 +368,8 @@ def _kept_unless_started(home: Home, stored: ClusterSpec | None, spec: ClusterSp
     """
     try:
         yield
+    except StoreRefuses:  # The processes keep running with the new settings, such as a larger quota.
+        raise
     except BaseException:
         if stored is not None and stored != spec:  # a needless write could undo the agent's changes
             spec_file.write(home, stored)
@@ -395,6 +398,8 @@ def _finish(
         )
     if spec.ip_family != IpFamily.IPV4 and (why := control.call(home, {"op": "status"}).get("without_ipv6")):
         progress.warn(f"the cluster has IPv4 only: {why}")
+    if stored is not None and (refusal := store_refusal.find(home)):
+        progress.warn(str(refusal))
     if mixture := unfinished_restore.warning(home):
         progress.warn(mixture)
     if spec.etcd_user:
@@ -505,6 +510,7 @@ def _wait_for_stages(
                 obstacles.check_services(home, spec)
                 if not reached:
                     obstacles.check_store(home, spec)
+            _require_willing_store(home, needs_writes=bool(reached or spec.etcd_servers))
         return is_alive()
 
     try:
@@ -524,6 +530,14 @@ def _wait_for_stages(
             raise StartFailed("another command stopped the cluster during its start") from error
         raise StartFailed(f"the supervisor ended: {words}") from error
     return reached
+
+
+def _require_willing_store(home: Home, needs_writes: bool) -> None:
+    """Raise StoreRefuses if the store refuses the requests that the awaited stage of the start depends on."""
+    if (refusal := store_refusal.find(home)) and (needs_writes or not refusal.allows_reads):
+        raise StoreRefuses(
+            f"The cluster is not ready, but its processes keep running. {refusal} Then run `balsa up` again."
+        )
 
 
 def _is_full(home: Home) -> bool:

@@ -11,11 +11,11 @@ from certs.kubeconfig import KubeConfig
 from cluster import health
 from cluster.cluster_spec import ClusterSpec
 from cluster.errors import ClusterError
-from cluster.health import absences
+from cluster.health import absences, store_refusal
 from cluster.home import Home
 from cluster.lifecycle import crash_loop
 from cluster.state import images, spec_file
-from cluster.why import gateway_routes, nodes, pods
+from cluster.why import gateway_routes, nodes, pods, store
 from cluster.why.containers import failing, given
 from cluster.why.world import Process, World, container_ports, phase
 from control_plane.api import meta
@@ -111,6 +111,8 @@ async def fetch(home: Home, config: KubeConfig, namespace: str, at_s: float | No
             namespace, objects, time.time(), complaints, _processes(home), images.host_files_check(home)
         )
         world.taken_ports = host_ports.taken(home.nodes / host_ports.LOCK)
+        if refusal := store_refusal.find(home):
+            world.refusal = store.of_refusal(refusal)
         world.complaints += nodes.silent(world)
     else:
         objects["leases"] = []  # the journal has one renewal a minute, so every holder would seem dead

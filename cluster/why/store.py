@@ -7,6 +7,7 @@ from typing import Any
 
 from cluster import health
 from cluster.health import absences
+from cluster.health.store_refusal import Refusal
 from cluster.lifecycle.membership import Kind, Survey
 from cluster.why.cause import Cause
 
@@ -34,6 +35,11 @@ def explain(rows: Sequence[health.Row], statuses: _Statuses, survey: Survey | No
     working = sum(_knows_leader(each["name"], statuses) for each in members)
     says = "works, but not all its members do" if working > len(members) // 2 else "has no majority"
     return Cause("the store", says, (f"{working} of {len(members)} members know a leader",), unwell)
+
+
+def of_refusal(refusal: Refusal) -> Cause:
+    """Return the diagnosis of a store that is alive, but refuses requests."""
+    return Cause("the store", refusal.says, do=(refusal.remedy,))
 
 
 def _explain_member(row: health.Row, away: absences.Absence | None, statuses: _Statuses) -> Cause | None:

@@ -110,6 +110,7 @@ class World:
         self.masked: Callable[[str], str] = str  # takes Secrets out of a text that is about to be cut
         self.unseen: Mapping[str, str] = {}  # by resource, why it could not be read
         self.is_present = True  # this is false for a past state, whose processes are not known
+        self.refusal: Cause | None = None  # why the store refuses writes, if it does
         self._objects = objects
         self._computed: dict[Hashable, Any] = {}  # bounded by the questions of one command
         self._of_cluster: dict[Hashable, Any] = {}  # likewise, and shared with narrowed views
@@ -225,10 +226,10 @@ class World:
 
     def silence_s(self, name: str, namespace: str) -> float | None:
         """Return the seconds since a Lease was last renewed if it is clearly stale, or None if it is fresh or
-        unknown."""
+        unknown. While the store refuses writes, a stale Lease says nothing about its holder."""
         spec = (self.lease(name, namespace) or {}).get("spec") or {}
         renewed_s = meta.parse_time(spec.get("renewTime"))
-        if renewed_s is None:
+        if renewed_s is None or self.refusal:
             return None
         age_s = self.now_s - renewed_s
         return age_s if age_s > STALE_LEASES * int(spec.get("leaseDurationSeconds") or 15) else None

@@ -12,5 +12,5 @@ export function trouble(world) {
   if (running("store").length <= members / 2) {
     return `The store has no majority: ${running("store").length} of ${members} members run. Nothing can be changed until more do.`;
   }
-  return "";
+  return state?.message ?? ""; // why the store refuses requests, if it does
 }
