@@ -19,8 +19,8 @@ from cluster.wording import counted, mib
 
 def arguments(parser: ArgumentParser) -> None:
     parser.epilog = (
-        "Pods are paused while their volumes are copied. The file contains Secrets, but not the "
-        "cluster's private keys."
+        "Pods are paused while their volumes are copied. The file contains Secrets, your own keys "
+        "in the store and its users' password hashes, but not the cluster's private keys."
     )
     parser.add_argument("file", type=Path, metavar="FILE", help="the file to write, such as shop.balsa")
 
@@ -36,13 +36,20 @@ def run(args: Namespace) -> int:
     finally:
         progress.clear()
     content = ", ".join(counted(getattr(summary, f"{each}s"), each) for each in ("object", "volume", "image"))
+    if spec.is_store_only:
+        content = summary.own_data or "an empty store"
+    elif summary.own_data:
+        content += f", {summary.own_data}"
     print(f"saved {content} in {args.file} ({mib(args.file.stat().st_size)})")
     if summary.previous:
         progress.warn(
             f"the file that had this name is no earlier state of this cluster, and is now {summary.previous}"
         )
-    if summary.secrets:
-        progress.warn(f"the file holds {counted(summary.secrets, 'Secret')}, and nothing in it is encrypted")
+    confidential = [counted(summary.secrets, "Secret")] if summary.secrets else []
+    if summary.passwords:
+        confidential.append(f"the password hashes of {counted(summary.passwords, 'user')}")
+    if confidential:
+        progress.warn(f"the file holds {' and '.join(confidential)}, and nothing in it is encrypted")
     for each in summary.left_out:
         progress.warn(f"not in the file: {each}")
     print(f"to start a copy: {hints.program()} up --name copy --from {shlex.quote(str(args.file))}")

@@ -58,8 +58,8 @@ def snapshot_arguments(parser: ArgumentParser) -> None:
 def restore_arguments(parser: ArgumentParser) -> None:
     parser.epilog = (
         "Objects get their previous content and UID back. Objects created after the snapshot are deleted, "
-        "and their pods stop immediately. Nodes, Leases, Events and the contents of volumes stay as they "
-        "are."
+        "and their pods stop immediately. Nodes, Leases, Events, the contents of volumes and your own keys in "
+        "the store stay as they are."
     )
     _add_name_argument(parser)
     parser.add_argument(
@@ -105,7 +105,20 @@ def run_snapshot(args: Namespace) -> int:
     print(f"recorded the state of {counted(len(state.values), 'object')}; `{words}` brings it back")
     if replaces:
         print(f"the previous snapshot of that name is now {args.name}~")
+    if own := _own_keys(home, spec):
+        print(as_typed(f"the snapshot does not include the store's {own}; `balsa save FILE` saves those too"))
     return 0
+
+
+def _own_keys(home: Home, spec: ClusterSpec) -> str:
+    """Describe the user's own keys in the store, as in "3 own keys". Return "" if there are none."""
+    from cluster.lifecycle import own_data  # `--listen` does without this slow import
+
+    try:
+        count = asyncio.run(own_data.count_keys(home, spec))
+    except StoreError:  # The command has done its work, so this must not fail it.
+        return "own keys, if it has any"
+    return counted(count, "own key") if count else ""
 
 
 def _check_addresses(state: State, spec: ClusterSpec, name: str) -> None:
@@ -148,6 +161,8 @@ def run_restore(args: Namespace) -> int:
     print(f"brought back {counted(plan.size, 'object')}; {len(state.values)} are as they were")
     if plan.size:
         print(as_typed(f"until the next restore, `balsa restore {kept_as}` undoes this one"))
+    if own := _own_keys(home, spec):
+        print(f"the restore did not change the store's {own}")
     return 0
 
 

@@ -43,7 +43,9 @@ def arguments(parser: _ActionsContainer) -> None:
     add = partial(parser.add_argument, type=Path, metavar="FILE")
     text = "a cluster file with settings, nodes, images and manifests, or a kind configuration file"
     add("-f", "--file", "--config", help=text)
-    text = "create a cluster from a file written by `balsa save`"
+    text = (
+        "create a cluster from a file written by `balsa save`, or from a backup of Balsa's store or of etcd"
+    )
     add("--from", dest="saved", help=text)
     text = "how long to wait for the file's workloads to become ready; 0s does not wait (default: 5m)"
     parser.add_argument("--wait", type=parse_duration, default=WAIT_S, metavar="DURATION", help=text)
@@ -75,14 +77,19 @@ def merged(described: Mapping[str, Any], typed: Mapping[str, Any]) -> dict[str, 
 
 
 def with_saved(wish: ChangeRequest, home: Home, saved: Path | None) -> ChangeRequest:
-    """Validate the file of a saved cluster, if one is given, and return the change request with its settings added.
-    Raises ClusterError.
+    """Validate the file of a saved cluster or a store backup, if one is given, and return the change request with
+    its settings added. Raises ClusterError.
     """
     if saved is None:
         return wish
     from cluster.saved import file, load
 
     with Progress(sys.stdout, time.monotonic()).during("checking the file"):
+        if not file.is_one(saved):
+            from cluster.saved import backup, restore  # a saved cluster does without these slow imports
+
+            if backup.is_one(saved):
+                return restore.request(saved, home, wish)
         checked = file.read(saved)
     return dataclasses.replace(load.request(checked, home, wish), source=str(checked.path))
 

@@ -24,7 +24,7 @@ from cluster.components import COMPONENTS, plan
 from cluster.errors import ClusterError, Waiting
 from cluster.home import HOME_VARIABLE, Home
 from cluster.host import firewalls
-from cluster.lifecycle import changes, unfinished, up
+from cluster.lifecycle import changes, restored_members, unfinished, up
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.long_waits import ExplainingProgress
 from cluster.lifecycle.progress import Progress
@@ -95,12 +95,13 @@ def arguments(parser: ArgumentParser) -> None:
     )
     switch(
         "--move-data",
-        help="when you change or reset --etcd-servers, stop the cluster and copy its objects to the new store",
+        help="when you change or reset --etcd-servers, stop the cluster and copy its objects, your own keys "
+        "and the users to the new store",
     )
     switch(
         "--cluster-reset",
         help="recover from this machine's data after permanently losing a majority of store members or "
-        "control-plane machines",
+        "control-plane machines; with --from, replace the store with that backup",
     )
 
 
@@ -198,6 +199,10 @@ def _start(
         if dropped := project_link.drop_foreign(home):
             print(f"{dropped}; this folder gets a new cluster")
         unfinished.clear(home, ExplainingProgress(sys.stdout, began, home), from_saved=args.saved is not None)
+        restored = restored_members.as_backup(home, Progress(sys.stdout, began))
+        if restored and args.saved is None:
+            print(as_typed(f"continuing as `balsa up --from {shlex.quote(str(restored))}`"))
+            args = Namespace(**{**vars(args), "saved": restored})
     if home.role() is Role.WORKER:
         if (
             request != ChangeRequest({})
@@ -215,9 +220,12 @@ def _start(
         unfinished.check(home)
         _set_autostart(home, args.autostart, "node")
         return join.up(home)
-    request = start.with_saved(request, home, args.saved)
+    replace_store = _store_replacement(args, home, request)
+    if replace_store is None:
+        request = start.with_saved(request, home, args.saved)
     if args.dry_run:
-        return _dry_run(home, request, start.preview(described, home))
+        replacement = [f"would replace the store with {args.saved}"] if replace_store else []
+        return _dry_run(home, request, [*replacement, *start.preview(described, home)])
     if not home.spec.exists():
         _mention_alternatives(home)
     contents = start.Contents(described)
@@ -225,7 +233,9 @@ def _start(
     if not (is_home_chosen or home.name):
         _link_state(home)
     owner.choose(home, args.delete_after)
-    if args.cluster_reset:
+    if replace_store is not None:
+        replace_store(ExplainingProgress(sys.stdout, began, home))
+    elif args.cluster_reset:
         _reset(home, request, ExplainingProgress(sys.stdout, began, home))
     try:
         urls = start.start(
@@ -282,6 +292,21 @@ def _start(
 
         application.print_answers(ClusterClient(home, spec), contents.objects, args.wait)
     return 0
+
+
+def _store_replacement(
+    args: Namespace, home: Home, request: ChangeRequest
+) -> Callable[[Progress], None] | None:
+    """If `--from` names a backup for a cluster that exists already, return the step that replaces its store.
+    Raises ClusterError if that store must not be replaced."""
+    if args.saved is None or not layout.holds_cluster(home):
+        return None
+    from cluster.saved import backup, restore
+
+    if not backup.is_one(args.saved):
+        return None
+    restore.check_in_place(home, args.saved, request, may_replace=args.cluster_reset)
+    return partial(restore.in_place, home, args.saved, request, may_replace=args.cluster_reset)
 
 
 def _reset(home: Home, request: ChangeRequest, progress: Progress) -> None:

@@ -4,6 +4,8 @@ up           the steps of `balsa up`: prepare the state, fork the supervisor (`l
 changes      apply the requested settings to the stored specification (pure)
 reconfigure  validate a change (`flag_check`) and carry it out: `rollout`, `store_size`, `node_removal`
 etcd         check an existing etcd, and mark the cluster's keys in it; `store_move` copies them to another store
+own_data     read the user's own keys (`own_keys`), leases, users and roles; `own_data_move` writes them to an etcd
+restored_members  start from members that were restored into an empty state directory
 shared       the extra steps of a start on one of several control-plane machines
 settings_trial  how these machines change their shared settings, all or none (pure)
 declared     the objects that follow from the settings: labels and taints of nodes, the registry's announcement

@@ -3,6 +3,9 @@
 The source keeps its keys, and the specification names the target once all is there. So a move that is interrupted
 leaves the cluster where it was. An etcd is overwritten only if no object was written there since the last move.
 
+The user's own keys, leases, users and roles move too. A new store of Balsa's begins with them, and `own_data_move`
+writes them into an etcd.
+
 Clients outlive a move, and resume their watches from a revision of the source. So the target's revision is raised
 above the source's before the first key is copied. Balsa's own store begins there. An etcd has no call for this,
 and gets one write for each revision, up to MAX_RAISE. Further behind, it cannot catch up before the clients are
@@ -15,23 +18,24 @@ import asyncio
 import os
 import secrets
 import signal
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from cluster import stop
 from cluster.cluster_spec import SHARED_MEMBER, STORE_PEERS, ClusterSpec
 from cluster.components import plan
 from cluster.errors import ClusterError
 from cluster.home import Home
-from cluster.lifecycle import etcd
+from cluster.lifecycle import etcd, own_data, own_data_move
+from cluster.lifecycle.own_data import OwnData
 from cluster.lifecycle.progress import Progress
-from cluster.state import pki, spec_file
+from cluster.state import pki, ports, spec_file
 from cluster.store_access import StoreAccess
 from cluster.supervisor import fork, store_members
 from control_plane.apiserver.storage import keys, migration
-from store.api import etcd_restore, snapshot_command
-from store.client import KeyValue, Op, StoreClient, StoreError, pages
+from store.api import snapshot_command
+from store.client import KeyValue, Op, PermissionDenied, StoreClient, StoreError, pages
 from store.client.types import prefix_end
 from store.raft.membership import Membership
 
@@ -39,8 +43,17 @@ PAGE = 200
 TIMEOUT_S = 60.0  # for one request; members may still be reading their logs
 MAX_RAISE = 50_000  # the most revisions by which the new store is advanced
 _PARALLEL_RAISES = 32
+_CHECK_TIMEOUT_S = 5.0
 END = prefix_end(keys.ROOT)
 API_SERVERS = b"/registry/masterleases/"  # these keys belong to API servers that have just stopped
+
+
+@dataclass(frozen=True, slots=True)
+class _Moved:
+    count: int  # of Kubernetes' keys
+    behind: int  # how far the target's revision stays below the source's
+    own: OwnData
+    warnings: list[str]
 
 
 def move(home: Home, before: ClusterSpec, wanted: ClusterSpec, progress: Progress) -> None:
@@ -54,27 +67,112 @@ def move(home: Home, before: ClusterSpec, wanted: ClusterSpec, progress: Progres
     with ExitStack() as stack:
         stack.callback(os.close, home.take_lock())
         pki.ensure(home, after)
-        if not after.etcd_servers:
-            _set_aside(home, after, progress)
-            _found_store(home, after, etcd.ask(StoreAccess.of(home, before), _read_current_revision))
-        for spec in (before, after):
-            stack.enter_context(running_members(home, spec))
         try:
-            with progress.during("moving"):
-                count, behind = asyncio.run(_copy(StoreAccess.of(home, before), StoreAccess.of(home, after)))
-        except StoreError as error:
+            move_all = _move_to_etcd if after.etcd_servers else _move_to_own_store
+            moved = move_all(home, _out_of_reach(before), after, progress)
+        except (StoreError, ClusterError) as error:
             raise ClusterError(f"the move failed, and the cluster stays where it was: {error}") from error
         for name in after.store_names():
             store_members.unmark(home.stores / name)
         spec_file.write(home, after)
-    progress.done(f"{count:,} keys moved to {after.etcd_servers or 'the store in ' + str(home.stores)}")
-    if behind:
-        progress.warn(
-            f"the etcd's revision is {behind:,} below the previous one, so resourceVersions have fallen; clients "
-            "list again when they reconnect, but restart any that is suspended or cut off for long"
-        )
+    progress.done(f"{moved.count:,} keys moved to {after.etcd_servers or 'the store in ' + str(home.stores)}")
+    _report(moved, progress)
     if before.etcd_servers:
         progress.say(f"the previous data stay in the etcd; this deletes them: {etcd.removal(before)}")
+
+
+def _report(moved: _Moved, progress: Progress) -> None:
+    if summary := moved.own.summary():
+        progress.say(f"also moved {summary}; their clients must now use the store that `balsa env` names")
+    for each in moved.own.left_out:
+        progress.warn(f"not moved: {each}")
+    for each in moved.warnings:
+        progress.warn(each)
+    if moved.behind:
+        progress.warn(
+            f"the etcd's revision is {moved.behind:,} below the previous one, so resourceVersions have fallen; "
+            "clients list again when they reconnect, but restart any that is suspended or cut off for long"
+        )
+    if moved.behind and moved.own.records:
+        progress.warn(
+            "fencing tokens have fallen with the revision; reset whatever remembers the highest one"
+        )
+
+
+def _out_of_reach(spec: ClusterSpec) -> ClusterSpec:
+    """Give Balsa's own store other client ports for the time of the move. On its usual ports, it would acknowledge
+    writes of the user's application that the copy has already passed."""
+    if spec.etcd_servers:
+        return spec
+    names = [f"{name}/client" for name in spec.store_names()]
+    unused = ports.free_ports(len(names), spec.ports.values())
+    return replace(spec, ports={**spec.ports, **dict(zip(names, unused, strict=True))})
+
+
+def _move_to_own_store(home: Home, before: ClusterSpec, after: ClusterSpec, progress: Progress) -> _Moved:
+    with progress.during("reading own keys"):
+        own = asyncio.run(own_data.read(home, before))
+    own.fit_beside_kubernetes()
+    _set_aside(home, after, progress)
+    _found_store(home, after, own)
+    target = _out_of_reach(after)  # A write to the new store would be lost if the move failed.
+    with running_members(home, target), progress.during("moving"):
+        count, behind = asyncio.run(_copy(StoreAccess.of(home, before), StoreAccess.of(home, target)))
+    return _Moved(
+        count, behind, own, ["authentication is on, as it was in the etcd"] if own.auth.enabled else []
+    )
+
+
+def _move_to_etcd(home: Home, before: ClusterSpec, after: ClusterSpec, progress: Progress) -> _Moved:
+    async def copy_all() -> _Moved:
+        own = OwnData() if is_same_etcd else await own_data.read(home, before)
+        warnings: list[str] = []
+        async with own_data.plain_access(home, after).client(TIMEOUT_S) as plain:
+            missing = await own_data_move.missing_keys(plain, after, own)
+
+            async def write_own_data() -> None:
+                warnings.extend(await own_data_move.write(plain, after, own, missing))
+
+            count, behind = await _copy(
+                StoreAccess.of(home, before), StoreAccess.of(home, after), write_own_data
+            )
+        return _Moved(count, behind, own, warnings)
+
+    is_same_etcd = _is_same_etcd(home, before, after)
+    with running_members(home, before), progress.during("moving"):
+        return asyncio.run(copy_all())
+
+
+def _is_same_etcd(home: Home, before: ClusterSpec, after: ClusterSpec) -> bool:
+    """Tell whether only the prefix changes, so that the user's own keys stay where they are. The cluster ID does
+    not suffice, because all etcds with the default peer URL have the same one."""
+    if not (before.etcd_servers and after.etcd_servers):
+        return False
+
+    async def identity(client: StoreClient) -> tuple[int, list[KeyValue]]:
+        marks = []
+        with suppress(PermissionDenied):
+            marks = (await client.range(f"{before.etcd_prefix}{etcd.MARK_SUFFIX}".encode())).kvs
+        return (await client.status()).cluster_id, marks
+
+    source, target = (etcd.ask(own_data.plain_access(home, each), identity) for each in (before, after))
+    return source == target
+
+
+def _check_own_keys(home: Home, before: ClusterSpec, after: ClusterSpec) -> None:
+    """Raise ClusterError if the user's own keys conflict with those of the target etcd. This spares a running
+    cluster the stop. The move checks again, so nothing is missed if the source does not answer now."""
+    if not (before.etcd_servers or home.is_running()) or _is_same_etcd(home, before, after):
+        return
+    try:
+        own = own_data.plain_access(home, before).run(
+            lambda client: own_data.read_keys(client, before), _CHECK_TIMEOUT_S
+        )
+    except StoreError:
+        return
+    if own.records:
+        target = own_data.plain_access(home, after)
+        etcd.ask(target, lambda client: own_data_move.missing_keys(client, after, own))
 
 
 def _check(home: Home, before: ClusterSpec, after: ClusterSpec) -> None:
@@ -87,6 +185,7 @@ def _check(home: Home, before: ClusterSpec, after: ClusterSpec) -> None:
     if _place(home, before) == _place(home, after):
         raise ClusterError("--move-data: the cluster is in this store already; nothing was changed")
     if after.etcd_servers:
+        _check_own_keys(home, before, after)
         target = StoreAccess.of(home, after)
         etcd.ask(target, lambda client: _claim_target(client, home, after))
 
@@ -131,10 +230,10 @@ def _set_aside(home: Home, spec: ClusterSpec, progress: Progress) -> None:
         progress.say(f"the store's earlier data are kept until the next move: {' '.join(map(str, kept))}")
 
 
-def _found_store(home: Home, spec: ClusterSpec, revision: int) -> None:
-    """Write the data directories for the members of a new, empty store, whose first write will have a
-    revision above `revision`."""
-    machine = etcd_restore.of_values({}, revision)
+def _found_store(home: Home, spec: ClusterSpec, own: OwnData) -> None:
+    """Write the data directories for the members of a new store that has only the user's own data. Its first
+    write will have a revision above that of `own`."""
+    machine = own_data.new_store(own, {}, own.revision)
     peers = {name: [f"https://127.0.0.1:{spec.ports[f'{name}/peer']}"] for name in spec.store_names()}
     if spec.role.is_server:
         peers[SHARED_MEMBER] = [spec.url_of(spec.own_server(), STORE_PEERS)]
@@ -157,9 +256,12 @@ def running_members(home: Home, spec: ClusterSpec) -> Iterator[None]:
             os.waitpid(pid, 0)
 
 
-async def _copy(source: StoreAccess, target: StoreAccess) -> tuple[int, int]:
+async def _copy(
+    source: StoreAccess, target: StoreAccess, finish: Callable[[], Awaitable[None]] | None = None
+) -> tuple[int, int]:
     """Replace the cluster's keys in the target store with those of the source store. Return how many were
-    copied, and how far the target's revision stays below the source's. Raises StoreError."""
+    copied, and how far the target's revision stays below the source's. `finish` runs before the target is marked
+    as complete. Raises StoreError."""
     async with source.client(TIMEOUT_S) as old, target.client(TIMEOUT_S) as new:
         marker = await old.range(migration.MARKER)
         await new.txn(
@@ -170,6 +272,8 @@ async def _copy(source: StoreAccess, target: StoreAccess) -> tuple[int, int]:
         async for page in pages.read(old, keys.ROOT, END, marker.revision, PAGE):
             count += await _write(old, new, page.kvs, leases)
         await _write(old, new, marker.kvs, leases)  # copied last: API servers read no history before it
+        if finish is not None:
+            await finish()
         await _renew_mark(new)
         await new.delete_range(etcd.MOVING)
         with suppress(StoreError):  # a full etcd takes no write, and is a reason to move

@@ -14,6 +14,7 @@ import os
 import secrets
 import shutil
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -65,6 +66,41 @@ def reset(home: Home, spec: ClusterSpec, progress: Progress) -> None:
     finally:
         os.close(lock)
     progress.done("store reset")
+
+
+def replace_store(home: Home, spec: ClusterSpec, machine: StoreMachine, progress: Progress) -> None:
+    """Replace the store by one with this state, and leave the cluster stopped. The new revision is above every
+    revision of the old members that can still be read. Raises ClusterError."""
+    if home.is_running():
+        _rescue(home, spec)
+        with progress.during("stopping"):
+            stop.stop(home)
+    lock = home.take_lock()
+    try:
+        if store_members.reset_directory(home).exists():
+            _install(home, spec, progress)  # Finish an interrupted reset, so that all members have one state.
+        if (behind := _highest_revision(home, spec) - machine.store.revision) > 0:
+            etcd_restore.bump_revision(machine, behind)
+        home.stores.mkdir(mode=0o700, exist_ok=True)
+        _build(home, spec, machine)
+        _install(home, spec, progress)
+    except (OSError, StorageError, Damaged) as error:
+        raise ClusterError(f"cannot replace the store: {error}; see docs/guides/store-recovery.md") from error
+    finally:
+        os.close(lock)
+    progress.done("backup restored")
+
+
+def _highest_revision(home: Home, spec: ClusterSpec) -> int:
+    revisions = [0]
+    for name in spec.store_names():
+        # Damaged files are a reason to restore a backup, so they must not prevent it.
+        with suppress(OSError, StorageError, Damaged, snapshot_file.BadSnapshot):
+            if (file := store_members.rescued(home, name)).exists():
+                revisions.append(snapshot_file.load(file).store.revision)
+            if store_members.has_data(home.stores / name):
+                revisions.append(recovery.load(home.stores / name, True)[0].store.revision)
+    return max(revisions)
 
 
 def newest_state(home: Home, spec: ClusterSpec) -> StoreMachine | None:

@@ -1,4 +1,4 @@
-"""The file of `balsa save`, format 1:
+"""The file of `balsa save`:
 
     balsa saved cluster, format 1\\n
     parts       the objects (zstd of a MessagePack map), and each volume and layer (zstd or gzip of a tar archive)
@@ -6,11 +6,15 @@
     8 bytes     the size of the index, big-endian
     32 bytes    the SHA-256 of all before
 
+Format 2 adds a part with the user's own data (see `own_part`), and clusters made with --store-only. A file that
+needs neither has format 1, which earlier releases read too.
+
 The checksum finds damage. Whoever made the file chose its checksum too, so the index is checked as well.
 """
 
 from __future__ import annotations
 
+import fcntl
 import hashlib
 import os
 import re
@@ -28,9 +32,10 @@ from cluster.cluster_spec import NodeShape
 from cluster.errors import ClusterError
 from node.images.stream import CHUNK_BYTES, Piece, Source
 
-FORMAT = 1
+FORMAT = 2
 MAGIC = b"balsa saved cluster, format "
-HEAD = b"%b%d\n" % (MAGIC, FORMAT)
+HEAD = MAGIC + b"1\n"  # `finish` changes the number if the file needs format 2
+_HEAD_WITH_OWN_DATA = MAGIC + b"2\n"
 SIZE_BYTES, CHECKSUM_BYTES = 8, 32
 MAX_INDEX_BYTES = 64 << 20
 MAX_OBJECTS_BYTES = 2 << 30  # the store's default quota
@@ -72,9 +77,10 @@ class Image(Struct):
     layers: list[Part]
 
 
-class Index(Struct):
+class Index(Struct, omit_defaults=True):
     """The table of contents of a saved cluster. `settings` are as they are typed after `balsa up`. `home` and
-    `ranges` are those of the saved cluster.
+    `ranges` are those of the saved cluster. `store_id` identifies a cluster made with --store-only, and is empty
+    for any other.
     """
 
     home: str
@@ -86,9 +92,11 @@ class Index(Struct):
     directories: dict[Annotated[str, Meta(pattern=rf"^({DIRECTORY})\Z")], Part]
     records: dict[Annotated[str, Meta(pattern=rf"^({RECORD})\Z")], bytes]
     images: list[Image]
+    own_data: Part | None = None
+    store_id: str = ""
 
     def parts(self) -> Iterator[Part]:
-        yield from (self.objects, *self.directories.values())
+        yield from filter(None, (self.objects, self.own_data, *self.directories.values()))
         yield from (layer for image in self.images for layer in image.layers)
 
 
@@ -116,10 +124,22 @@ def finish(out: BinaryIO, index: Index) -> None:
     """Append the index and the checksum of the whole file, and sync it."""
     encoded = msgspec.json.encode(index)
     out.write(encoded + len(encoded).to_bytes(SIZE_BYTES))
+    if index.own_data is not None or index.store_id:
+        _replace_head(out, _HEAD_WITH_OWN_DATA)
     out.seek(0)
     out.write(hashlib.file_digest(out, "sha256").digest())  # type: ignore[call-overload]
     out.flush()
     os.fsync(out.fileno())
+
+
+def _replace_head(out: BinaryIO, head: bytes) -> None:
+    out.flush()
+    flags = fcntl.fcntl(out, fcntl.F_GETFL)
+    fcntl.fcntl(out, fcntl.F_SETFL, flags & ~os.O_APPEND)
+    out.seek(0)
+    out.write(head)
+    out.flush()
+    fcntl.fcntl(out, fcntl.F_SETFL, flags)
 
 
 def is_one(path: Path) -> bool:
@@ -177,7 +197,7 @@ def read(path: Path) -> SavedCluster:
     try:
         if not is_one(path):
             path.stat()
-            raise BadFile(f"{path} is not a saved cluster; for a cluster file, use -f")
+            raise BadFile(f"{path} is not a saved cluster or a store backup; for a cluster file, use -f")
         with path.open("rb") as file:
             _check_format(path, file.readline(len(HEAD) + 10))
             last = _check_sum(path, file) - SIZE_BYTES
@@ -195,10 +215,12 @@ def read(path: Path) -> SavedCluster:
 
 
 def _check_format(path: Path, line: bytes) -> None:
-    if line == HEAD:
+    if line in (HEAD, _HEAD_WITH_OWN_DATA):
         return
     if number := re.fullmatch(rb"([0-9]+)\n", line.removeprefix(MAGIC)):
-        raise BadFile(f"{path} has format {int(number[1])}, and this version of Balsa reads format {FORMAT}")
+        raise BadFile(
+            f"{path} has format {int(number[1])}, and this version of Balsa reads formats 1 and {FORMAT}"
+        )
     raise damaged(path, "its first line is not valid")
 
 

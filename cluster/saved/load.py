@@ -9,7 +9,7 @@ import fcntl
 import time
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from certs.files import write_atomic
 from cluster import settings
@@ -21,6 +21,7 @@ from cluster.lifecycle.progress import Progress
 from cluster.saved import file, objects
 from cluster.saved.file import Image, Part, SavedCluster
 from cluster.saved.save import RANGES, saved_settings
+from cluster.settings.kinds import OFF, ON
 from cluster.state import layout, pod_rights, relocation
 from control_plane.apiserver.storage import migration
 from node.images import archive, disk, unpack, unpacker
@@ -31,6 +32,9 @@ from node.images.store import Name, Store, directory
 from node.images.stream import Piece
 from node.images.uses import Uses
 
+if TYPE_CHECKING:
+    from store.api.machine import StoreMachine
+
 MAX_VOLUME_BYTES = 1 << 40
 STATE_FORMAT = b"3"  # the version of the key layout that a saved cluster's objects have
 
@@ -38,6 +42,24 @@ STATE_FORMAT = b"3"  # the version of the key layout that a saved cluster's obje
 def request(saved: SavedCluster, home: Home, wish: ChangeRequest) -> ChangeRequest:
     """Return the request of `balsa up --from` with the saved cluster's settings added, and with a callback
     that writes its volumes, images and objects into the new state directory. Raises ClusterError."""
+    require_new_cluster(home, wish)
+    _check_kind(saved, wish)
+    if saved.index.store_id:
+        chosen = {**_parse_settings(saved), settings.STORE_ONLY.key: ON}
+    else:
+        version = {settings.KUBERNETES_VERSION.key: ClusterSpec().kubernetes_version()}
+        chosen = {**version, **_parse_settings(saved), "node_shapes": saved.index.node_shapes}
+    _check_fit(chosen, wish.chosen)
+    return dataclasses.replace(
+        wish,
+        chosen={**chosen, **wish.chosen},
+        preferred_ranges=usable_ranges({key: saved.index.ranges.get(key, "") for key in RANGES}),
+        fill=lambda spec, progress: pod_rights.call(lambda: _fill_new_cluster(saved, home, spec, progress)),
+    )
+
+
+def require_new_cluster(home: Home, wish: ChangeRequest) -> None:
+    """Raise ClusterError unless the request is for a new cluster on Balsa's own store."""
     if layout.holds_cluster(home):
         raise ClusterError(
             f"there is a cluster in {home.root} already; --from starts a new one, so give it another --name"
@@ -46,14 +68,15 @@ def request(saved: SavedCluster, home: Home, wish: ChangeRequest) -> ChangeReque
         raise ClusterError(
             "--from starts on Balsa's own store; move the cluster to an etcd afterwards, with --move-data"
         )
-    chosen = {settings.KUBERNETES_VERSION.key: ClusterSpec().kubernetes_version(), **_parse_settings(saved)}
-    _check_fit(chosen, wish.chosen)
-    return dataclasses.replace(
-        wish,
-        chosen={**chosen, **wish.chosen},
-        preferred_ranges=_ranges(saved),
-        fill=lambda spec, progress: pod_rights.call(lambda: _fill_new_cluster(saved, home, spec, progress)),
-    )
+
+
+def _check_kind(saved: SavedCluster, wish: ChangeRequest) -> None:
+    """Raise ClusterError if the typed --store-only contradicts the saved cluster."""
+    typed = wish.chosen.get(settings.STORE_ONLY.key)
+    if typed == ON and not saved.index.store_id:
+        raise ClusterError(f"--store-only does not apply, because {saved.path} is a cluster with Kubernetes")
+    if typed == OFF and saved.index.store_id:
+        raise ClusterError(f"{saved.path} is a cluster made with --store-only, and its copy is one too")
 
 
 def _check_fit(saved: Mapping[str, Any], typed: Mapping[str, Any]) -> None:
@@ -80,20 +103,25 @@ def _parse_settings(saved: SavedCluster) -> dict[str, Any]:
         chosen = {known[name].key: known[name].parse(text) for name, text in saved.index.settings.items()}
     except (KeyError, ValueError) as error:
         raise file.BadFile(f"{saved.path} has a setting that this Balsa does not take: {error}") from error
-    return chosen | {"node_shapes": saved.index.node_shapes}
+    return chosen
 
 
-def _ranges(saved: SavedCluster) -> dict[str, str]:
-    """Return the saved cluster's pod and service CIDRs, or {} if they are loopback ranges, which no two clusters
-    share.
+def usable_ranges(ranges: Mapping[str, str]) -> dict[str, str]:
+    """Return these pod and service CIDRs for a new cluster, or {} if they are loopback ranges, which no two
+    clusters share.
     """
     try:
-        return {key: settings.by_key()[key].parse(saved.index.ranges[key]) for key in RANGES}
-    except (KeyError, ValueError):
+        return {key: settings.by_key()[key].parse(text) for key, text in ranges.items()}
+    except ValueError:
         return {}
 
 
 def _fill_new_cluster(saved: SavedCluster, home: Home, spec: ClusterSpec, progress: Progress) -> None:
+    if spec.is_store_only:
+        with progress.during("unpacking"):
+            _write_store(saved, home, spec)
+        progress.done("saved store unpacked")
+        return
     store = Store(directory(), home.images)
     store.create()
     before = set(store.ids())
@@ -162,18 +190,37 @@ def _unpack_volume(saved: SavedCluster, part: Part, place: Path) -> None:
 
 
 def _write_store(saved: SavedCluster, home: Home, spec: ClusterSpec) -> None:
-    from store.api import etcd_restore, snapshot_command  # these slow imports overlap the unpacking
-    from store.raft.membership import Membership
+    from cluster.lifecycle import own_data, own_keys, store_reset  # these slow imports overlap the unpacking
+    from cluster.saved import own_part
 
+    own = own_part.read(saved)
+    reserved = own_keys.of_balsa() if spec.is_store_only else own_keys.of_cluster()
+    if misplaced := [each.key for each in own.records if own_keys.contains(reserved, each.key)]:
+        raise file.damaged(saved.path, f"its own keys include {own_keys.named(misplaced)}")
+    revision = saved.index.revision
+    if saved.index.own_data is not None or spec.is_store_only:
+        # The original may have issued higher revisions as fencing tokens since it was saved.
+        revision += store_reset.REVISION_BUMP
+    values = {} if spec.is_store_only else _objects(saved, home, spec) | {migration.MARKER: STATE_FORMAT}
+    write_members(home, spec, own_data.new_store(own, values, revision))
+
+
+def _objects(saved: SavedCluster, home: Home, spec: ClusterSpec) -> dict[bytes, bytes]:
     old = relocation.Place(saved.index.home, *(saved.index.ranges.get(key, "") for key in RANGES))
     new = relocation.Place(str(home.root), spec.service_cidr, spec.cluster_cidr)
     try:
-        values = relocation.moved(objects.loadable(saved.objects()), old, new)
+        return relocation.moved(objects.loadable(saved.objects()), old, new)
     except relocation.Unreadable as error:
         raise file.BadFile(
             f"{saved.path}: the new cluster cannot have {error}; nothing was changed"
         ) from error
-    machine = etcd_restore.of_values(values | {migration.MARKER: STATE_FORMAT}, saved.index.revision)
+
+
+def write_members(home: Home, spec: ClusterSpec, machine: StoreMachine) -> None:
+    """Write the data directories of a new cluster's store members, which all begin with this state."""
+    from store.api import snapshot_command
+    from store.raft.membership import Membership
+
     peers = {name: [f"https://127.0.0.1:{spec.ports[f'{name}/peer']}"] for name in spec.store_names()}
     for name in peers:
         snapshot_command.write_member(home.stores / name, machine, Membership.initial(peers, spec.token))

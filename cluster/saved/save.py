@@ -1,10 +1,12 @@
-"""Write a running cluster into a file: its objects and volumes as of one moment, then its images."""
+"""Write a running cluster into a file: its objects, own keys and volumes as of one moment, then its images."""
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import errno
 import fcntl
+import hashlib
 import json
 import os
 import re
@@ -21,14 +23,15 @@ from cluster.cluster_spec import ClusterSpec
 from cluster.components import COMPONENTS
 from cluster.errors import ClusterError
 from cluster.home import Home
+from cluster.lifecycle import changes, own_data, own_keys
+from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
 from cluster.role import Role
-from cluster.saved import file, freeze, objects
+from cluster.saved import file, freeze, objects, own_part
 from cluster.saved.file import Image, ImageName, Index, Part
 from cluster.settings.kinds import Setting
 from cluster.snapshots.restore import State, States, with_states
 from cluster.state import pod_rights, relocation, unfinished_restore
-from cluster.wording import some
 from component_base.program import durability
 from control_plane.apiserver.storage import keys
 from node.images import export, pack
@@ -37,6 +40,7 @@ from node.images.layers import EMPTY
 from node.images.reference import normalise
 from node.images.store import Name, Store, directory
 from node.images.stream import CHUNK_BYTES
+from store.client import StoreError
 
 # These are saved apart from the other settings, since a copy may need ranges of its own.
 RANGES = (
@@ -52,7 +56,7 @@ _O_TMPFILE = 0o20000000 | os.O_DIRECTORY  # a Python that was built against an o
 @dataclass(slots=True)
 class Summary:
     """What a save has written. `left_out` describes what the cluster has and the file lacks. `previous` is where
-    the file that had its name is kept.
+    the file that had its name is kept. `own_data` describes the user's own data in the file.
     """
 
     objects: int
@@ -61,6 +65,18 @@ class Summary:
     images: int
     left_out: list[str] = field(default_factory=list)
     previous: Path | None = None
+    own_data: str = ""
+    passwords: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class _OwnPart:
+    """Where the user's own data is in the file, and what `Summary` says about it."""
+
+    part: Part | None = None
+    summary: str = ""
+    passwords: int = 0
+    left_out: list[str] = field(default_factory=list)
 
 
 def save(home: Home, spec: ClusterSpec, path: Path, progress: Progress) -> Summary:
@@ -71,11 +87,11 @@ def save(home: Home, spec: ClusterSpec, path: Path, progress: Progress) -> Summa
     with _write_through_draft(path) as out:
         out.write(file.HEAD)
         out.flush()
-        state, directories, records = _capture(home, spec, out, _Meter(progress, "volumes"))
-        portable = _portable_objects(state)
-        values = {key: value for key, value in portable.items() if keys.split(key)}
-        wanted = objects.images(values)
-        images = pod_rights.call(lambda: _add_images(home, wanted, out, _Meter(progress, "images")))
+        state, own, directories, records = _capture(home, spec, out, _Meter(progress, "volumes"))
+        values = _portable_objects(state)
+        wanted, images = objects.images(values), []
+        if not spec.is_store_only:
+            images = pod_rights.call(lambda: _add_images(home, wanted, out, _Meter(progress, "images")))
         ranges = {key: getattr(spec, key) for key in RANGES}
         parts = (file.add_objects(out, values), directories, records, images)
         file.finish(
@@ -87,48 +103,81 @@ def save(home: Home, spec: ClusterSpec, path: Path, progress: Progress) -> Summa
                 ranges,
                 spec.node_shapes,
                 *parts,
+                own.part,
+                _store_id(spec),
             ),
         )
-        previous = keep_as_previous(path) if _is_of_other_cluster(path, home, state) else None
+        previous = keep_as_previous(path) if _is_of_other_cluster(path, home, spec, state) else None
     volumes = sum(not each.startswith("images/") for each in directories)
     left_out = [*_omissions_on_other_machines(spec, state), *_describe_omissions(spec, wanted, images)]
-    if unknown := sorted(key.decode(errors="replace") for key in portable.keys() - values.keys()):
-        left_out.append(f"keys of kinds that Balsa does not serve: {some(unknown)}")
+    left_out += own.left_out
+    if unknown := [key for key in state.values if not (keys.split(key) or objects.LEFT_OUT.match(key))]:
+        left_out.append(f"keys of kinds that Balsa does not serve: {own_keys.named(unknown)}")
     if links := sorted(
         str(found) for each in DIRECTORIES for found in home.root.glob(each) if found.is_symlink()
     ):
         left_out.append(f"the data behind the symbolic links {', '.join(links)}")
-    return Summary(len(values), objects.secrets(values), volumes, len(images), left_out, previous)
+    return Summary(
+        len(values),
+        objects.secrets(values),
+        volumes,
+        len(images),
+        left_out,
+        previous,
+        own.summary,
+        own.passwords,
+    )
 
 
 def _capture(
     home: Home, spec: ClusterSpec, out: BinaryIO, meter: _Meter
-) -> tuple[State, dict[str, Part], dict[str, bytes]]:
-    """Return the objects, the volumes' parts in `out` and the records, all as of one moment. Pods are frozen only
-    if there are volumes."""
+) -> tuple[State, _OwnPart, dict[str, Part], dict[str, bytes]]:
+    """Return the objects, the parts in `out` of the user's own data and of the volumes, and the records, all as of
+    one moment. Pods are frozen only if there are volumes."""
 
-    def read_objects() -> State:
+    def read_store() -> tuple[State, _OwnPart]:
         # This runs in a child, since this process must keep one thread in order to fork.
-        return pod_rights.call(
-            lambda: health.guarded(home, lambda: with_states(home, spec, States.lasting), api=False)
-        )
+        return pod_rights.call(lambda: health.guarded(home, lambda: _read_store(home, spec, out), api=False))
 
     if not _glob_names(home, DIRECTORIES, file.DIRECTORY):
-        state, records = read_objects(), _read_records(home)
+        stored, records = read_store(), _read_records(home)
         if not _glob_names(
             home, DIRECTORIES, file.DIRECTORY
         ):  # The first volume may have appeared meanwhile.
-            return state, {}, records
+            return *stored, {}, records
     with freeze.frozen(home):
-        return read_objects(), *pod_rights.call(lambda: _add_volumes(home, out, meter))
+        return *read_store(), *pod_rights.call(lambda: _add_volumes(home, out, meter))
 
 
-def _is_of_other_cluster(path: Path, home: Home, state: State) -> bool:
+def _read_store(home: Home, spec: ClusterSpec, out: BinaryIO) -> tuple[State, _OwnPart]:
+    """Read the objects, and append the user's own data of the same revision to `out`. Raises ClusterError."""
+    state = State(0, {}) if spec.is_store_only else with_states(home, spec, States.lasting)
+    try:
+        own = asyncio.run(own_data.read(home, spec, state.revision))
+    except StoreError as error:
+        raise ClusterError(
+            f"cannot read the store's own keys and users: {error}; nothing was saved"
+        ) from error
+    if not spec.is_store_only:
+        own.fit_beside_kubernetes()
+    part = None if own.is_empty else own_part.add(out, own)
+    passwords = sum(bool(each.password_hash) for each in own.auth.users)
+    return State(own.revision, state.values), _OwnPart(part, own.summary(), passwords, own.left_out)
+
+
+def _store_id(spec: ClusterSpec) -> str:
+    """Return an ID for a cluster made with --store-only, which has no object to be recognised by, or else ""."""
+    return hashlib.sha256(spec.token.encode()).hexdigest() if spec.is_store_only else ""
+
+
+def _is_of_other_cluster(path: Path, home: Home, spec: ClusterSpec, state: State) -> bool:
     """Tell whether the file that `balsa save` is about to overwrite may be something other than an earlier
     save of this cluster, and so should be kept."""
     try:
         saved = file.read(path)
         if saved.index.home != str(home.root) or saved.index.revision > state.revision:
+            return True
+        if saved.index.store_id != _store_id(spec):
             return True
         return _cluster_uid(saved.objects()) != _cluster_uid(state.values)
     except (file.BadFile, relocation.Unreadable):
@@ -183,7 +232,7 @@ def _open_draft(draft: Path) -> int:
 
 def _portable_objects(state: State) -> dict[bytes, bytes]:
     try:
-        return objects.portable(state.values)
+        return objects.portable({key: value for key, value in state.values.items() if keys.split(key)})
     except relocation.Unreadable as error:
         raise ClusterError(
             f"{error} is encrypted at rest or no object, and a saved cluster has no keys; nothing was saved"
@@ -197,6 +246,12 @@ def _settings(spec: ClusterSpec) -> dict[str, str]:
     known = saved_settings()
     implied = {name: each.default for name, each in known.items()} | {"hostnames": ""}
     implied[settings.KUBERNETES_VERSION.name] = ClusterSpec().kubernetes_version()
+    if spec.is_store_only:
+        known = {
+            name: each
+            for name, each in known.items()
+            if not changes.refusal(spec, ChangeRequest({each.key: ""}))
+        }
     return {name: text for name, each in known.items() if (text := str(each.get(spec))) != implied[name]}
 
 

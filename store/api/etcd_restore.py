@@ -76,6 +76,14 @@ def restore(reader: Reader) -> StoreMachine:
     return machine
 
 
+def accounts(reader: Reader) -> auth.AuthState:
+    """Read only the users and roles of an etcd snapshot. Raises Damaged, BadFile."""
+    try:
+        return _auth(reader)
+    except (Malformed, UnicodeDecodeError) as error:
+        raise Damaged(f"an entry cannot be read: {error}") from error
+
+
 def of_values(values: Mapping[bytes, bytes], revision: int) -> StoreMachine:
     """Build a state machine without history, in which these keys and values were written after `revision`."""
     first = max(revision, FIRST_REVISION) + 1

@@ -16,6 +16,7 @@ from store.api import etcd_restore
 from store.api.etcd_buckets import EtcdView
 from store.api.machine import StoreMachine
 from store.api.service import StoreService
+from store.auth.messages import AuthState
 from store.bbolt.pages import BadFile
 from store.bbolt.reader import Reader
 from store.bbolt.writer import Writer
@@ -93,6 +94,15 @@ def load(path: Path) -> StoreMachine:
     try:
         with Reader(path, path.stat().st_size - DIGEST_BYTES) as reader:
             return etcd_restore.restore(reader)
+    except (BadFile, Damaged) as error:
+        raise BadSnapshot(f"{path}: {error}") from error
+
+
+def accounts(path: Path) -> AuthState:
+    """Read the users and roles from a snapshot file whose checksum has been verified. Raises BadSnapshot."""
+    try:
+        with Reader(path, path.stat().st_size - DIGEST_BYTES) as reader:
+            return etcd_restore.accounts(reader)
     except (BadFile, Damaged) as error:
         raise BadSnapshot(f"{path}: {error}") from error
 

@@ -1,0 +1,241 @@
+"""Copies the user's own keys, leases, users and roles into an existing etcd, for `balsa up --move-data`.
+
+The etcd may have other clients, so nothing that it has is changed. A key that it has with another value stops the
+move. A user or a role that it has stays as it is. Authentication is never turned on, because that would lock its
+other clients out.
+
+A copy that was interrupted can be repeated. Keys that are there already are skipped. Adding a user or a role
+takes several calls, so `_ADDING` names the one that is not complete yet.
+"""
+
+from __future__ import annotations
+
+import re
+import secrets
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import chain, groupby
+
+from cluster.cluster_spec import ClusterSpec
+from cluster.errors import ClusterError
+from cluster.lifecycle import own_data, own_keys
+from cluster.lifecycle.own_data import OwnData
+from cluster.wording import counted, some
+from store.auth.messages import AuthState, Role, User
+from store.auth.table import ROOT
+from store.client import Compare, LeaseNotFound, Op, PermissionDenied, StoreClient, StoreError
+from store.lease.table import Lease
+from store.mvcc.messages import Record
+
+_ADDING = "{prefix}.balsa_adding"
+# Up to this many keys are written one by one, so that their order by creation stays. Leased keys always are.
+_MAX_SINGLE_WRITES = 10_000
+_BATCH_KEYS, _BATCH_BYTES = 100, 512 * 1024  # etcd takes 128 operations and 1.5 MiB in a transaction
+_FIRST_TO_TAKE_HASHES = (3, 5)
+
+
+async def missing_keys(client: StoreClient, spec: ClusterSpec, data: OwnData) -> list[Record]:
+    """Return the keys of `data` that the etcd of `spec` lacks, and drop from `data` those that its user may not
+    write. Raises ClusterError if a key cannot be copied without harming the etcd's data, and StoreError."""
+    if not data.records:
+        return []
+    writable = await own_data.permitted(client, spec.etcd_user, "READWRITE")
+    clusters = [spec.etcd_prefix, *await own_data.other_clusters(client, writable)]
+    reserved = list(chain.from_iterable(map(own_keys.of_cluster, clusters)))
+    data.keep(writable, f"that the etcd's user {spec.etcd_user} is not allowed to write")
+    if inside := [each.key for each in data.records if own_keys.contains(reserved, each.key)]:
+        raise ClusterError(
+            f"--move-data: in the etcd, {counted(len(inside), 'own key')} would lie among the objects of a cluster "
+            f"({some(sorted(set(clusters)))}): {own_keys.named(inside)}. Choose another --etcd-prefix, or rename "
+            "those keys"
+        )
+    missing, different = {each.key: each for each in data.records}, []
+    async for there in own_data.scan(client, own_keys.without(writable, reserved)):
+        if (here := missing.pop(there.key, None)) is not None and not _is_same(
+            here, there.value, there.lease
+        ):
+            different.append(there.key)
+    if different:
+        raise _conflict(spec, different)
+    return list(missing.values())
+
+
+def _is_same(record: Record, value: bytes, lease: int) -> bool:
+    """Tell whether the etcd's key can stand for `record`. A key that expires cannot replace one that does not."""
+    return record.value == value and bool(record.lease) == bool(lease)
+
+
+def _conflict(spec: ClusterSpec, keys: list[bytes]) -> ClusterError:
+    return ClusterError(
+        f"--move-data does not overwrite keys, and the etcd at {spec.etcd_servers} has a different value or lease "
+        f"for {counted(len(keys), 'own key')}: {own_keys.named(keys)}. Delete each of those keys in one of the two "
+        "stores, and repeat the command"
+    )
+
+
+async def write(client: StoreClient, spec: ClusterSpec, data: OwnData, missing: list[Record]) -> list[str]:
+    """Write the `missing` keys and the users and roles of `data`, and return warnings about what differs in the
+    etcd. What cannot be written at all is moved to `data.left_out`. Raises ClusterError, StoreError."""
+    warnings = await _write_accounts(client, spec, data)  # These come first, because leases are running out.
+    return warnings + await _write_keys(client, spec, data, missing)
+
+
+# ---- keys and leases
+
+
+async def _write_keys(
+    client: StoreClient, spec: ClusterSpec, data: OwnData, missing: list[Record]
+) -> list[str]:
+    leases, ids = {each.id: each for each in data.leases}, {0: 0}
+    keys_of: dict[int, set[bytes]] = {}
+    for each in data.records:
+        keys_of.setdefault(each.lease, set()).add(each.key)
+    is_batched = len(missing) > _MAX_SINGLE_WRITES
+    for batch in _transactions(missing, is_batched):
+        if (lease := batch[0].lease) not in ids:
+            ids[lease] = await _grant(client, leases[lease], keys_of[lease])
+        is_absent = [Compare.version(each.key, "=", 0) for each in batch]
+        puts = [Op.put(each.key, each.value, ids[lease]) for each in batch]
+        with suppress(LeaseNotFound):  # The lease has expired meanwhile, which ends its keys.
+            if not (await client.txn(is_absent, puts)).succeeded:
+                taken = [each.key for each in batch if (await client.range(each.key, count_only=True)).count]
+                raise _conflict(spec, taken)
+    warnings = []
+    if renamed := [f"{old:x} is now {new:x}" for old, new in ids.items() if old != new]:
+        warnings.append(f"the etcd uses some lease IDs already, so those leases got new IDs: {some(renamed)}")
+    if is_batched:
+        warnings.append(
+            "own keys without a lease were copied in batches, so several keys share each revision"
+        )
+    return warnings
+
+
+def _transactions(records: list[Record], is_batched: bool) -> Iterator[list[Record]]:
+    """Split keys into transactions, in the order of their creation.
+
+    Locks and elections order their leased keys by creation revision. Two such keys in one transaction would both
+    hold the lock.
+    """
+    ordered = sorted(records, key=lambda each: (each.create_revision, each.key))
+    for has_lease, run in groupby(ordered, key=lambda each: bool(each.lease)):
+        most = _BATCH_KEYS if is_batched and not has_lease else 1
+        batch: list[Record] = []
+        size_bytes = 0
+        for each in run:
+            more_bytes = 2 * len(each.key) + len(each.value)
+            if batch and (len(batch) == most or size_bytes + more_bytes > _BATCH_BYTES):
+                yield batch
+                batch, size_bytes = [], 0
+            batch.append(each)
+            size_bytes += more_bytes
+        yield batch
+
+
+async def _grant(client: StoreClient, lease: Lease, keys: set[bytes]) -> int:
+    """Grant a lease in the etcd, and return its ID. The ID stays the same unless another client uses it there.
+
+    The lease gets its full TTL, because its holder's renewals cannot extend it beyond the TTL that it was granted.
+    """
+    try:
+        return (await client.lease_grant(lease.ttl_s, lease.id)).id
+    except StoreError as error:
+        if "lease already exists" not in error.message:
+            raise
+    with suppress(PermissionDenied):  # Then the lease has keys of somebody else.
+        there = await client.lease_time_to_live(lease.id, keys=True)
+        if there.granted_ttl_s == lease.ttl_s and keys.issuperset(there.keys):
+            return lease.id  # An earlier move has granted it.
+    return (await client.lease_grant(lease.ttl_s)).id
+
+
+# ---- users and roles
+
+
+async def _write_accounts(client: StoreClient, spec: ClusterSpec, data: OwnData) -> list[str]:
+    auth = data.auth
+    if not (auth.users or auth.roles):
+        return []
+    try:
+        users, roles = set(await client.auth.users()), set(await client.auth.roles())
+    except PermissionDenied:
+        data.left_out.append(
+            f"the users and roles, because the etcd's user {spec.etcd_user} lacks the role root"
+        )
+        data.auth = AuthState()
+        return []
+    marker = _ADDING.format(prefix=spec.etcd_prefix).encode()
+    for each in (await client.range(marker)).kvs:
+        await _remove_incomplete(client, each.value.decode(), users, roles)
+    is_enabled = await client.auth.is_enabled()
+    # A role that the etcd has already could give a new user access to the data of the etcd's other clients.
+    withheld = {each.name for each in auth.roles if each.name in roles and await _differs(client, each)}
+    withheld |= {ROOT} if is_enabled else set()
+    version = tuple(map(int, re.findall(r"\d+", (await client.status()).version)[:2]))
+    takes_hashes = version >= _FIRST_TO_TAKE_HASHES
+    for role in (each for each in auth.roles if each.name not in roles):
+        await client.put(marker, f"role {role.name}".encode())
+        await _add_role(client, role)
+    for user in (each for each in auth.users if each.name not in users):
+        await client.put(marker, f"user {user.name}".encode())
+        await _add_user(client, user, withheld, takes_hashes)
+    await client.delete_range(marker)
+    return list(_account_warnings(auth, users, withheld, takes_hashes=takes_hashes, is_enabled=is_enabled))
+
+
+async def _remove_incomplete(client: StoreClient, entry: str, users: set[str], roles: set[str]) -> None:
+    """Delete the user or role that an interrupted move was adding, from the etcd and from the given sets."""
+    kind, _, name = entry.partition(" ")
+    names, delete = (users, client.auth.delete_user) if kind == "user" else (roles, client.auth.delete_role)
+    is_in_use = name == ROOT and await client.auth.is_enabled()
+    if name in names and not is_in_use:
+        await delete(name)
+        names.remove(name)
+
+
+async def _differs(client: StoreClient, role: Role) -> bool:
+    if role.name == ROOT:
+        return False
+    sides = (role.permissions, await client.auth.permissions(role.name))
+    here, there = ({(each.type, each.key, each.range_end) for each in side} for side in sides)
+    return here != there
+
+
+async def _add_role(client: StoreClient, role: Role) -> None:
+    await client.auth.add_role(role.name)
+    for permission in role.permissions:
+        await client.auth.grant_permission(role.name, permission)
+
+
+async def _add_user(client: StoreClient, user: User, withheld: set[str], takes_hashes: bool) -> None:
+    # Nobody knows the random password, so nobody can log in until the real one is set.
+    await client.auth.add_user(user.name, secrets.token_urlsafe() if user.password_hash else None)
+    if user.password_hash and takes_hashes:
+        await client.auth.set_password_hash(user.name, user.password_hash)
+    for role in (each for each in user.roles if each not in withheld):
+        await client.auth.grant_role(user.name, role)
+
+
+def _account_warnings(
+    auth: AuthState, existing: set[str], withheld: set[str], *, takes_hashes: bool, is_enabled: bool
+) -> Iterator[str]:
+    added = [each for each in auth.users if each.name not in existing]
+    if names := sorted(each.name for each in auth.users if each.name in existing):
+        yield f"the etcd has these users already, and they keep their passwords and roles there: {some(names)}"
+    if names := sorted(withheld - {ROOT}):
+        yield f"the etcd has these roles already, and they keep their different permissions: {some(names)}"
+    if grants := [f"{role} to {each.name}" for each in added for role in each.roles if role in withheld]:
+        yield (
+            "these roles were not granted, because they would give access to other data in the etcd: "
+            f"{some(grants)}; `etcdctl user grant-role` grants them"
+        )
+    if not takes_hashes and (names := sorted(each.name for each in added if each.password_hash)):
+        yield (
+            f"etcd 3.4 cannot import passwords, so these users cannot log in until you run `etcdctl user passwd`: "
+            f"{some(names)}"
+        )
+    if auth.enabled and not is_enabled:
+        yield (
+            "authentication was on, but is off in the etcd, and turning it on would lock out the etcd's other "
+            "clients; to turn it on, pass --etcd-user and --etcd-password-file to `balsa up`, and run "
+            "`etcdctl auth enable`"
+        )

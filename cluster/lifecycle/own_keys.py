@@ -1,0 +1,63 @@
+"""Decides which keys of a store are the user's own, as opposed to Kubernetes' objects and Balsa's records. Pure.
+
+Keys are named as they are stored, whatever the cluster's `--etcd-prefix`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from cluster.cluster_spec import ETCD_PREFIX
+from cluster.wording import some
+from store.auth.ranges import Range, covers, key_range, merge
+from store.client.types import prefix_end
+
+FIRST_KEY = b"\0"
+EVERYTHING: list[Range] = [(FIRST_KEY, None)]
+_SCRATCH_PREFIXES = (b"/balsa-bench/", b"/balsa-chaos/")
+_SHARED_BY_API_SERVERS = (b"compact_rev_key", b"balsa_format")
+# A Balsa cluster on an existing etcd has the first key beside its prefix. Every Kubernetes cluster has the second.
+_CLUSTER_SUFFIXES = (b".balsa_owner", b"/services/specs/default/kubernetes")
+_MAX_SHOWN_BYTES = 100
+
+
+def of_balsa(prefix: str = ETCD_PREFIX) -> list[Range]:
+    """Return the ranges of Balsa's own records, and of the keys that `balsa bench` and `balsa chaos` write."""
+    return merge((each, prefix_end(each)) for each in (f"{prefix}.balsa_".encode(), *_SCRATCH_PREFIXES))
+
+
+def of_cluster(prefix: str = ETCD_PREFIX) -> list[Range]:
+    """Return the ranges that a cluster with Kubernetes reserves, including those of `of_balsa`."""
+    objects = f"{prefix}/".encode()
+    single = (key_range(each, b"") for each in _SHARED_BY_API_SERVERS)
+    return merge([(objects, prefix_end(objects)), *single, *of_balsa(prefix)])
+
+
+def cluster_prefixes(keys: Iterable[bytes]) -> set[str]:
+    """Return the `--etcd-prefix` of each Kubernetes cluster that these keys reveal."""
+    found = (key.removesuffix(each) for key in keys for each in _CLUSTER_SUFFIXES if key.endswith(each))
+    return {each.decode() for each in found if each.startswith(b"/") and each.isascii()}
+
+
+def contains(ranges: Iterable[Range], key: bytes) -> bool:
+    return covers(ranges, key_range(key, b""))
+
+
+def without(ranges: Iterable[Range], removed: Iterable[Range]) -> list[Range]:
+    """Return the parts of `ranges` that lie outside `removed`, sorted."""
+    kept = merge(ranges)
+    for first, after in removed:
+        below: list[Range] = [(start, first if end is None else min(end, first)) for start, end in kept]
+        above = [] if after is None else [(max(start, after), end) for start, end in kept]
+        kept = [(start, end) for start, end in (*below, *above) if end is None or start < end]
+    return merge(kept)
+
+
+def named(keys: Iterable[bytes]) -> str:
+    """Name the first few keys for a message. Bytes that are not printable ASCII are escaped."""
+    return some([_escaped(each) for each in sorted(keys)])
+
+
+def _escaped(key: bytes) -> str:
+    text = key[:_MAX_SHOWN_BYTES].decode("latin-1").encode("unicode_escape").decode()
+    return f"{text}…" if len(key) > _MAX_SHOWN_BYTES else text
