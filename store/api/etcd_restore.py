@@ -58,6 +58,7 @@ declare(KeyValue, "key:1 create_revision:2 mod_revision:3 version:4 value:5 leas
 declare(_Lease, "id:1 ttl_s:2 remaining_s:3")
 declare(_User, "name:1 password:2 roles:3")
 declare(_Role, "name:1 permissions:2")
+declare(auth.Permission, "type:1 key:2 range_end:3")
 declare(_Alarm, "member_id:1 alarm:2")
 
 
