@@ -52,3 +52,12 @@ def shown_by_client(tls: ssl.SSLObject) -> tuple[bytes, ...]:
         return tuple(public())
     chain: list[Any] = tls._sslobj.get_unverified_chain() or []  # type: ignore[attr-defined]
     return tuple(each.public_bytes(_DER) for each in chain) or (own,)
+
+
+def trust_anchor(tls: ssl.SSLObject) -> bytes | None:
+    """Return the trusted CA certificate, as DER, against which the handshake has verified the peer, if any."""
+    public = getattr(tls, "get_verified_chain", None)  # since Python 3.13
+    if public is not None:
+        return next(reversed(public()), None)
+    chain: list[Any] = tls._sslobj.get_verified_chain() or []  # type: ignore[attr-defined]
+    return chain[-1].public_bytes(_DER) if chain else None

@@ -38,6 +38,7 @@ def parser() -> Parser:
     parser = Parser("balsa store", _TEXT)
     _member_flags(parser)
     _tls_flags(parser)
+    _guest_flags(parser)
     _tuning_flags(parser)
     _other_flags_of_etcd(parser)
     return parser
@@ -193,6 +194,28 @@ def _tls_flags(parser: Parser) -> None:
         )
 
 
+def _guest_flags(parser: Parser) -> None:
+    add = parser.add_argument
+    add(
+        "--guest-ca-file",
+        default="",
+        metavar="FILE",
+        help="CA of the certificates of guests, which are clients that cannot administer the store",
+    )
+    add(
+        "--guest-denied-prefixes",
+        default="",
+        metavar="PREFIX,…",
+        help="key prefixes that guests can neither read nor write, even while authentication is off",
+    )
+    add(
+        "--guest-host",
+        default="",
+        metavar="NAME",
+        help="host name that guests see in the members' client URLs, in place of a loopback address",
+    )
+
+
 def _tuning_flags(parser: Parser) -> None:
     add = parser.add_argument
     add(
@@ -287,6 +310,15 @@ def listen_addresses(urls: str, flag: str) -> list[ListenAddress]:
     return [_address(url, flag) for url in split(urls)]
 
 
+def client_listeners(args: argparse.Namespace) -> dict[tuple[str, int], set[str]]:
+    """Return the schemes that each host and port of --listen-client-urls serves. As in etcd, one port can serve
+    both http and https. Raises FatalError."""
+    schemes: dict[tuple[str, int], set[str]] = {}
+    for each in listen_addresses(args.listen_client_urls, "--listen-client-urls"):
+        schemes.setdefault((each.host, each.port), set()).add("https" if each.has_tls else "http")
+    return schemes
+
+
 def metrics_addresses(args: argparse.Namespace) -> list[ListenAddress]:
     """Parse --listen-metrics-urls. They serve no data, and so need no TLS anywhere. Raises FatalError."""
     return [_address(url, "--listen-metrics-urls", is_public=True) for url in split(args.listen_metrics_urls)]
@@ -357,6 +389,8 @@ def check(args: argparse.Namespace) -> None:
         raise FatalError("client certificates cannot be turned off")
     if bool(args.join_cert_file) != bool(args.join_key_file):
         raise FatalError("--join-cert-file and --join-key-file must be given together")
+    if (args.guest_denied_prefixes or args.guest_host) and not args.guest_ca_file:
+        raise FatalError("--guest-denied-prefixes and --guest-host need --guest-ca-file")
     retention(args)
     args.max_request_bytes = min(args.max_request_bytes, _LARGEST_REQUEST_BYTES)
     if any(each.has_tls for each in metrics_addresses(args)) or has_tls_clients(args):

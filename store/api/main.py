@@ -16,16 +16,15 @@ import signal
 import socket
 import ssl
 import time
-from collections.abc import Callable, Coroutine, Mapping
-from functools import partial
+from collections.abc import Coroutine, Mapping
+from pathlib import Path
 from typing import Any
 
 from certs.errors import CertsError
-from certs.tls import Reloader, client_context, server_context
+from certs.tls import Reloader, client_context, server_context, trust_bundle
 from component_base.program import logs, process, watchdog
 from component_base.program.process import FatalError, Lifecycle
 from component_base.program.scratch import ScratchSpace
-from component_base.transport import tls_layer
 from store.api import (
     config_file,
     flags,
@@ -39,20 +38,17 @@ from store.api import (
 )
 from store.api.auth import TokenKeeper
 from store.api.calls import Calls
-from store.api.channel import ChannelConnection
 from store.api.endings import fatal
-from store.api.grpc.listener import GrpcMethods, PlainProtocolSelector, ProtocolSelector, offer
+from store.api.frontends import Frontends
+from store.api.grpc.listener import offer
 from store.api.hash_check import HashCheck, is_only_in_memory
 from store.api.http1 import Server
 from store.api.join import ask_cluster, join_context
-from store.api.json_gateway import JsonGateway
-from store.api.json_streams import JsonStreams
 from store.api.leases import LeaseKeeper
 from store.api.machine import StoreMachine
 from store.api.metrics import Metrics
 from store.api.probes import Probes
 from store.api.service import VERSION, Limits, StoreService
-from store.client import channel_frames
 from store.raft import Corrupted, Forgotten, RaftConfig, RaftNode, StorageError, power_loss
 from store.raft.config import Limits as RaftLimits
 from store.raft.errors import Differs, Diverged, Foreign, Incomplete
@@ -141,6 +137,7 @@ async def _ends_before_stop(lifecycle: Lifecycle, work: Coroutine[Any, Any, None
 async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     """Run the member until it is stopped. Raises StorageError, OSError, FatalError."""
     client_tls, reloaders = _contexts(args)
+    guest_authorities = _trust_guests(args, client_tls)
     loop = asyncio.get_running_loop()
     leases = LeaseKeeper(loop.time, time.time)
     tokens = TokenKeeper(loop.time, args.auth_token_ttl)
@@ -164,17 +161,11 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         return  # stopped during the start, in which a repair may wait long for other members
     # This is a plain signal handler, since the event loop would run its own only after the timers.
     signal.signal(signal.SIGCONT, lambda *_: engine.note_suspension())
-    streams = JsonStreams(service, tokens)
     calls = Calls(timed=args.metrics == "extensive")
     metrics = Metrics(service, calls, disk, lambda: _peers(engine))
     probes = Probes(service, metrics)
-    gateway = JsonGateway(service, tokens, probes, streams.handlers(), calls)
-    server = metrics.server = Server(gateway, args.max_concurrent_connections)
-    server.extra_request_bytes = flags.extra_request_bytes(args)
-    server.keepalive_min_time_s = args.grpc_keepalive_min_time
-    server.certificates_name_users = args.client_cert_auth
-    server.upgrades[channel_frames.PROTOCOL] = partial(ChannelConnection, server, service, calls)
-    methods = GrpcMethods(service, tokens, calls, certificates_name_users=args.client_cert_auth)
+    frontends = Frontends(args, service, tokens, probes, calls, guest_authorities)
+    metrics.server, *metrics.other_servers = frontends.servers
     listeners: list[asyncio.Server] = []
     tasks = [asyncio.create_task(_until_failed(engine, args))]
     try:
@@ -182,11 +173,11 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
             tasks.append(asyncio.create_task(metrics_listener.serve(args, addresses, _bind, probes)))
         await lifecycle.until_stopped(*tasks, asyncio.create_task(engine.begun()))
         tokens.replaced()  # the log does not show which of the replayed tokens have expired
-        for sock, has_tls in sockets if not lifecycle.stopping.is_set() else ():
-            accept = _accepting(server, methods, client_tls if has_tls else None)
+        for sock, schemes in sockets if not lifecycle.stopping.is_set() else ():
+            accept = frontends.accepting(schemes, client_tls, HANDSHAKE_TIMEOUT_S)
             listeners.append(await loop.create_server(accept, sock=sock, backlog=BACKLOG))
             log.info("serving clients", name=args.name, urls=args.listen_client_urls, version=VERSION)
-        work = _background(args, service, server, leases, reloaders, loop.time)
+        work = _background(args, service, frontends.servers, leases, reloaders, loop.time)
         work.append(_forever(hashes.compare_periodically(args.corrupt_check_time)))
         work.append(hashes.examine_suspicions(rejoin.is_possible(args)))
         tasks += [asyncio.create_task(each) for each in (*work, housekeeping.tend_scratch(scratch))]
@@ -201,15 +192,7 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
         # Hand over leadership first, so that requests in flight end well, and the others have a leader at once.
-        await asyncio.gather(engine.stop(), server.stop(STOP_GRACE_S))
-
-
-def _accepting(
-    server: Server, methods: GrpcMethods, tls: ssl.SSLContext | None
-) -> Callable[[], asyncio.Protocol]:
-    if tls is None:
-        return partial(PlainProtocolSelector, server, methods)
-    return tls_layer.accepting(partial(ProtocolSelector, server, methods), tls, HANDSHAKE_TIMEOUT_S)
+        await asyncio.gather(engine.stop(), *(each.stop(STOP_GRACE_S) for each in frontends.servers))
 
 
 async def _start(engine: RaftNode, sockets: list[socket.socket]) -> None:
@@ -225,7 +208,7 @@ async def _start(engine: RaftNode, sockets: list[socket.socket]) -> None:
 def _background(
     args: argparse.Namespace,
     service: StoreService,
-    server: Server,
+    servers: list[Server],
     leases: LeaseKeeper,
     reloaders: list[Reloader],
     now: Any,
@@ -237,7 +220,7 @@ def _background(
         housekeeping.release_memory(service),
         housekeeping.shrink_log(service),
         housekeeping.tend_collector(service),
-        housekeeping.sweep_connections(server),
+        *map(housekeeping.sweep_connections, servers),
         housekeeping.notify_progress(service, args.watch_progress_notify_interval),
         _forever(housekeeping.auto_compact(service.as_member(), flags.retention(args), now)),
         *([_forever(rejoin.promote_itself(service.engine))] if args.rejoin and not args.stay_learner else []),
@@ -273,6 +256,21 @@ def _contexts(args: argparse.Namespace) -> tuple[ssl.SSLContext | None, list[Rel
         raise FatalError(str(error)) from error
     offer(context)
     return context, [Reloader(context, args.cert_file, args.key_file)]
+
+
+def _trust_guests(args: argparse.Namespace, client_tls: ssl.SSLContext | None) -> set[bytes]:
+    """Make the client listeners accept the certificates of guests, and return their CAs as DER. The peer listener
+    has another context, and does not accept them. Raises FatalError."""
+    if not args.guest_ca_file:
+        return set()
+    if client_tls is None:
+        raise FatalError("--guest-ca-file needs an https:// URL in --listen-client-urls")
+    try:
+        return set(
+            map(ssl.PEM_cert_to_DER_cert, trust_bundle(client_tls, Path(args.guest_ca_file).read_bytes()))
+        )
+    except (OSError, CertsError) as error:
+        raise FatalError(f"cannot read the CA {args.guest_ca_file}: {error}") from error
 
 
 def _peer_contexts(args: argparse.Namespace) -> tuple[ssl.SSLContext, ssl.SSLContext]:
@@ -326,12 +324,14 @@ def _limits(args: argparse.Namespace) -> Limits:
     )
 
 
-def _listen(args: argparse.Namespace) -> list[tuple[socket.socket, bool]]:
-    """Bind the client sockets, and return each with whether it uses TLS."""
+def _listen(args: argparse.Namespace) -> list[tuple[socket.socket, set[str]]]:
+    """Bind the client sockets, and return each with the schemes that it serves."""
     if args.listen_client_fd is not None:
-        return [(socket.socket(fileno=os.dup(args.listen_client_fd)), True)]  # a restart needs the original
-    addresses = flags.listen_addresses(args.listen_client_urls, "--listen-client-urls")
-    return [(_bind(address), address.has_tls) for address in addresses]
+        return [
+            (socket.socket(fileno=os.dup(args.listen_client_fd)), {"https"})
+        ]  # a restart needs the original
+    listeners = flags.client_listeners(args).items()
+    return [(_bind(flags.ListenAddress(*address)), schemes) for address, schemes in listeners]
 
 
 def _bind(address: flags.ListenAddress) -> socket.socket:

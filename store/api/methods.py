@@ -6,6 +6,7 @@ Names are etcd's (`Service/Method`); a transport adds to each the path and the e
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from typing import Any
 
 from store.api import messages as m
@@ -37,7 +38,11 @@ async def _status(service: StoreService, request: m.EmptyRequest) -> m.StatusRes
 async def _members(service: StoreService, request: m.MemberListRequest) -> m.MembersResponse:
     members = await service.cluster.list_members(request.linearizable)
     await service.auth.admit(service.auth.require_user)
-    return members
+    listed = (
+        replace(each, client_urls=tuple(map(service.client_url, each.client_urls)))
+        for each in members.members
+    )
+    return m.MembersResponse(tuple(listed))
 
 
 async def _move_leader(service: StoreService, request: m.MoveLeaderRequest) -> None:

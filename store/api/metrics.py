@@ -39,6 +39,7 @@ class Metrics(Collector):
         self._disk = disk
         self._peers = peers
         self.server: Server | None = None  # the server whose connections are counted, once there is one
+        self.other_servers: list[Server] = []  # those of the member's other frontends
         self._registry = CollectorRegistry()
         self._registry.register(self)
         for collector in (ProcessCollector, PlatformCollector, GCCollector):
@@ -83,9 +84,13 @@ class Metrics(Collector):
         )
 
     def _server_counters(self) -> Rows:
-        counters, server = self._service.counters, self.server
+        counters = self._service.counters
+        servers = [each for each in (self.server, *self.other_servers) if each is not None]
         leader_changes = self._service.engine.status().leader_changes
-        received, sent = (server.received_bytes, server.sent_bytes) if server is not None else (0, 0)
+        received, sent = (
+            sum(each.received_bytes for each in servers),
+            sum(each.sent_bytes for each in servers),
+        )
         return (
             ("etcd_server_leader_changes_seen", "Changes of the leader seen.", leader_changes),
             ("etcd_server_proposals_failed", "Proposals that failed.", counters.proposals_failed),

@@ -143,6 +143,9 @@ class StoreService:
         self.leases = leases
         self.limits = limits or Limits()
         self.counters = Counters()
+        self.client_url: Callable[[str], str] = (
+            str  # converts a member's URL to the one that the caller can use
+        )
         self.token: Token | None = None
         self._user: str | None = ""
         self.password_checks = asyncio.Semaphore(MAX_PASSWORD_CHECKS)
@@ -152,6 +155,11 @@ class StoreService:
         self._raft_status_at = 0.0
         # The view for a client that is identified by the common name of its certificate.
         self.for_certificate = lru_cache(_CACHED_CERTIFICATES)(self.on_behalf_of)
+
+    def share_with(self, service: StoreService) -> None:
+        """Use the counters and the limits on concurrent work of another service of the same member."""
+        self.counters, self.password_checks = service.counters, service.password_checks
+        self._slice_turn = service._slice_turn
 
     # -- the caller's identity --
 
@@ -189,6 +197,9 @@ class StoreService:
         """Check the caller's permissions. Call this after the read index, so that earlier revocations count."""
         if (caller := self.caller) is not None:
             authorize.check(self.machine.auth, caller, request, self.machine.leases.keys_of)
+
+    def _admit_read(self, request: authorize.Operation) -> None:
+        """Raise AuthError if this kind of client may not make the read, whoever its user is (see `guests`)."""
 
     async def _authorize_read(self, request: authorize.Operation, is_serializable: bool) -> None:
         if is_serializable:
@@ -249,6 +260,7 @@ class StoreService:
 
     async def range(self, request: RangeRequest, is_lazy: bool = False) -> RangeResponse:
         check_range(request)
+        self._admit_read(request)
         self.counters.range += 1
         self._refuse_corrupt()
         if not request.serializable:
@@ -283,6 +295,7 @@ class StoreService:
         has_ranges = check_txn(request, self.limits.txn_ops, MAX_NESTING)
         self.counters.txn += 1
         if is_read_only(request):
+            self._admit_read(request)
             self._refuse_corrupt()
             if not _is_serializable(request):
                 await self.linearize()

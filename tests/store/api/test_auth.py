@@ -12,9 +12,10 @@ from typing import Any
 import orjson
 import pytest
 
-from store.api import config_file, main
+from store.api import config_file
 from store.api.auth import TokenKeeper
 from store.api.commands import encode
+from store.api.frontends import Frontends
 from store.auth.errors import InvalidToken, UserEmpty
 from store.auth.tokens import TOKEN_TTL_S
 from store.client.errors import PermissionDenied, StoreError
@@ -290,13 +291,13 @@ async def test_a_member_serves_nobody_while_it_replays_its_log(
         # Each pass of the Raft loop applies only one entry, so the replay takes many passes.
         apply = Applier.apply
         monkeypatch.setattr(Applier, "apply", lambda applier, last, _: apply(applier, last, -math.inf))
-        accepting, applied_when_listening = main._accepting, []
+        accepting, applied_when_listening = Frontends.accepting, []
 
         def record_applied_index(*arguments: Any) -> Any:
             applied_when_listening.append(member.engine.status().applied_index)
             return accepting(*arguments)
 
-        monkeypatch.setattr(main, "_accepting", record_applied_index)
+        monkeypatch.setattr(Frontends, "accepting", record_applied_index)
         await member.start()
         assert applied_when_listening[0] >= enabled_at
 
