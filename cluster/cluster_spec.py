@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
+import itertools
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
@@ -94,13 +95,17 @@ class ClusterSpec:
     etcd_prefix: str = ETCD_PREFIX
     listen: str = ""  # ADDRESS:PORT, for other machines
     mtu: int = MTU_BYTES  # the MTU between pods on different machines
-    tls_san: str = ""  # further names of the API servers, with commas
+    tls_san: str = ""  # further names of the API servers, or of a lone store's members, with commas
     machine: Identity | None = None  # this is set by the first `balsa token --control-plane`
     load_balancer_range: str = ""  # a joined machine has the first machine's range here
     servers: tuple[Server, ...] = ()  # all control-plane machines; `state.roster` stores them
     epoch: int = 1  # `state.roster` stores this too
     hostnames: str = ""  # the first nodes' names, comma-separated; their processes stay node-1, node-2, …
     is_of_kind: bool = False  # `balsa kind` has created the cluster
+    store_ports: tuple[int, ...] = ()  # the client ports that the user has chosen for the first members
+    plain_http: str = "off"  # if "on", the members' client ports also serve clients without TLS
+    store_for_pods: str = "off"  # otherwise the namespaces that get credentials for the store, with commas
+    store_for_pods_keys: str = "own"  # "all" includes Kubernetes' keys
 
     @property
     def role(self) -> Role:
@@ -236,6 +241,18 @@ class ClusterSpec:
 
     def store_names(self) -> list[str]:
         return numbered("store", self.count("stores"))
+
+    def store_namespaces(self) -> list[str]:
+        """List the namespaces whose pods get credentials for the store."""
+        return [] if self.store_for_pods == "off" else self.store_for_pods.split(",")
+
+    def chosen_store_ports(self) -> dict[str, int]:
+        """Return the members' client ports by listener, if the user has chosen them. Members beyond the user's
+        list get the ports that follow its highest one."""
+        if not (listed := self.store_ports):
+            return {}
+        ports = itertools.chain(listed, itertools.count(max(listed) + 1))
+        return {f"{name}/client": port for name, port in zip(self.store_names(), ports, strict=False)}
 
     def store_members(self) -> dict[str, str]:
         """Return the client URLs of the members of Balsa's store by process, those of this machine first."""

@@ -63,7 +63,7 @@ def _setting_schema(setting: Setting) -> Schema:
     if isinstance(setting, RegistryPort):
         return {"anyOf": [_PORT, {"enum": [ON, OFF, True, False]}]}
     if isinstance(setting, ApiPort):
-        return _PORT
+        return {"anyOf": [_PORT, _array_schema(_PORT), {**_TEXT, "pattern": r"^[0-9]+(,[0-9]+)+$"}]}
     if setting is settings.KUBERNETES_VERSION:  # YAML takes 1.33 for a number
         return {"type": ["string", "number"]}
     if setting.name == "mtu":

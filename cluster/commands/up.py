@@ -24,7 +24,7 @@ from cluster.components import COMPONENTS, plan
 from cluster.errors import ClusterError, Waiting
 from cluster.home import HOME_VARIABLE, Home
 from cluster.host import firewalls
-from cluster.lifecycle import changes, restored_members, unfinished, up
+from cluster.lifecycle import changes, pod_credentials, restored_members, unfinished, up
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.long_waits import ExplainingProgress
 from cluster.lifecycle.progress import Progress
@@ -275,6 +275,7 @@ def _start(
     if spec_file.is_store_only(home):
         print(f"the store is ready after {time.monotonic() - began:.1f} s. Now run:")
         print(*(f"  {as_typed(each)}" for each in _STORE_ADVICE), sep="\n")
+        _print_store_access(home)
         return 0
     print(f"the cluster is ready after {time.monotonic() - began:.1f} s. Now run:")
     for line in advice(home):
@@ -283,6 +284,7 @@ def _start(
         print(as_typed(f"other machines reach it at {spec.listen}; `balsa token` lets them join"))
         if of_firewall := firewalls.remark(spec.listen.rpartition(":")[2]):
             print(of_firewall)
+    _print_store_access(home)
     if of_images := images.situation(home):
         print(as_typed(of_images))
     for each in _taken_ports(home, spec, is_copy=args.saved is not None):
@@ -307,6 +309,20 @@ def _store_replacement(
         return None
     restore.check_in_place(home, args.saved, request, may_replace=args.cluster_reset)
     return partial(restore.in_place, home, args.saved, request, may_replace=args.cluster_reset)
+
+
+def _print_store_access(home: Home) -> None:
+    """Print how programs reach the store, if the user has opened it to plain HTTP or to pods."""
+    if (spec := spec_file.load(home)) is None:
+        return
+    if spec.plain_http == ON:
+        urls = ",".join(spec.store_endpoints()).replace("https://", "http://")
+        print(f"clients without TLS reach the store at {urls}")
+    if namespaces := spec.store_namespaces():
+        print(
+            f"pods in {', '.join(namespaces)} can use the store: add the ConfigMap {pod_credentials.NAME} to "
+            f"envFrom, and mount the Secret {pod_credentials.NAME} at {pod_credentials.MOUNT_PATH}"
+        )
 
 
 def _reset(home: Home, request: ChangeRequest, progress: Progress) -> None:

@@ -1,7 +1,7 @@
 """The programs that a cluster is made of. Each has a module here that declares it, and an entry in the list below.
 Each is started as `balsa NAME [flags]`.
 
-control plane  store, apiserver, controller_manager, scheduler, cloud_controller_manager
+control plane  store (with store_for_pods), apiserver, controller_manager, scheduler, cloud_controller_manager
 nodes          node, hollow_node, machine_agent
 add-ons        ingress_controller, registry
 shared         component (the type of a declaration), leased (leader election by a Lease), plan (which processes to

@@ -31,7 +31,9 @@ class Process:
     stop_phase: StopPhase = StopPhase.CLIENT
     server: str = ""
     parting_s: float = 0.0
-    outside: str = ""  # the address of the socket for other machines, if the process inherits it
+    outside: str = (
+        ""  # the address of the socket for other machines if the process inherits it, and its names
+    )
 
     def as_json(self) -> ProcessPlan:
         return {"name": self.name, "component": self.component, "argv": list(self.argv), "port": self.port}
@@ -75,9 +77,14 @@ def _plan_process(component: Component, place: Place) -> Process:
         final=component.final,
         stop_phase=component.stop_phase,
         parting_s=component.parting_s,
-        outside=_outside(place.spec) if "outside" in component.listen else "",
+        outside=_outside(place.spec) if _is_for_outside(component, place.spec) else "",
         server=place.spec.server() if component.stop_phase is StopPhase.CLIENT else "",
     )
+
+
+def _is_for_outside(component: Component, spec: ClusterSpec) -> bool:
+    """Tell whether --listen and --tls-san concern a component: the API server, or the members of a lone store."""
+    return "outside" in component.listen or spec.is_store_only
 
 
 def _outside(spec: ClusterSpec) -> str:

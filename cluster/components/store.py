@@ -7,12 +7,15 @@ from contextlib import suppress
 from cluster import health
 from cluster.client import ClusterClient, other_servers
 from cluster.cluster_spec import SHARED_MEMBER, STORE_CLIENTS, STORE_PEERS, ClusterSpec, member_name
+from cluster.components import store_for_pods
 from cluster.components.component import LOCAL, Component, Count, Leaf, Place, Stage, StopPhase
 from cluster.errors import ClusterError
 from component_base.program.exits import EXIT_REMOVED
+from node.dns.names import HOST_NAME
 
 # Only this timeout detects a leader whose machine is lost. On one machine, closed connections reveal a dead leader.
 ELECTION_TIMEOUT_MS = 600
+_STARTING_S = 10.0
 _CRASHES = 3  # after this many crashes, `balsa up` names the reason
 # A full store has to start and restart too, or nobody could turn compaction on or raise the quota.
 _HEALTH = "/health?exclude=NOSPACE"
@@ -35,11 +38,12 @@ def _command_line_flags(place: Place) -> tuple[str, ...]:
     clients, peers = urls(name, "client", STORE_CLIENTS), urls(name, "peer", STORE_PEERS)
     cluster = {_known_as(spec, each): urls(each, "peer", STORE_PEERS)[-1] for each in spec.store_names()}
     cluster |= {member_name(each): spec.url_of(each, STORE_PEERS) for each in spec.other_servers()}
+    plain = [clients[0].replace("https", "http", 1)] if spec.plain_http == "on" else []
     is_added = name in spec.joining or bool(spec.other_servers())
     return (
         f"--name={_known_as(spec, name)}",
         f"--data-dir={home.stores / name}",
-        f"--listen-client-urls={','.join(clients)}",
+        f"--listen-client-urls={','.join([*clients, *plain])}",
         f"--advertise-client-urls={clients[-1]}",
         f"--listen-peer-urls={','.join(peers)}",
         f"--initial-advertise-peer-urls={peers[-1]}",
@@ -52,6 +56,7 @@ def _command_line_flags(place: Place) -> tuple[str, ...]:
         f"--peer-cert-file={home.pki / name}.crt",
         f"--peer-key-file={home.pki / name}.key",
         f"--peer-trusted-ca-file={home.pki}/store-ca.crt",
+        *store_for_pods.member_flags(place),
         "--rejoin",
         f"--join-cert-file={home.pki}/store-client.crt",
         f"--join-key-file={home.pki}/store-client.key",
@@ -77,10 +82,12 @@ def _known_as(spec: ClusterSpec, process: str) -> str:
 
 def _leaf_certificates(spec: ClusterSpec) -> list[Leaf]:
     def names(process: str) -> tuple[str, ...]:
-        return (*LOCAL, spec.outside()[0]) if _is_shared(spec, process) else LOCAL
+        shared = [spec.outside()[0]] if _is_shared(spec, process) else []
+        added = spec.tls_san.split(",") if spec.tls_san and spec.is_store_only else []
+        return tuple(dict.fromkeys((*LOCAL, HOST_NAME, *shared, *added)))
 
     members = [Leaf(name, "store-ca", _known_as(spec, name), sans=names(name)) for name in spec.store_names()]
-    return [*members, Leaf("store-client", "store-ca", "root")]
+    return [*members, Leaf("store-client", "store-ca", "root"), *store_for_pods.leaves(spec)]
 
 
 def _leader_elected_stage(client: ClusterClient) -> Stage:
@@ -89,12 +96,23 @@ def _leader_elected_stage(client: ClusterClient) -> Stage:
         for name in client.spec.store_names():
             answer, reason = client.store(f"{client.spec.store_members()[name]}{_HEALTH}")
             if answer and str(answer.get("health")) == "true":
-                return ""
+                return _starting_member(client) if client.spec.store_ports else ""
         if client.spec.other_servers() and _keeps_crashing(client) and other_servers.store_leader(client):
             return ""  # the machine's other processes use the other members
         return reason or "no leader is elected yet"
 
     return Stage("store has a leader", missing)
+
+
+def _starting_member(client: ClusterClient) -> str:
+    """Say which member is still starting, or return "". A program may know only one of the ports that the user has
+    chosen, so a leader is not enough. A member that has failed, or takes long, does not hold the others up."""
+    with suppress(ClusterError):
+        for row in health.processes(client.home):
+            is_starting = not (health.absence(row) or row["restarts"]) and row["uptime_s"] < _STARTING_S
+            if is_starting and (why := _not_back(client, row["name"])):
+                return f"{row['name']}: {why}"
+    return ""
 
 
 def _keeps_crashing(client: ClusterClient) -> bool:

@@ -9,6 +9,8 @@ restored_members  start from members that were restored into an empty state dire
 shared       the extra steps of a start on one of several control-plane machines
 settings_trial  how these machines change their shared settings, all or none (pure)
 declared     the objects that follow from the settings: labels and taints of nodes, the registry's announcement
+pod_credentials  the store's address and credentials for the pods of `--store-for-pods`
+store_flag_check  refuse flags with which Balsa could not reach the store's members
 node_sizes   say where the CPU and memory that nodes were given do not hold
 objects      read, apply and delete objects of any kind
 manifests    read and apply the manifests of a cluster file; `tools` runs kubectl and helm for them

@@ -9,13 +9,17 @@ from typing import Any
 
 from cluster import settings
 from cluster.cluster_spec import ClusterSpec, NodeShape
+from cluster.components.store_for_pods import ALL_KEYS
 from cluster.errors import ClusterError
 from cluster.lifecycle.progress import Progress
 from cluster.role import Role
 from cluster.settings.kinds import ON, Setting
 
 _OF_FIRST_MACHINE = ("nodes", "hollow_nodes", "cloud_controller_managers", "zones", "ip_family")
-_OF_THE_STORE = ("store_only", "stores", "store", "flags", "auto_compaction_retention")
+_OF_THE_STORE = (
+    *("store_only", "stores", "store", "flags", "auto_compaction_retention"),
+    *("port", "plain_http", "tls_san"),
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +47,8 @@ def apply(spec: ClusterSpec, wish: ChangeRequest) -> ClusterSpec:
         component, _, flag = name.partition("=")
         changed = changed.without_flags(component, [flag]) if flag else settings.apply(changed, {name: None})
     changed = settings.apply(changed, wish.chosen)
+    if not changed.store_namespaces():  # Pods that get credentials again later must not inherit all keys.
+        changed = settings.apply(changed, {"store_for_pods_keys": None})
     if why := _refusal_of_kind(spec, changed):
         raise ClusterError(f"{why}; nothing was changed. For another cluster beside it, add --name NAME")
     for setting, old, new in _changed_settings(spec, changed):
@@ -85,6 +91,8 @@ def refusal(spec: ClusterSpec, wish: ChangeRequest) -> str:
         return "--stores: no member of Balsa's store runs on an existing etcd; `etcdctl member` changes its members"
     if (spec.is_store_only or wish.chosen.get("store_only") == ON) and (other := _beyond_the_store(wish)):
         return f"{other} does not apply to a cluster made with --store-only"
+    if wish.chosen.get("store_for_pods_keys") == ALL_KEYS and not (spec.store_namespaces() or wish.fill):
+        return "--store-for-pods-keys needs --store-for-pods"
     return ""
 
 

@@ -16,6 +16,7 @@ from cluster.cluster_spec import ClusterSpec, NodeShape, numbered
 from cluster.components import registry
 from cluster.errors import ClusterError
 from cluster.home import Home
+from cluster.lifecycle import pod_credentials
 from control_plane.api import coredns
 from control_plane.api.meta import Object
 from node.dns.names import HOST_NAME
@@ -29,7 +30,8 @@ TRIES = 10  # others write a node too, most of all just after its start
 
 def publish(home: Home, before: ClusterSpec | None, spec: ClusterSpec, *, has_begun: bool = False) -> None:
     """Write what the specification declares into a ready cluster: the nodes' labels and taints, the local
-    registry's announcement, and the placeholder for CoreDNS unless `begin` has run. Raises ClusterError.
+    registry's announcement, the pods' credentials for the store, and the placeholder for CoreDNS unless `begin`
+    has run. Raises ClusterError.
     """
     client, specs = ClusterClient(home, spec), (spec, before or spec)
     try:
@@ -40,6 +42,7 @@ def publish(home: Home, before: ClusterSpec | None, spec: ClusterSpec, *, has_be
             _announce_local_registry(client, registry.port(spec))
     except FAILURES as error:
         raise ClusterError(f"the API server does not answer: {error}") from error
+    pod_credentials.publish(home, spec)
     if not (spec.is_store_only or has_begun):
         _offer_coredns(client)
 

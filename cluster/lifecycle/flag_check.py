@@ -7,9 +7,11 @@ import importlib
 import io
 from collections.abc import Iterable
 
+from cluster.cluster_spec import ClusterSpec
 from cluster.components import COMPONENTS
 from cluster.components.plan import Process
 from cluster.errors import ClusterError
+from cluster.home import Home
 
 
 def check(processes: Iterable[Process], components: Iterable[str]) -> None:
@@ -19,6 +21,14 @@ def check(processes: Iterable[Process], components: Iterable[str]) -> None:
     for component in components:
         if component in first and (complaint := _flag_parse_error(first[component])):
             raise ClusterError(f"{component} does not accept these flags: {complaint}; nothing was changed")
+
+
+def check_store(home: Home, spec: ClusterSpec) -> None:
+    """Validate that the user's flags for the store leave its members reachable. Raises ClusterError."""
+    if spec.flags.get("store"):
+        from cluster.lifecycle import store_flag_check  # this imports the member's code
+
+        store_flag_check.check(home, spec)
 
 
 def _flag_parse_error(process: Process) -> str:

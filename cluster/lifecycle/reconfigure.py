@@ -15,7 +15,7 @@ from cluster.cluster_spec import ClusterSpec
 from cluster.components import machine_agent, node, plan
 from cluster.errors import ClusterError, NotRunning
 from cluster.home import Home
-from cluster.lifecycle import changes, flag_check, rollout
+from cluster.lifecycle import changes, flag_check, pod_credentials, rollout
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
 from cluster.state import pki, ports, spec_file
@@ -37,6 +37,9 @@ def wanted(home: Home, spec: ClusterSpec, wish: ChangeRequest) -> ClusterSpec:
     others = [name for name, flags in changed.flags.items() if flags != spec.flags.get(name)]
     if others:
         flag_check.check(plan.preview(changed, home), others)
+    if "store" in others or changed.store_members() != spec.store_members():
+        flag_check.check_store(home, changed)
+    _check_store_ports(home, spec, changed)
     for name in _leaving(home, spec, wish):
         volumes = sorted(each.name for each in (home.nodes / name / LOCAL_VOLUMES).glob("*"))
         if volumes and not wish.delete_volumes:
@@ -45,6 +48,22 @@ def wanted(home: Home, spec: ClusterSpec, wish: ChangeRequest) -> ClusterSpec:
                 "--delete-volumes deletes them with the node, and the claims that they are bound to"
             )
     return changed
+
+
+def _check_store_ports(home: Home, spec: ClusterSpec, changed: ClusterSpec) -> None:
+    """Raise ClusterError if a running store cannot move to the chosen client ports one member at a time."""
+    if not changed.store_ports or not home.is_running():
+        return
+    holders = {spec.ports[f"{name}/client"]: name for name in spec.store_names()}
+    for listener, port in (grown(spec, changed).chosen_store_ports() | changed.chosen_store_ports()).items():
+        member = listener.removesuffix("/client")
+        if port not in holders:
+            ports.check_free(port, listener)
+        elif holders[port] != member:
+            raise ClusterError(
+                f"--port: {member} would get port {port}, which {holders[port]} is using; nothing was changed. "
+                "Stop the store with `balsa down`, and then repeat this command"
+            )
 
 
 def settle(
@@ -56,6 +75,8 @@ def settle(
 
         spec = store_size.resize(home, spec, stores, began, progress)
         spec_file.keep_copy(home, spec)
+    if spec.counts["stores"] != before.counts["stores"]:
+        pod_credentials.publish(home, spec)
     names = _leaving(home, spec, wish)
     # A killed command may have written the new number, but not removed the nodes.
     is_named = "hollow_nodes" in (

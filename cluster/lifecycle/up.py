@@ -476,6 +476,7 @@ def specification(home: Home, wish: ChangeRequest) -> ClusterSpec:
         raise ClusterError(why)
     if flags := request.chosen.get("flags"):
         flag_check.check(plan.preview(spec, home), flags)
+        flag_check.check_store(home, spec)
     return spec
 
 

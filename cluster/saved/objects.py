@@ -12,6 +12,7 @@ import re
 from collections.abc import Iterator, Mapping, Set
 from typing import Any
 
+from cluster.components import store_for_pods
 from cluster.saved import checks
 from cluster.snapshots import plan
 from cluster.state.relocation import NODES, SERVICES, Unreadable, decoded
@@ -27,6 +28,7 @@ LEFT_OUT = re.compile(
     rb"|kube-public/(cluster-info|local-registry-hosting))$)"
 )
 SECRETS, _VOLUMES = b"/registry/secrets/", b"/registry/persistentvolumes/"
+_CONFIG_MAPS = b"/registry/configmaps/"
 _NAMED_AFTER_NODES = (NODES, b"/registry/csinodes/")
 _BOUND_TO_NODES = (b"/registry/resourceslices/", b"/registry/volumeattachments/")
 _SIGNING_REQUESTS = b"/registry/certificatesigningrequests/"
@@ -139,6 +141,8 @@ def _make_portable(key: bytes, obj: Object) -> Object | None:
         machines.KEYS_TYPE,
     ):
         return {**obj, "data": {}} if obj["type"] == TOKEN else None
+    if key.startswith((SECRETS, _CONFIG_MAPS)) and store_for_pods.LABEL in (metadata.get("labels") or {}):
+        return None  # These would lead the pods of a copy to this cluster's store.
     if key.startswith(_SIGNING_REQUESTS):
         return None if meta.nested(obj, "spec", "signerName", default="").startswith(_OWN_SIGNERS) else obj
     if key.startswith(SERVICES) and any(

@@ -8,7 +8,9 @@ from pathlib import Path
 from cluster.cluster_spec import ClusterSpec, numbered
 from cluster.components import registry
 from cluster.settings.etcd import missing_setting
+from cluster.settings.kinds import MAX_PORT, OFF, ON
 from cluster.settings.table import PORTS, by_key
+from node.dns.names import HOST_NAME
 
 
 def conflict(spec: ClusterSpec) -> str:
@@ -28,7 +30,39 @@ def conflict(spec: ClusterSpec) -> str:
     for each in PORTS.of(spec):
         if each.node not in numbered("node", spec.counts["nodes"]):
             return f"port {each.port} leads to {each.node}, which this cluster does not have"
-    return missing_setting(spec)
+    return _store_listener_conflict(spec) or _store_for_pods_conflict(spec) or missing_setting(spec)
+
+
+def _store_listener_conflict(spec: ClusterSpec) -> str:
+    if spec.store_ports and not spec.is_store_only:
+        return "--port takes several ports only with --store-only, since the API servers share one port"
+    if spec.plain_http == ON and not spec.is_store_only:
+        return (
+            "--plain-http needs --store-only, since every pod and every user of this machine could otherwise "
+            "read Kubernetes' Secrets"
+        )
+    peers = {spec.ports.get(f"{name}/peer"): name for name in spec.store_names()}
+    for listener, port in spec.chosen_store_ports().items():
+        member = listener.removesuffix("/client")
+        if port > MAX_PORT:
+            return f"--port: {member} would need port {port}, but the highest port is {MAX_PORT}"
+        if port in peers:
+            return f"--port: {member} cannot have port {port}, because it is the peer port of {peers[port]}"
+    return ""
+
+
+def _store_for_pods_conflict(spec: ClusterSpec) -> str:
+    if not spec.store_namespaces():
+        return ""
+    if spec.etcd_servers:
+        return "--store-for-pods needs Balsa's own store, since Balsa cannot issue credentials for --etcd-servers"
+    if spec.listen:
+        return (
+            "--store-for-pods cannot be combined with --listen, since pods on other machines reach no member"
+        )
+    if by_key()["egress"].get(spec) == OFF:
+        return f"--store-for-pods cannot be combined with --egress off, since pods reach the store at {HOST_NAME}"
+    return ""
 
 
 def misplaced(spec: ClusterSpec, root: Path) -> str:

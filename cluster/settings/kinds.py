@@ -5,7 +5,7 @@ A setting's class says where the value is kept:
     ComponentFlag  as a flag of some components; this is the kind for a new setting
     Field          as a field of `ClusterSpec`, for what the launcher itself has to know
     Processes      as the number of a component's processes; each component declares its own
-    ApiPort        among the ports
+    ApiPort        among the ports, or as the field `store_ports` of a cluster made with --store-only
     RegistryPort   among the ports, and as the number of registries
 """
 
@@ -261,16 +261,26 @@ class Processes(Setting):
 
 @dataclass(frozen=True, kw_only=True)
 class ApiPort(Setting):
-    def parse(self, text: str) -> int:
-        return parse_number(text, 1, MAX_PORT)
+    """The port at which a cluster serves its clients: that of the API server, or those of a lone store."""
+
+    def parse(self, text: str) -> int | tuple[int, ...]:
+        ports = tuple(parse_number(each, 1, MAX_PORT) for each in text.split(","))
+        if len(set(ports)) < len(ports):
+            raise ValueError(f"{text!r} names a port twice")
+        return ports if len(ports) > 1 else ports[0]
 
     def get(self, spec: ClusterSpec) -> int | str:
+        if spec.is_store_only:
+            return ",".join(map(str, spec.store_ports)) or self.default
         return spec.ports.get("apiserver", self.default)
 
-    def put(self, spec: ClusterSpec, value: int | None) -> ClusterSpec:
-        """Return the specification with the API server's port set. The default leaves no entry, so that
+    def put(self, spec: ClusterSpec, value: int | tuple[int, ...] | None) -> ClusterSpec:
+        """Return the specification with the ports set. The default leaves no entry, so that
         `spec_file.completed` finds a free port.
         """
+        if spec.is_store_only or isinstance(value, tuple):  # `conflict` refuses a list for a full cluster
+            kept = {name: port for name, port in spec.ports.items() if name not in spec.chosen_store_ports()}
+            return replace(spec, ports=kept, store_ports=(value,) if isinstance(value, int) else value or ())
         others = {name: port for name, port in spec.ports.items() if name != "apiserver"}
         return replace(spec, ports={"apiserver": value, **others} if value else others)
 

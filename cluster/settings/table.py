@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 
 from cluster.cluster_spec import ClusterSpec, IpFamily, NetworkMode
-from cluster.components import COMPONENTS, leased, registry
+from cluster.components import COMPONENTS, leased, registry, store_for_pods
 from cluster.components.component import Count
 from cluster.home import HOME_VARIABLE
 from cluster.settings.etcd import OF_ETCD
@@ -130,6 +130,24 @@ def _risks_of_egress(_: str, egress: str) -> list[str]:
     return ["lets pods reach a cloud's metadata service"] if egress == Egress.ALL else []
 
 
+def _risks_of_plain_http(_name: str, _value: str) -> list[str]:
+    return ["lets every user of this machine connect to the store without a certificate"]
+
+
+def _namespaces_with_store(text: str) -> str:
+    """Parse the value of --store-for-pods: `on`, `off` or a list of namespaces."""
+    if text in (ON, OFF):
+        return "default" if text == ON else OFF
+    for each in text.split(","):
+        if problems := names.dns_label(each):
+            raise ValueError(f"{each!r} cannot be the name of a namespace: {problems[0]}")
+    return ",".join(dict.fromkeys(text.split(",")))
+
+
+def _risks_of_all_keys(_name: str, _value: str) -> list[str]:
+    return ["lets pods read and change Kubernetes' keys in the store, including all Secrets"]
+
+
 _COUNT_GROUPS = {"nodes": Group.NODES, "hollow-nodes": Group.NODES, "ingress-controllers": Group.NETWORKING}
 _SHARED_COUNTS = ("ingress-controllers",)  # every machine serves the ingress, or none
 PORTS = Ports(
@@ -219,9 +237,20 @@ SETTINGS: list[Setting] = [
         is_saved=False,
         is_shared=False,
         reach=stays_inside,
-        metavar="PORT",
+        metavar="PORT,...",
         default="a free port",
-        help="port of the API server on 127.0.0.1",
+        help="port of the API server on 127.0.0.1; with --store-only, the members' client ports, such as "
+        "2379,22379,32379; members that the list does not cover get the following ports",
+    ),
+    Field(
+        name="plain-http",
+        is_saved=False,
+        is_shared=False,
+        reach=_risks_of_plain_http,
+        choices=(ON, OFF),
+        bare=ON,
+        default=OFF,
+        help="with --store-only, also accept clients without TLS or a certificate on the client ports",
     ),
     Field(
         name="network",
@@ -377,6 +406,28 @@ SETTINGS: list[Setting] = [
         help="let the store discard history that is older than this, such as 10m; 0 keeps all history, unless an "
         "API server compacts it",
     ),
+    Parsed(
+        name="store-for-pods",
+        is_saved=True,
+        is_shared=False,
+        reach=stays_inside,
+        metavar="NAMESPACE,...",
+        bare=ON,
+        default=OFF,
+        help="let pods use the store: publish its address and credentials as the ConfigMap and the Secret "
+        "balsa-store in these namespaces; if you omit NAMESPACE, it is default",
+        convert=_namespaces_with_store,
+    ),
+    Field(
+        name="store-for-pods-keys",
+        is_saved=True,
+        is_shared=False,
+        reach=_risks_of_all_keys,
+        choices=(store_for_pods.OWN_KEYS, store_for_pods.ALL_KEYS),
+        default=store_for_pods.OWN_KEYS,
+        help="keys that pods can read and write with --store-for-pods: own excludes those of Kubernetes and "
+        "Balsa, and all includes them",
+    ),
     KUBERNETES_VERSION,
     FeatureGates(
         name="feature-gates",
@@ -407,7 +458,8 @@ SETTINGS: list[Setting] = [
         group=Group.MACHINES,
         metavar="NAME,...",
         default="none",
-        help="extra DNS names or addresses for the API servers' certificates, such as a load balancer's",
+        help="extra DNS names or addresses for the API servers' certificates, such as a load balancer's; "
+        "with --store-only, for the members' certificates",
         convert=_server_names,
     ),
     Parsed(

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from cluster.cluster_spec import ClusterSpec
-from cluster.settings.table import by_key
+from cluster.settings.table import STORE_ONLY, by_key
 from control_plane.api import releases
 
 
@@ -16,7 +16,8 @@ def apply(spec: ClusterSpec, chosen: Mapping[str, Any]) -> ClusterSpec:
     has extra flags by component, which are applied last; `node_shapes` has the labels and taints of nodes;
     and `is_of_kind` says that `balsa kind` made the cluster."""
     known = by_key()
-    for key, value in chosen.items():
+    # The kind of cluster is set first, since it decides what --port means.
+    for key, value in sorted(chosen.items(), key=lambda each: each[0] != STORE_ONLY.key):
         if key in ("node_shapes", "is_of_kind"):
             spec = replace(spec, **{key: value})
         elif key != "flags":

@@ -5,6 +5,9 @@ others never leave the directory that has their authority's key too, and renewin
 cut users' streams; they live as long as an authority. `ensure` makes what is missing and renews what is not valid
 yet, or has less than half a week left. It runs at every start; in a running cluster, `cluster.supervisor.renewal`
 sees to it.
+
+`--store-for-pods` adds a fourth authority. Its leaf lives as long as the authority, since few programs in pods load
+a certificate again; turning the setting off revokes it.
 """
 
 from __future__ import annotations
@@ -12,7 +15,7 @@ from __future__ import annotations
 import datetime
 import fcntl
 import os
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -50,7 +53,8 @@ def ensure(home: Home, spec: ClusterSpec) -> None:
     with _locked(home.pki):
         if spec.other_servers():
             _require_keys(home)
-        names = ("store-ca",) if spec.is_store_only else AUTHORITIES
+        usual = ("store-ca",) if spec.is_store_only else AUTHORITIES
+        names = dict.fromkeys((*usual, *(leaf.authority for leaf in leaves(spec))))
         authorities = {name: _ensure_authority(home.pki, name, f"balsa-{name}") for name in names}
         for leaf in leaves(spec):
             _ensure_leaf(home, authorities[leaf.authority], leaf, spec.server())
@@ -166,12 +170,12 @@ def _ensure_authority(directory: Path, name: str, common_name: str) -> Certifica
 def _ensure_leaf(home: Home, authority: CertificateAuthority, leaf: Leaf, server: str) -> None:
     cert, key = home.pki / f"{leaf.file}.crt", home.pki / f"{leaf.file}.key"
     config = home.pki / f"{leaf.file}.kubeconfig"
-    if not _is_fresh(cert, key, authority, leaf.sans) or (_is_lasting(leaf) and _is_weekly(cert)):
+    if not _is_fresh(cert, key, authority, leaf) or (_is_lasting(leaf) and _is_weekly(cert)):
         if not key.exists():
             # Otherwise a kill could leave the old certificate, still fresh, beside a new key.
             cert.unlink(missing_ok=True)
         _issue_leaf(authority, leaf).write(cert, key)
-    if leaf.authority == "store-ca":  # the keys of kubeconfigs need the other form, for fabric8
+    if leaf.authority.startswith("store-"):  # the keys of kubeconfigs need the other form, for fabric8
         _convert_key_to_pkcs8(key)
     if leaf.kubeconfig:
         wanted = KubeConfig(server, authority.cert_pem, cert.read_bytes(), key.read_bytes())
@@ -196,7 +200,7 @@ def _issue_leaf(authority: CertificateAuthority, leaf: Leaf) -> KeyPair:
     return authority.issue_client(leaf.common_name, leaf.organizations, lifetime)
 
 
-def _is_fresh(cert: Path, key: Path, authority: CertificateAuthority, sans: Sequence[str]) -> bool:
+def _is_fresh(cert: Path, key: Path, authority: CertificateAuthority, leaf: Leaf) -> bool:
     try:
         certificate = x509.load_pem_x509_certificate(cert.read_bytes())
         certificate.verify_directly_issued_by(x509.load_pem_x509_certificate(authority.cert_pem))
@@ -205,7 +209,10 @@ def _is_fresh(cert: Path, key: Path, authority: CertificateAuthority, sans: Sequ
     except (OSError, ValueError, TypeError, InvalidSignature, Unreadable):
         return False
     dates = Validity(certificate.not_valid_before_utc, certificate.not_valid_after_utc)
-    return has_key and not is_due(dates, _now()) and set(sans) <= _subject_alt_names(certificate)
+    wanted, found = set(leaf.sans), _subject_alt_names(certificate)
+    # A member's certificate also loses the names that the user has taken out of --tls-san.
+    has_names = wanted == found if leaf.authority == "store-ca" else wanted <= found
+    return has_key and not is_due(dates, _now()) and has_names
 
 
 def _now() -> datetime.datetime:

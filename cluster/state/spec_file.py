@@ -317,12 +317,15 @@ def _copy_back(copy: Path, path: Path) -> str:
 
 def completed(spec: ClusterSpec) -> ClusterSpec:
     """Return the specification with the default number of processes for each component that has no count, and
-    a free port for each listener that has none."""
+    a port for each listener that has none: the one that the user has chosen, or else a free one."""
     from cluster.components import COMPONENTS
     from cluster.state import ports
 
     defaults = {each.count.setting: each.count.default for each in COMPONENTS.values()}
     spec = dataclasses.replace(spec, counts={**defaults, **spec.counts})
+    if spec.store_ports:  # a member that has left the store gives its client port up
+        others = {name: port for name, port in spec.ports.items() if not name.endswith("/client")}
+        spec = dataclasses.replace(spec, ports=others | spec.chosen_store_ports())
     wanted = {"apiserver": None} | {
         listener: None
         for component in COMPONENTS.values()
@@ -330,5 +333,7 @@ def completed(spec: ClusterSpec) -> ClusterSpec:
         for listener in component.ports(process)
     }
     missing = [name for name in wanted if name not in spec.ports]
-    free = ports.free_ports(len(missing), besides=spec.ports.values()) if missing else []
+    of_later_members = spec.with_counts({"stores": COMPONENTS["store"].count.most}).chosen_store_ports()
+    reserved = (*spec.ports.values(), *of_later_members.values())
+    free = ports.free_ports(len(missing), besides=reserved) if missing else []
     return dataclasses.replace(spec, ports={**spec.ports, **dict(zip(missing, free, strict=True))})

@@ -12,6 +12,7 @@ import os
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
+from dataclasses import replace
 
 from cluster import control, health
 from cluster.client import ClusterClient
@@ -205,8 +206,18 @@ def _describe_unready_processes(client: ClusterClient, rows: Sequence[Row]) -> I
             yield f"{row['name']} is {state}"
         elif faults := [fault for fault in row.get("faults", ()) if _blocks_restarts(fault)]:
             yield f"{row['name']} has the fault {faults[0]}; `balsa chaos heal` removes it"
-        elif why := COMPONENTS[row["component"]].not_back(client, row["name"]):
+        elif why := COMPONENTS[row["component"]].not_back(_at_present_port(client, row), row["name"]):
             yield f"{row['name']} is not ready: {why}"
+
+
+def _at_present_port(client: ClusterClient, row: Row) -> ClusterClient:
+    """Return a client that also finds a store member which has not moved to its new client port yet."""
+    listener = f"{row['name']}/client"
+    if listener not in client.spec.ports or client.spec.ports[listener] == row["port"]:
+        return client
+    return ClusterClient(
+        client.home, replace(client.spec, ports={**client.spec.ports, listener: row["port"]})
+    )
 
 
 def _try_lock(descriptor: int) -> bool:
