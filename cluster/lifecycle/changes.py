@@ -102,7 +102,7 @@ def _beyond_the_store(request: ChangeRequest) -> str:
     keys = (each.partition("=")[0] for each in (*request.chosen, *request.reset))
     named = [f"--{key.replace('_', '-')}" for key in keys if key not in _OF_THE_STORE]
     named += [f"--flag {each}" for each in request.chosen.get("flags", ()) if each != "store"]
-    return "--from" if request.fill else next(iter(named), "")
+    return next(iter(named), "")
 
 
 def differences(before: ClusterSpec, after: ClusterSpec) -> Iterator[str]:
