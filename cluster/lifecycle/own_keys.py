@@ -15,22 +15,27 @@ from store.client.types import prefix_end
 FIRST_KEY = b"\0"
 EVERYTHING: list[Range] = [(FIRST_KEY, None)]
 _SCRATCH_PREFIXES = (b"/balsa-bench/", b"/balsa-chaos/")
+_OF_THE_SUPERVISOR = (b"/registry.balsa_probe", b"/registry.balsa_restart")
 _SHARED_BY_API_SERVERS = (b"compact_rev_key", b"balsa_format")
 # A Balsa cluster on an existing etcd has the first key beside its prefix. Every Kubernetes cluster has the second.
 _CLUSTER_SUFFIXES = (b".balsa_owner", b"/services/specs/default/kubernetes")
 _MAX_SHOWN_BYTES = 100
 
 
-def of_balsa(prefix: str = ETCD_PREFIX) -> list[Range]:
-    """Return the ranges of Balsa's own records, and of the keys that `balsa bench` and `balsa chaos` write."""
-    return merge((each, prefix_end(each)) for each in (f"{prefix}.balsa_".encode(), *_SCRATCH_PREFIXES))
+def of_balsa() -> list[Range]:
+    """Return the ranges that Balsa uses in a cluster made with --store-only.
+
+    Everything else is the user's there, including /registry, because the store may serve as another cluster's etcd.
+    """
+    scratch = ((each, prefix_end(each)) for each in _SCRATCH_PREFIXES)
+    return merge([*scratch, *(key_range(each, b"") for each in _OF_THE_SUPERVISOR)])
 
 
 def of_cluster(prefix: str = ETCD_PREFIX) -> list[Range]:
     """Return the ranges that a cluster with Kubernetes reserves, including those of `of_balsa`."""
-    objects = f"{prefix}/".encode()
+    prefixes = (f"{prefix}{each}".encode() for each in ("/", ".balsa_"))
     single = (key_range(each, b"") for each in _SHARED_BY_API_SERVERS)
-    return merge([(objects, prefix_end(objects)), *single, *of_balsa(prefix)])
+    return merge([*((each, prefix_end(each)) for each in prefixes), *single, *of_balsa()])
 
 
 def cluster_prefixes(keys: Iterable[bytes]) -> set[str]:

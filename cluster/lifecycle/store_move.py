@@ -27,16 +27,20 @@ from cluster.cluster_spec import SHARED_MEMBER, STORE_PEERS, ClusterSpec
 from cluster.components import plan
 from cluster.errors import ClusterError
 from cluster.home import Home
-from cluster.lifecycle import etcd, own_data, own_data_move
+from cluster.lifecycle import etcd, own_data, own_data_move, own_keys, store_reset
 from cluster.lifecycle.own_data import OwnData
 from cluster.lifecycle.progress import Progress
 from cluster.state import pki, ports, spec_file
 from cluster.store_access import StoreAccess
 from cluster.supervisor import fork, store_members
+from cluster.wording import counted
 from control_plane.apiserver.storage import keys, migration
 from store.api import snapshot_command
 from store.client import KeyValue, Op, PermissionDenied, StoreClient, StoreError, pages
 from store.client.types import prefix_end
+from store.mvcc.index import TO_THE_END
+from store.mvcc.snapshot import Damaged
+from store.raft.errors import StorageError
 from store.raft.membership import Membership
 
 PAGE = 200
@@ -113,14 +117,31 @@ def _move_to_own_store(home: Home, before: ClusterSpec, after: ClusterSpec, prog
     with progress.during("reading own keys"):
         own = asyncio.run(own_data.read(home, before))
     own.fit_beside_kubernetes()
+    warnings = ["authentication is on, as it was in the etcd"] if own.auth.enabled else []
+    if earlier := _only_in_earlier_store(home, after, own):
+        warnings.append(
+            f"the store's earlier data have {counted(len(earlier), 'own key')} that the etcd lacks, and that the "
+            f"new store lacks too: {own_keys.named(earlier)}; to save the earlier data, run "
+            "`balsa store snapshot save FILE --data-dir DIR`"
+        )
     _set_aside(home, after, progress)
     _found_store(home, after, own)
     target = _out_of_reach(after)  # A write to the new store would be lost if the move failed.
     with running_members(home, target), progress.during("moving"):
         count, behind = asyncio.run(_copy(StoreAccess.of(home, before), StoreAccess.of(home, target)))
-    return _Moved(
-        count, behind, own, ["authentication is on, as it was in the etcd"] if own.auth.enabled else []
-    )
+    return _Moved(count, behind, own, warnings)
+
+
+def _only_in_earlier_store(home: Home, spec: ClusterSpec, own: OwnData) -> list[bytes]:
+    """Return the user's keys that Balsa's own store still has from before a move to an etcd, and `own` lacks. For
+    example, earlier releases did not move them."""
+    try:
+        machine = store_reset.newest_state(home, spec)
+    except (OSError, StorageError, Damaged):  # The files are set aside in any case.
+        return []
+    reserved, moved = own_keys.of_cluster(), {each.key for each in own.records}
+    earlier = machine.store.index.live_keys(b"", TO_THE_END) if machine else ()
+    return [key for key in earlier if key not in moved and not own_keys.contains(reserved, key)]
 
 
 def _move_to_etcd(home: Home, before: ClusterSpec, after: ClusterSpec, progress: Progress) -> _Moved:

@@ -50,8 +50,8 @@ GROUPS = (
     Group(
         "machines",
         E2E,
-        _e2e("machines store_on_machines existing_etcd"),
-        "cluster/machines/ cluster/lifecycle/ node/machine/ node/network/ store/",
+        _e2e("machines store_on_machines existing_etcd own_data"),
+        "cluster/machines/ cluster/lifecycle/ cluster/saved/ node/machine/ node/network/ store/",
     ),
     Group(
         "examples", E2E, "examples/", "cluster/sweep/ cluster/faults/ cluster/chaos/ balsa_cluster/ examples/"

@@ -10,6 +10,7 @@ from msgspec.structs import astuple
 
 from store.client import StoreClient, StoreError, channel_codec
 from store.client import types as t
+from store.client.auth import Auth
 from store.client.errors import Unanswered
 from store.client.transport import Transport
 from store.lease.table import LeaseTable
@@ -29,6 +30,7 @@ class MemoryStore:
         monkeypatch.setattr(Transport, "_route", lambda _, operation, needs_leader: self._operate(operation))
         monkeypatch.setattr(StoreClient, "status", lambda _, endpoint="", timeout_s=0: self._status(endpoint))
         monkeypatch.setattr(StoreClient, "raft_view", _no_view)
+        monkeypatch.setattr(StoreClient, "auth", Auth(_no_accounts, _no_accounts))
 
     def put(self, values: dict[str, str]) -> None:
         for key, value in values.items():
@@ -59,9 +61,15 @@ async def _no_view(*_: object) -> None:
     raise StoreError("Not Found")
 
 
+async def _no_accounts(*_: object) -> bytes:
+    return b"{}"
+
+
 def status(**changes: Any) -> t.StatusResponse:
     usual = dict.fromkeys(t.StatusResponse.__struct_fields__, 0)
-    return t.StatusResponse(**usual | {"endpoint": "http://127.0.0.1:1", "version": "3.6.0"} | changes)
+    return t.StatusResponse(
+        **usual | {"endpoint": "http://127.0.0.1:1", "version": "3.6.0", "errors": []} | changes
+    )
 
 
 def _request(operation: t.Operation) -> kv.RequestOp:

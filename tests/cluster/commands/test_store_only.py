@@ -40,7 +40,6 @@ def test_only_members_run_and_a_plain_up_starts_the_same(store):
 
 def test_what_needs_the_api_says_so(store):
     for line in (
-        "save x.balsa",
         "kubeconfig",
         "snapshot",
         "token",

@@ -128,8 +128,10 @@ def test_a_move_there_and_back(sim, stores, monkeypatch):
     assert (
         sim.balsa(f"up --move-data {ETCD}").partition("starting")[0]
         == "  ✓ 5 keys moved to http://127.0.0.1:1,http://127.0.0.1:2   0.5 s\n"
+        "also moved 1 own key; their clients must now use the store that `balsa env` names\n"
     )
-    assert {key: value for key, value in stores.etcd.values().items() if "balsa_owner" not in key} == OBJECTS
+    moved = {key: value for key, value in stores.etcd.values().items() if "balsa_owner" not in key}
+    assert moved == OBJECTS | {"/other": ""}
     assert stores.etcd.store.revision > stores.own.store.revision
 
     stores.etcd.put({"/registry/pods/default/0": "changed"})
@@ -138,9 +140,11 @@ def test_a_move_there_and_back(sim, stores, monkeypatch):
     assert sim.balsa("up --move-data --reset etcd-servers").partition("starting")[0] == (
         "the store's earlier data are kept until the next move: HOME/store/store-1.former\n"
         "  ✓ 5 keys moved to the store in HOME/store   0.3 s\n"
-        "  ! the etcd's revision is 4 below the previous one, so resourceVersions have fallen; "
+        "also moved 1 own key; their clients must now use the store that `balsa env` names\n"
+        "  ! the etcd's revision is 5 below the previous one, so resourceVersions have fallen; "
         "clients list again when they reconnect, but restart any that is suspended or cut off for "
         "long\n"
+        "  ! fencing tokens have fallen with the revision; reset whatever remembers the highest one\n"
         "the previous data stay in the etcd; this deletes them: etcdctl del --prefix /registry/; "
         "etcdctl del --prefix /registry.balsa_\n"
     )
@@ -166,10 +170,32 @@ def test_an_earlier_copy_of_the_state_does_not_overwrite_the_etcd(sim, stores):
     assert "/registry/pods/default/new" in stores.etcd.values()
 
 
+def test_a_key_that_the_etcd_has_with_another_value_stops_the_move_before_the_cluster(sim, stores):
+    sim.up(f"{SMALL} --nodes 0")
+    stores.own.put({"app/same": "1", "app/different": "ours"})
+    stores.etcd.put(theirs := {"app/same": "1", "app/different": "theirs"})
+    assert "for 1 own key: app/different." in sim.balsa(f"up --move-data {ETCD}")
+    assert stores.etcd.values() == theirs
+    assert sim.home.is_running()
+
+    sim.balsa("down")
+    assert "for 1 own key: app/different." in sim.balsa(f"up --move-data {ETCD}")
+    assert theirs.items() <= stores.etcd.values().items()
+    assert sim.spec.etcd_servers == ""
+
+
+def test_own_keys_do_not_move_into_the_prefix_of_another_cluster(sim, stores):
+    sim.up(f"{SMALL} --nodes 0")
+    stores.own.put({"/shop/pods/default/web": ""})
+    stores.etcd.put({"/shop.balsa_owner": "token /elsewhere"})
+    assert "would lie among the objects of a cluster" in sim.balsa(f"up --move-data {ETCD}")
+    assert list(stores.etcd.values()) == ["/shop.balsa_owner"]
+
+
 def test_a_move_that_is_repeated_keeps_the_stores_earlier_data(sim, stores):
     sim.up(f"{SMALL.removeprefix('--stores 1')} --nodes 0 {ETCD}")
     (sim.home.stores / "store-1/member/wal/earlier").mkdir(parents=True)
-    stores.etcd.refusals[b"/registry/"] = StoreError("no leader")
+    stores.etcd.refusals[b"balsa_format"] = StoreError("no leader")
     for _ in range(2):
         assert "the move failed" in sim.balsa("up --move-data --reset etcd-servers")
     assert names_in(sim.home.stores / "store-1.former/member/wal") == ["earlier"]

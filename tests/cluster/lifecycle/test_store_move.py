@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import os
+from contextlib import nullcontext
 from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
@@ -14,7 +15,7 @@ from cluster import stop
 from cluster.cluster_spec import Identity
 from cluster.errors import ClusterError
 from cluster.home import Home
-from cluster.lifecycle import etcd, store_move
+from cluster.lifecycle import own_data, store_move
 from cluster.lifecycle.progress import Progress
 from cluster.state import pki, spec_file
 from cluster.store_access import StoreAccess
@@ -79,9 +80,8 @@ def move(tmp_path, monkeypatch):
     monkeypatch.setattr(
         snapshot_command, "write_member", written := Mock(side_effect=lambda at, *_: at.mkdir(parents=True))
     )
-    monkeypatch.setattr(
-        etcd, "ask", lambda access, _: {ETCD: 7}[access.servers]
-    )  # a stopped store answers nothing
+    monkeypatch.setattr(own_data, "read", AsyncMock(return_value=own_data.OwnData(7)))
+    monkeypatch.setattr(StoreAccess, "client", lambda *_: nullcontext())
     monkeypatch.setattr(store_move, "_copy", AsyncMock(return_value=(0, 0)))
     return moved
 

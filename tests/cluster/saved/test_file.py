@@ -109,8 +109,8 @@ def test_every_changed_or_missing_byte_is_found(tmp_path):
 
 
 def test_a_newer_format_is_named(tmp_path):
-    (tmp_path / "newer").write_bytes(FIXTURE.read_bytes().replace(b"format 1", b"format 2", 1))
-    with pytest.raises(file.BadFile, match="has format 2, and this version of Balsa reads format 1"):
+    (tmp_path / "newer").write_bytes(FIXTURE.read_bytes().replace(b"format 1", b"format 3", 1))
+    with pytest.raises(file.BadFile, match="has format 3, and this version of Balsa reads formats 1 and 2"):
         file.read(tmp_path / "newer")
 
 

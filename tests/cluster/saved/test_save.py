@@ -148,7 +148,9 @@ class Running:
         self.values, self.revision, self.freezes = {}, 5, []
         patch.setenv("BALSA_IMAGES", str(directory / "images"))
         patch.setattr(health, "require", lambda *_, **__: None)
-        patch.setattr(health, "guarded", lambda *_, **__: State(self.revision, self.values))
+        patch.setattr(
+            health, "guarded", lambda *_, **__: (State(self.revision, self.values), save._OwnPart())
+        )
         patch.setattr(pod_rights, "call", lambda work: work())
         patch.setattr(freeze, "frozen", lambda home: nullcontext(self.freezes.append(home)))
 
@@ -226,9 +228,9 @@ def test_the_file_of_a_deleted_cluster_in_the_same_directory_is_kept(running, ui
 
 
 def test_a_first_volume_that_appears_during_the_save_is_copied_while_pods_stand_still(running, monkeypatch):
-    def read_objects(*_, **__) -> State:
+    def read_objects(*_, **__) -> tuple:
         (running.home.nodes / "node-1/local-volumes/a").mkdir(parents=True, exist_ok=True)
-        return State(2 if running.freezes else 1, {})
+        return State(2 if running.freezes else 1, {}), save._OwnPart()
 
     monkeypatch.setattr(health, "guarded", read_objects)
     summary, index = running.save()
@@ -259,6 +261,6 @@ def test_saving_a_half_restored_cluster_warns(running):
 def test_the_objects_of_a_cluster_with_volumes_are_read_only_once(running, monkeypatch):
     (running.home.nodes / "node-1/local-volumes/a").mkdir(parents=True)
     revisions = iter([1, 2])
-    monkeypatch.setattr(health, "guarded", lambda *_, **__: State(next(revisions), {}))
+    monkeypatch.setattr(health, "guarded", lambda *_, **__: (State(next(revisions), {}), save._OwnPart()))
     _, index = running.save()
     assert index.revision == 1
