@@ -6,6 +6,7 @@ that decide where data lie or who gets in are refused unless they are empty.
 
 from __future__ import annotations
 
+import re
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
@@ -18,6 +19,7 @@ from component_base.program import input_files
 from store.api import flags
 
 _FLAG = "--config-file"
+_AS_FLOAT = re.compile(r"[-+]?[\d.]+(?:[eE][-+]?\d+)?")
 _SECTIONS = {"client-transport-security": "", "peer-transport-security": "peer-"}  # with their flags' prefix
 _DURATIONS = (  # the file gives these in nanoseconds
     *("grpc-keepalive-min-time", "watch-progress-notify-interval"),
@@ -89,8 +91,15 @@ def _spelled(key: str, typed: Any, meant: Any) -> str:
     """
     if not isinstance(typed, str):
         raise ValueError(f"{key} takes one value, with commas between several")
+    if isinstance(meant, int) and _AS_FLOAT.fullmatch(typed) and _is_number(key):
+        typed = str(meant)  # Helm prints a large number as 8.589934592e+09.
     if key in _DURATIONS and typed.isdigit():
         return f"{typed}ns"
     if key == "log-format" and typed == "console":
         return "text"
     return str(meant).lower() if key == "force-new-cluster" else typed
+
+
+def _is_number(key: str) -> bool:
+    """Tell whether etcd reads this key as a number. A name such as `1e3` has to stay as it is."""
+    return key in _DURATIONS or flags.parser()._option_string_actions[f"--{key}"].type is int

@@ -237,7 +237,7 @@ def _tuning_flags(parser: Parser) -> None:
         "--quota-backend-bytes",
         type=int,
         default=QUOTA_BYTES,
-        help="size of the data beyond which writes are refused",
+        help="size of the data beyond which writes are refused; a negative value turns the quota off",
     )
     add(
         "--max-request-bytes",

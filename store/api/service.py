@@ -108,6 +108,11 @@ class Limits:
     request_timeout_s: float = 7.0  # as in etcd: 5 s and two election timeouts
     min_lease_ttl_s: int = 2
 
+    @property
+    def full_at_bytes(self) -> int:
+        """Return the size at which writes are refused. A negative quota turns the limit off, as in etcd."""
+        return self.quota_bytes if self.quota_bytes >= 0 else 2**63
+
 
 @dataclass(slots=True)
 class Counters:
@@ -523,14 +528,14 @@ class StoreService:
     def _write(self, command: c.Command, name: c.Name | None, check: _Check | None = None) -> Awaitable[Any]:
         """Propose a write, or raise the NOSPACE alarm instead if it would reach the quota, as etcd does."""
         cost_bytes = quota.cost_bytes(command)
-        if cost_bytes and self.machine.store.size_bytes + cost_bytes >= self.limits.quota_bytes:
+        if cost_bytes and self.machine.store.size_bytes + cost_bytes >= self.limits.full_at_bytes:
             return self._write_near_quota(command, name, check)
         return self.propose(command, name, check)
 
     async def _write_near_quota(self, command: c.Command, name: c.Name | None, check: _Check | None) -> Any:
         await self._update_size()
         self.auth.require_user()
-        if self.machine.store.size_bytes + quota.cost_bytes(command) >= self.limits.quota_bytes:
+        if self.machine.store.size_bytes + quota.cost_bytes(command) >= self.limits.full_at_bytes:
             if self.machine.store.holds_compacted_history:
                 raise NoSpace  # An alarm would outlast the snapshot or read that keeps this space in use.
             await self._raise_no_space()
@@ -543,13 +548,13 @@ class StoreService:
         while True:
             before_bytes = self.machine.store.size_bytes
             await tick(_QUOTA_INTERVAL_S)
-            if self.machine.store.size_bytes > max(before_bytes, self.limits.quota_bytes - 1):
+            if self.machine.store.size_bytes > max(before_bytes, self.limits.full_at_bytes - 1):
                 with suppress(RequestError):  # without a leader nothing grows, and the next write tries again
                     await self._raise_no_space_if_full()
 
     async def _raise_no_space_if_full(self) -> None:
         await self._update_size()
-        if self.machine.store.size_bytes >= self.limits.quota_bytes and not self.machine.store.is_in_use:
+        if self.machine.store.size_bytes >= self.limits.full_at_bytes and not self.machine.store.is_in_use:
             await self._raise_no_space()
 
     async def _update_size(self) -> None:

@@ -160,3 +160,9 @@ def test_a_start_after_a_crash_has_the_previous_cluster_or_the_new(tmp_path, lef
         (tmp_path / name / f"of-{name}").mkdir(parents=True)
     new_cluster.prepare(tmp_path, "m1", False)
     assert [str(each.relative_to(tmp_path)) for each in tmp_path.glob("*/*")] == [f"member/of-{expected}"]
+
+
+def test_a_number_in_the_file_may_have_an_exponent(tmp_path) -> None:
+    (path := tmp_path / "etcd.yaml").write_text("quota-backend-bytes: 8.589934592e+09\nname: 1e3\n")
+    args = flags.parser().parse(config_file.expanded(["--config-file", str(path)]))
+    assert (args.quota_backend_bytes, args.name) == (8589934592, "1e3")

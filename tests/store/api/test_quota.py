@@ -122,3 +122,10 @@ async def test_a_store_that_is_really_full_raises_the_alarm_during_a_snapshot(se
     with pytest.raises(NoSpace):
         await service.put(PUT)
     assert service.machine.alarms == {(MEMBER_ID, "NOSPACE")}
+
+
+async def test_a_negative_quota_is_no_limit(service) -> None:
+    service.limits.quota_bytes = -1
+    for _ in range(5):
+        await service.put(PUT)
+    assert service.machine.store.size_bytes > 2000
