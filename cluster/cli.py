@@ -50,6 +50,7 @@ def _dispatch_command_line(words: list[str]) -> int:
         from cluster.commands import completion
 
         completion.answer()
+    selection.note_environment()
     words = selection.take(words, 0)
     if sys.platform != "linux" and _answer_without_linux(words):
         return 0

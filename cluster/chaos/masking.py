@@ -19,6 +19,7 @@ from cluster.evidence import edits
 from cluster.evidence.gather import RECENT_S
 from cluster.evidence.mask import Mask, values_of
 from cluster.home import Home
+from cluster.wording import verbatim
 from control_plane.api.meta import Object
 from control_plane.client.client import Client
 from control_plane.client.gvr import SECRETS
@@ -86,4 +87,4 @@ class Relay:
 
     def _print(self, data: bytes) -> None:
         with suppress(BrokenPipeError):
-            print(self._mask(data.decode(errors="replace")), end="", file=sys.stderr, flush=True)
+            print(self._mask(data.decode(errors="replace")), end="", file=verbatim(sys.stderr), flush=True)

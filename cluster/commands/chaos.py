@@ -25,7 +25,7 @@ from cluster.chaos.settings import REPEATED, SINGLE
 from cluster.chaos.words import BadPlan
 from cluster.client import ClusterClient, other_servers
 from cluster.commands.chaos_results import Results, print_result
-from cluster.commands.hints import as_typed
+from cluster.commands.hints import as_typed, with_cluster_name
 from cluster.commands.parser import complain
 from cluster.errors import ClusterError, Unavailable
 from cluster.faults.kinds import KINDS, MACHINE, OPTIONS
@@ -185,10 +185,10 @@ def _checked_lines(outcome: Outcome) -> list[str]:
 def _add_replay(outcome: Outcome, given: Settings, target: Target | None) -> None:
     """Write the commands that repeat a run: the user's own with its seed, and one with all faults and checks."""
     if target is not None:
-        outcome.spelled_out = target.settings.replay(len(outcome.rounds))
+        outcome.spelled_out = with_cluster_name(target.settings.replay(len(outcome.rounds)))
         if "minutes" in given.single:  # without it, a workload's faults would come in their listed order
             given.single.setdefault("order", "random")
-    outcome.replay = given.replay(len(outcome.rounds))
+    outcome.replay = with_cluster_name(given.replay(len(outcome.rounds)))
 
 
 def _by_name(entry: Entry, client: ClusterClient) -> Entry:

@@ -24,6 +24,7 @@ from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
 from cluster import control
 from cluster.cluster_spec import ClusterSpec
+from cluster.commands import selection
 from cluster.dashboard import api_probe, follow, members, past, probe, usage
 from cluster.dashboard.board import Board
 from cluster.dashboard.machine import Machine
@@ -97,6 +98,7 @@ async def _serve_dashboard(home: Home, spec: ClusterSpec, config: KubeConfig | N
     board, sessions = Board(lambda: int(time.time() * 1000)), Sessions(time.monotonic)
     about = {
         "cluster": kubeconfigs.context_name(home, spec),
+        "name": selection.chosen_name(),
         "home": str(home.root),
         "user": "",
         "namespace": config.namespace if config else "",

@@ -13,7 +13,7 @@ from contextlib import suppress
 
 from certs.errors import CertsError
 from cluster import commands
-from cluster.commands import COMPONENT_NAMES, other_tools, selection, suggestions
+from cluster.commands import COMPONENT_NAMES, message_stream, other_tools, selection, suggestions
 from cluster.commands.hints import as_typed
 from cluster.errors import EXIT_INTERRUPTED, ClusterError, Interrupted, NotRunning
 from cluster.home import HOME_VARIABLE, NAME_VARIABLE, Home, checked_name
@@ -46,8 +46,14 @@ def run(words: list[str]) -> int:
         from cluster.components import load
 
         env.lead_to_own_store(words)
-        return load(words[0])(words[1:])
-    return _run_command(_parse(words))
+        if words[1:2] not in ([each] for each in env.STORE_COMMANDS):
+            return load(words[0])(words[1:])
+        with message_stream.naming_cluster(prints_data=True):
+            return load(words[0])(words[1:])
+    args = _parse(words)
+    is_document = getattr(args, "output", None) in ("json", "yaml")
+    with message_stream.naming_cluster(prints_data=is_document or _BY_NAME[args.command_name].prints_data):
+        return _run_command(args)
 
 
 def _is_component(word: str, following: str = "") -> bool:

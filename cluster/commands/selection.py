@@ -16,6 +16,20 @@ ABOUT_ALL = tuple(command.name for command in COMMANDS if command.is_global)
 typed_name = ""  # the value of `--name`, which suggested commands need too
 overrules_home = False  # the shell has a $BALSA_HOME, which `select` has replaced
 
+exported_name = ""  # the $BALSA_NAME with which this command was started
+
+
+def note_environment() -> None:
+    """Remember the cluster that the user has named in the environment, before anything else selects one."""
+    global exported_name
+    exported_name = "" if os.environ.get(HOME_VARIABLE) else os.environ.get(NAME_VARIABLE, "")
+
+
+def chosen_name() -> str:
+    """Return the name that the user has given for the cluster, or "". A variable may have been set for this
+    command only, so suggested commands repeat it too."""
+    return typed_name or exported_name
+
 
 def select(name: str) -> None:
     """Select the named cluster for this process and its children, overriding `$BALSA_HOME` and `$BALSA_NAME`.

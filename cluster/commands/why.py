@@ -16,7 +16,7 @@ from cluster import health, object_names
 from cluster.client import ApiClient, ClusterClient
 from cluster.cluster_spec import ClusterSpec
 from cluster.commands import targets
-from cluster.commands.hints import as_typed
+from cluster.commands.hints import as_typed, with_cluster_name
 from cluster.evidence import explained, mask
 from cluster.evidence.gather import Witness
 from cluster.health import machine_status, store_refusal
@@ -104,7 +104,8 @@ def _print_cause(args: Namespace, cause: Cause, complaints: Sequence[str], is_ma
     left_open = explained.not_checked(cause)
     if args.output in output.FOR_PROGRAMS:
         more = {"not_checked": left_open} if left_open else {}
-        output.print_document(render.document(cause, complaints) | more, args.output)
+        steps = {"next": list(map(with_cluster_name, cause.next_steps()))}
+        output.print_document(render.document(cause, complaints) | steps | more, args.output)
     else:
         # The facts about a whole cluster are remarks, which must not read as its problems.
         notes = cause.facts if cause.about == "the cluster" else ()

@@ -3,7 +3,7 @@
 import { follow, login } from "./connection.js";
 import { discover } from "./discovery.js";
 import { fetchDistant } from "./distant.js";
-import { element, setText } from "./dom.js";
+import { element, nameCluster, setText } from "./dom.js";
 import { showHelp } from "./help.js";
 import { latestNews } from "./news.js";
 import { Notice } from "./notice.js";
@@ -104,6 +104,7 @@ function say(state) {
   if (state === "login") askForLink();
   if (state !== "live") return;
   document.body.toggleAttribute("data-store-only", Boolean(world.about.isStoreOnly));
+  if (world.about.cluster !== undefined) nameCluster(world.about.name ?? "");
   setText(who, [world.about.cluster, world.about.user].filter(Boolean).join(" · "));
 }
 

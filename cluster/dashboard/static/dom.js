@@ -14,6 +14,28 @@ export function element(what, attributes = {}, ...children) {
   return made;
 }
 
+let clusterName = null; // null until the server has answered, and "" if the user has named no cluster
+const earlySuggestions = [];
+
+/** Give the name of the cluster to the `balsa` commands that the page suggests. */
+export function nameCluster(name) {
+  clusterName = name;
+  for (const node of earlySuggestions.splice(0)) node.textContent = withClusterName(node.textContent);
+}
+
+/** Add `--name` to each `balsa` command in a text, so that the command cannot reach another cluster. */
+export function withClusterName(text) {
+  if (!clusterName) return text;
+  return text.replace(/(?<![\w/.-])balsa (?=[a-z])(?!join\b|ls\b)/g, () => `balsa --name ${clusterName} `);
+}
+
+/** A command that the user can copy. */
+export function suggestion(text) {
+  const node = element("code", {}, withClusterName(text));
+  if (clusterName === null) earlySuggestions.push(node);
+  return node;
+}
+
 export function svg(tag, attributes, ...children) {
   const made = document.createElementNS("http://www.w3.org/2000/svg", tag);
   for (const [name, value] of Object.entries(attributes)) made.setAttribute(name, value);

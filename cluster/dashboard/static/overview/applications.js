@@ -2,7 +2,7 @@
 
 import { causeItem, finding } from "../causes.js";
 import { askJson } from "../connection.js";
-import { element, setText } from "../dom.js";
+import { element, setText, suggestion } from "../dom.js";
 import { duration } from "../format.js";
 import { SINGULAR } from "../objects.js";
 
@@ -61,8 +61,8 @@ export class Applications {
     this.wrong.replaceChildren(element("div", {},
       element("header", {}, element("h2", {}, "What is wrong"), this.checked),
       problems.slice(0, MAX_SHOWN).map((each) => element("ul.causes", {}, causeItem(each, () => [this.#link(each), this.#age(each)]))),
-      more > 0 ? element("p.muted", {}, `and ${more} more, which `, element("code", {}, "balsa why"), " lists") : null,
-      steps.length ? [element("h3", {}, "What to do"), element("ul.steps", {}, steps.map((step) => element("li", {}, element("code", {}, step))))] : null));
+      more > 0 ? element("p.muted", {}, `and ${more} more, which `, suggestion("balsa why"), " lists") : null,
+      steps.length ? [element("h3", {}, "What to do"), element("ul.steps", {}, steps.map((step) => element("li", {}, suggestion(step))))] : null));
     const item = (each) => element("li", {}, element("span.muted", {}, this.#link(each)), finding(each));
     this.links.replaceChildren(element("div", {},
       element("header", {}, element("h2", {}, "Applications"), urls.length ? element("span.muted.note", {}, "tried every 30 s") : null),

@@ -1,7 +1,7 @@
 // What a pod's containers write, as they write it. A workload offers its pods.
 
 import { ask, askJson } from "../connection.js";
-import { element } from "../dom.js";
+import { element, withClusterName } from "../dom.js";
 import { LogView } from "../logview.js";
 import { apiPath, podsOf } from "../objects.js";
 
@@ -52,7 +52,7 @@ export class Logs {
     } catch (error) {
       if (row !== this.row) return;
       const { ns, name } = row;
-      this.text.clear(error.status === 404 ? `The pod is gone. Its log is kept: balsa logs ${name} --namespace ${ns}` : error.message);
+      this.text.clear(error.status === 404 ? withClusterName(`The pod is gone. Its log is kept: balsa logs ${name} --namespace ${ns}`) : error.message);
     }
   }
 

@@ -1,7 +1,7 @@
 // Nodes and pods as they move: the map, and beside it a list of the same. What is typed into the filter dims the rest of
 // the map.
 
-import { dot, element, keyed, pill, setText } from "../dom.js";
+import { dot, element, keyed, pill, setText, suggestion } from "../dom.js";
 import { Filter, NamespaceChoice } from "../filter.js";
 import { cores, duration, number, size, sortable } from "../format.js";
 import { Grid } from "../grid.js";
@@ -94,7 +94,7 @@ export class ClusterView {
     if (state.state === "refused") return state.message;
     if (this.filter.isSet || this.namespace.value || this.tone) return "Nothing matches the filter.";
     const [text, command] = EMPTY[this.kind] ?? [`There are no ${LISTS[this.kind]}.`];
-    return [text, command ? element("code", {}, command) : ""];
+    return [text, command ? suggestion(command) : ""];
   }
 
   #count() {

@@ -1,7 +1,7 @@
 // The first page, the living cluster: what has just happened, what is wrong with the applications and where they answer, the
 // store and who leads it, the control plane, throughput and latency, and the nodes with their pods.
 
-import { element, setText } from "../dom.js";
+import { element, setText, suggestion } from "../dom.js";
 import { number } from "../format.js";
 import { latestNews, verdict } from "../news.js";
 import { Notice } from "../notice.js";
@@ -28,7 +28,7 @@ export class OverviewView {
     this.charts = new Charts(world);
     this.nodes = new Nodes({ world, open });
     this.counts = COUNTS.map(([, text]) => element("a.stat", { href: "#/cluster" }, element("b"), text));
-    const hint = element("p.muted.note", {}, "Measured while this page is open. For some load, run ", element("code", {}, "balsa bench"));
+    const hint = element("p.muted.note", {}, "Measured while this page is open. For some load, run ", suggestion("balsa bench"));
     this.node = element("div.view.page.overview", {},
       element("div.headline", {}, this.notice.node, element("div.card.stats", {}, this.counts)),
       this.applications.node, this.machines.node,

@@ -2,7 +2,7 @@
 // and every view shows it.
 
 import { askJson } from "../connection.js";
-import { canvasFont, dot, element, fitCanvas, keyed, palette } from "../dom.js";
+import { canvasFont, dot, element, fitCanvas, keyed, palette, suggestion } from "../dom.js";
 import { Filter } from "../filter.js";
 import { clock, compact, when } from "../format.js";
 import { chainOf, joined, timeline } from "../lanes.js";
@@ -44,7 +44,7 @@ export class TimelineView {
     this.list = element("ol.changes", { "aria-label": "Changes" });
     this.note = element("p.muted.note", {}, "Drag to a moment, and every view shows it. Choose a change to see what led to it and what came of it.");
     this.filter = new Filter("Filter by object, author, field", () => this.#draw(), () => this.list.querySelector("button")?.focus(), { hasLabels: false });
-    this.empty = element("p.empty", {}, "No changes in this stretch of time. Try: ", element("code", {}, "balsa kill store --leader"));
+    this.empty = element("p.empty", {}, "No changes in this stretch of time. Try: ", suggestion("balsa kill store --leader"));
     const tools = element("div.tools", {}, this.length, this.note, this.filter.node);
     this.node = element("div.view.timeline", {}, tools,
       element("section.card.lanes-card", {}, this.area, legend()), element("section.card.changes-card", {}, this.empty, this.list));
