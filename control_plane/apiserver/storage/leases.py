@@ -37,6 +37,11 @@ class EventLeases:
             self._keys += 1
             return self._id
 
+    def forget(self, id: int) -> None:
+        """Stop using a lease that another client of the store has revoked."""
+        if self._id == id:
+            self._id = 0
+
     def _can_reuse_lease(self) -> bool:
         young = self._clock() - self._granted_at < REUSE_S
         return self._id != 0 and young and self._keys < MAX_KEYS_PER_LEASE

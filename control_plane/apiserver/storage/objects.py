@@ -18,6 +18,7 @@ from control_plane.apiserver.storage.leases import EventLeases
 from control_plane.apiserver.storage.measuring import measured
 from control_plane.apiserver.storage.parents import Parent, unchanged
 from store.client.client import StoreClient
+from store.client.errors import LeaseNotFound
 from store.client.types import Compare, KeyValue, Op, Operation, RangeResponse, TxnResponse, prefix_end
 
 
@@ -184,7 +185,13 @@ class Objects:
     async def _put_if_unchanged(
         self, key: bytes, expected: int, value: bytes, also: Also | None, lease: int
     ) -> int:
-        response = await self._guarded_txn(key, expected, Op.put(key, value, lease), also)
+        try:
+            response = await self._guarded_txn(key, expected, Op.put(key, value, lease), also)
+        except LeaseNotFound:
+            self._leases.forget(lease)
+            response = await self._guarded_txn(
+                key, expected, Op.put(key, value, await self._leases.lease()), also
+            )
         self._raise_if_txn_failed(response, expected)
         if self.wrote is not None:
             self.wrote(key, response.revision, expected > 0)

@@ -14,6 +14,7 @@ from control_plane.apiserver.storage.leases import MAX_KEYS_PER_LEASE, EventLeas
 from control_plane.apiserver.storage.objects import Also, AlsoFailed, Changed, Objects, with_parents
 from control_plane.apiserver.storage.parents import Parent
 from store.client import StoreClient
+from store.client.errors import LeaseNotFound
 from store.client.types import (
     Compare,
     DeleteOp,
@@ -117,6 +118,19 @@ async def test_events_share_leases(store: FakeStore) -> None:
     assert await leases.lease() == 2
     now_s = 60.0
     assert await leases.lease() == 3
+
+
+async def test_an_event_gets_a_new_lease_if_the_shared_one_was_revoked(
+    stored: Objects, store: FakeStore, monkeypatch
+) -> None:
+    async def txn(compares, success, failure):
+        if success[0].lease == 1:
+            raise LeaseNotFound("requested lease not found")
+        return await FakeStore.txn(store, compares, success, failure)
+
+    monkeypatch.setattr(store, "txn", txn)
+    await stored.create(Registry.builtin().find("", "events"), "ns", "a", obj())
+    assert [each.lease for each in store.kvs.values()] == [2]
 
 
 async def test_events_without_a_time_to_live_get_no_lease() -> None:
