@@ -17,6 +17,7 @@ objects            `Namespace`: apply, get, list, delete and wait, with the help
 api                the HTTPS client of the API server
 manifests          reads what is to be applied; `yaml_documents` parses its YAML
 pytest_plugin      fixtures, markers and options; `pytest_session`, `pytest_store` and `pytest_sweep` implement them
+own_data           undoes a test's changes to the store's keys, leases and users
 errors             the exceptions
 _library           what the kit shares with the command, under names that no user's package has
 store/             the client of the store

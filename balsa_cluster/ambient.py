@@ -8,7 +8,7 @@ import sys
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 
-from balsa_cluster.balsa import MISLEADING
+from balsa_cluster.balsa import _OF_A_STORE, MISLEADING
 
 # These clients read $KUBECONFIG once, when they are imported, which is before any fixture runs.
 _CLIENT_MODULES = tuple(
@@ -17,6 +17,8 @@ _CLIENT_MODULES = tuple(
     for module in ("", ".kube_config")
 )
 _CLIENT_DEFAULT = "KUBE_CONFIG_DEFAULT_LOCATION"
+# For each open block, oldest first, the values that its variables had before it.
+_blocks: list[dict[str, str | None]] = []
 
 
 @contextmanager
@@ -25,14 +27,32 @@ def pointing_to(environment: Mapping[str, str]) -> Iterator[None]:
     clients to another cluster.
     """
     with ExitStack() as undo:
-        for name, value in {**dict.fromkeys(MISLEADING), **environment}.items():
-            undo.callback(_set_or_unset_variable, name, os.environ.get(name))
-            _set_or_unset_variable(name, value)
+        undo.enter_context(_variables({**dict.fromkeys((*MISLEADING, *_OF_A_STORE)), **environment}))
         for module in filter(None, map(sys.modules.get, _CLIENT_MODULES)):
             if hasattr(module, _CLIENT_DEFAULT):
                 undo.callback(setattr, module, _CLIENT_DEFAULT, getattr(module, _CLIENT_DEFAULT))
                 setattr(module, _CLIENT_DEFAULT, environment["KUBECONFIG"])
         yield
+
+
+@contextmanager
+def _variables(wanted: Mapping[str, str | None]) -> Iterator[None]:
+    """Set or unset variables while the block runs. Blocks may end in any order, as pytest's fixtures do: a variable
+    that a newer block has set keeps its value until that block ends."""
+    before = {name: os.environ.get(name) for name in wanted}
+    _blocks.append(before)
+    for name, value in wanted.items():
+        _set_or_unset_variable(name, value)
+    try:
+        yield
+    finally:
+        position = next(at for at, block in enumerate(_blocks) if block is before)
+        del _blocks[position]
+        for name, value in before.items():
+            if newer := next((block for block in _blocks[position:] if name in block), None):
+                newer[name] = value
+            else:
+                _set_or_unset_variable(name, value)
 
 
 def _set_or_unset_variable(name: str, value: str | None) -> None:

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import os
+import shlex
 import subprocess
 import sys
 from pathlib import Path
 
+from balsa_cluster._library import load
 from balsa_cluster.errors import BalsaError, CommandFailed
 
 COMMAND = Path(__file__).with_name("command.py")
@@ -32,19 +34,36 @@ MISLEADING = (
     "KUBERNETES_SERVICE_HOST",
     "KUBERNETES_SERVICE_PORT",
 )
+_OF_A_STORE: tuple[str, ...] = load("cluster.store_variables").OF_A_STORE
 
 
 class Balsa:
     def __init__(self, home: Path) -> None:
         self.home = home
         self.words = [sys.executable, "-P", str(COMMAND)]
+        self._store: tuple[bytes, dict[str, str]] = (b"", {})
+
+    def store_variables(self) -> dict[str, str]:
+        """Return etcdctl's variables for the cluster's store, or none if the cluster does not exist. Raises
+        CommandFailed."""
+        try:
+            specification = (self.home / "cluster.json").read_bytes()
+        except OSError:
+            return {}
+        if specification != self._store[0]:  # A test can change the members.
+            exported = dict(word.split("=", 1) for word in shlex.split(self("env")) if "=" in word)
+            self._store = (
+                specification,
+                {name: exported[name] for name in exported if name.startswith("ETCDCTL_")},
+            )
+        return self._store[1]
 
     @property
     def environment(self) -> dict[str, str]:
         """Return the environment for the `balsa` command, without variables that would point it at another
         cluster."""
         kept = {name: value for name, value in os.environ.items() if not name.startswith(UNWANTED)}
-        kept = {name: value for name, value in kept.items() if name not in MISLEADING}
+        kept = {name: value for name, value in kept.items() if name not in (*MISLEADING, *_OF_A_STORE)}
         return {**kept, "BALSA_HOME": str(self.home)}
 
     def __call__(self, *words: str, timeout_s: float = TIMEOUT_S) -> str:

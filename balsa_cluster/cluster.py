@@ -2,7 +2,7 @@
 
 It has a state directory and ports of its own, and so nothing to do with any other cluster of the user. It belongs
 to this process: when that has ended, be it by SIGKILL, the cluster is deleted. In its `with` block,
-KUBECONFIG and BALSA_HOME name it.
+KUBECONFIG, BALSA_HOME and etcdctl's variables name it.
 """
 
 from __future__ import annotations
@@ -86,10 +86,10 @@ class Cluster(Namespace):
     def __enter__(self) -> Cluster:
         try:
             self.start()
+            self._ambient.enter_context(ambient.pointing_to(self.environment))
         except BaseException:
             self.stop()
             raise
-        self._ambient.enter_context(ambient.pointing_to(self.environment))
         return self
 
     def __exit__(
@@ -102,8 +102,13 @@ class Cluster(Namespace):
 
     @property
     def environment(self) -> dict[str, str]:
-        """Return the variables by which other programs find the cluster: KUBECONFIG and BALSA_HOME."""
-        return {"KUBECONFIG": str(self.kubeconfig), "BALSA_HOME": str(self._balsa.home)}
+        """Return the variables by which other programs find the cluster: KUBECONFIG, BALSA_HOME, and etcdctl's
+        variables once the cluster has started."""
+        return {
+            "KUBECONFIG": str(self.kubeconfig),
+            "BALSA_HOME": str(self._balsa.home),
+            **self._balsa.store_variables(),
+        }
 
     def namespace(self, name: str, timeout_s: float = TIMEOUT_S) -> Namespace:
         """Return the namespace of this name, created if necessary and ready for pods."""

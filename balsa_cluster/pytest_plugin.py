@@ -2,7 +2,7 @@
 
 def test_it(balsa_cluster): ...            a cluster for the session; what the test changes is undone after it
 def test_it(balsa_namespace): ...          a namespace of it for this test
-def test_it(balsa_store): ...              a store without Kubernetes, emptied after the test
+def test_it(balsa_store): ...              a store without Kubernetes; what the test changes is undone too
 @pytest.mark.balsa_fault("pause", "node-2")    a fault for as long as the test runs
 @pytest.mark.balsa_operator("kopf run op.py")  the test is the scenario of `balsa test-operator`
 """
@@ -98,17 +98,19 @@ def balsa_namespace(request: pytest.FixtureRequest, balsa_cluster: Cluster) -> I
 
 
 @pytest.fixture(scope="session")
-def balsa_store_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def balsa_store_cluster(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Cluster]:
     """The cluster of three members behind `balsa_store`, whose methods kill, pause and cut them off."""
-    from balsa_cluster.pytest_store import running
+    from balsa_cluster.pytest_store import _managing_tests, running
 
-    with running(tmp_path_factory.mktemp("balsa-store")) as cluster:
+    with running(tmp_path_factory.mktemp("balsa-store")) as cluster, _managing_tests(request, cluster):
         yield cluster
 
 
 @pytest.fixture
 def balsa_store(balsa_store_cluster: Cluster) -> Iterator[BlockingStore]:
-    """A connection to a store without Kubernetes. All keys are deleted when the test ends."""
+    """A connection to a store without Kubernetes. The test's changes are undone when it ends."""
     from balsa_cluster.pytest_store import connected
 
     with connected(balsa_store_cluster) as store:

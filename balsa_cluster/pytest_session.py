@@ -25,6 +25,7 @@ from balsa_cluster import IN_A_SWEEP, ambient
 from balsa_cluster.cluster import Cluster
 from balsa_cluster.errors import BalsaError
 from balsa_cluster.objects import Namespace
+from balsa_cluster.own_data import OwnData
 
 FIXTURE = "balsa_cluster"
 OWNER = "balsa_owner"  # what xdist's workers are told: the process that a shared cluster belongs to
@@ -133,6 +134,7 @@ class _Tests:
 
     def __init__(self, cluster: Cluster, restores: bool, artifacts: Path) -> None:
         self._cluster = cluster
+        self._own_data = OwnData(cluster, has_kubernetes=True)
         self._restores = restores
         self._artifacts = artifacts
         self._failures = 0
@@ -176,10 +178,16 @@ class _Tests:
             self._begun = item
             self._cluster.snapshot()
             item.addfinalizer(self._restore_after_test)
+            self._own_data.record()
 
     def _restore_after_test(self) -> None:
         self._begun = None
-        self._cluster.restore()
+        self._cluster.resume()
+        try:
+            self._own_data.restore()  # Pods that start again must find their keys as they were.
+        finally:
+            self._cluster.restore()
+        self._own_data.restore()  # The test's pods could write until the restore stopped them.
 
 
 def _uses_cluster(item: pytest.Item) -> bool:

@@ -1,21 +1,26 @@
-"""The part of the pytest plugin that manages the store. It is used once a test has asked for one."""
+"""The part of the pytest plugin that manages the store. It is used once a test has asked for one.
+
+After each test, the store is restored to the state in which the test found it, as `pytest_session` describes for
+the cluster.
+"""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
-from functools import cache
+from collections.abc import Collection, Iterator
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from typing import Any
 
 import pytest
 
+from balsa_cluster import ambient
 from balsa_cluster.cluster import Cluster
+from balsa_cluster.own_data import OwnData
 from balsa_cluster.store import BlockingStore, connect
-from balsa_cluster.store.connection import _exported
 
 _PREFIX = "ETCDCTL_"
-_CLEANUP_TIMEOUT_S = 60.0  # the test may have killed all members
+_FIXTURE = "balsa_store_cluster"
 
 
 @contextmanager
@@ -33,29 +38,88 @@ def running(home: Path) -> Iterator[Cluster]:
 
 @contextmanager
 def connected(cluster: Cluster) -> Iterator[BlockingStore]:
-    """Yield a connection to the store, with etcdctl's variables pointing to it, and delete all keys afterwards."""
-    try:
-        with _pointing_to(_etcdctl_variables(cluster)), connect() as store:
-            yield store
-    finally:
-        cluster.resume()
-        with _pointing_to(_etcdctl_variables(cluster)), connect(timeout_s=_CLEANUP_TIMEOUT_S) as store:
-            store.delete("", prefix=True)
-
-
-@cache
-def _etcdctl_variables(cluster: Cluster) -> dict[str, str]:
-    return {name: each for name, each in _exported(cluster.balsa("env")).items() if name.startswith(_PREFIX)}
+    """Yield a connection to the store, with etcdctl's variables pointing to it."""
+    with ambient._variables(_etcdctl_variables(cluster)), connect() as store:
+        yield store
 
 
 @contextmanager
-def _pointing_to(variables: Mapping[str, str]) -> Iterator[None]:
-    """Set these environment variables while the block runs, and unset etcdctl's other ones, which would be meant
-    for another store.
-    """
-    with pytest.MonkeyPatch.context() as patch:
-        for name in [each for each in os.environ if each.startswith(_PREFIX)]:
-            patch.delenv(name)
-        for name, value in variables.items():
-            patch.setenv(name, value)
+def _managing_tests(request: pytest.FixtureRequest, cluster: Cluster) -> Iterator[None]:
+    """Register a plugin that leads each test of the store to this cluster, and undoes the test's changes."""
+    tests = _Tests(cluster)
+    request.config.pluginmanager.register(tests, "balsa-store-tests")
+    try:
+        tests.point_variables({_FIXTURE, *request.fixturenames})
         yield
+    finally:
+        request.config.pluginmanager.unregister(tests)
+        tests.point_variables(())
+
+
+class _Tests:
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._own_data = OwnData(cluster, has_kubernetes=False)
+        self._begun: pytest.Item | None = None
+        self._wider_fixtures = {_FIXTURE}  # those that depend on the store
+        self._variables = ExitStack()
+        self._pointed: tuple[bool, bool, dict[str, str]] | None = None
+
+    def point_variables(self, fixtures: Collection[str]) -> None:
+        """Point the variables to the store if these fixtures include it, and else restore them. Nothing changes
+        between two similar tests, so a variable that a wider-scoped fixture has set stays."""
+        uses_store, uses_cluster = _FIXTURE in fixtures, "balsa_cluster" in fixtures
+        environment = self._cluster.environment if uses_store else {}
+        if (uses_store, uses_cluster, environment) == self._pointed:
+            return
+        self._pointed = uses_store, uses_cluster, environment
+        self._variables.close()
+        if uses_store:
+            home = {} if uses_cluster else {"BALSA_HOME": environment["BALSA_HOME"], "BALSA_NAME": None}
+            self._variables.enter_context(ambient._variables({**_etcdctl_variables(self._cluster), **home}))
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_runtest_setup(self, item: pytest.Item) -> None:
+        self.point_variables(getattr(item, "fixturenames", ()))
+
+    @pytest.hookimpl(hookwrapper=True, tryfirst=True)
+    def pytest_fixture_setup(self, fixturedef: Any, request: pytest.FixtureRequest) -> Iterator[None]:
+        if fixturedef.scope == "function" and _FIXTURE in request.fixturenames:
+            self._begin(request.node)
+        if fixturedef.scope == "function" or not self._wider_fixtures.intersection(fixturedef.argnames):
+            yield
+            return
+        # A wider-scoped fixture may end after a test that does not use the store, and must still reach the store.
+        self._wider_fixtures.add(fixturedef.argname)
+        fixtures, teardown = {_FIXTURE, *request.fixturenames}, ExitStack()
+        request.addfinalizer(teardown.close)
+        yield
+        request.addfinalizer(lambda: self._point_unless_pointed(teardown, fixtures))
+
+    def _point_unless_pointed(self, block: ExitStack, fixtures: Collection[str]) -> None:
+        if not (self._pointed and self._pointed[0]):
+            self.point_variables(fixtures)
+            block.callback(self.point_variables, ())
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_runtest_call(self, item: pytest.Item) -> None:
+        if _FIXTURE in getattr(item, "fixturenames", ()):
+            self._begin(item)
+
+    def _begin(self, item: pytest.Item) -> None:
+        """Record the store's data before any of the test's own set-up."""
+        if self._begun is not item:
+            self._begun = item
+            self._own_data.record()
+            item.addfinalizer(self._restore_after_test)
+
+    def _restore_after_test(self) -> None:
+        self._begun = None
+        self._cluster.resume()
+        self._own_data.restore()
+
+
+def _etcdctl_variables(cluster: Cluster) -> dict[str, str | None]:
+    """Return the store's variables, and None for etcdctl's other ones, which would be meant for another store."""
+    own = {name: value for name, value in cluster.environment.items() if name.startswith(_PREFIX)}
+    return {**dict.fromkeys(name for name in os.environ if name.startswith(_PREFIX)), **own}

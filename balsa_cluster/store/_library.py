@@ -6,14 +6,14 @@ from typing import TYPE_CHECKING
 
 from balsa_cluster._library import load
 
-__all__ = ["client", "errors", "keeping", "lock_queue", "login", "pages", "types"]
+__all__ = ["client", "errors", "etcdctl_flags", "keeping", "lock_queue", "login", "pages", "types"]
 
 if TYPE_CHECKING:
     from store import client
-    from store.client import errors, lock_queue, login, pages, types
+    from store.client import errors, etcdctl_flags, lock_queue, login, pages, types
     from store.client import lease as keeping
 else:
-    client, errors, keeping, lock_queue, login, pages, types = (
+    client, errors, etcdctl_flags, keeping, lock_queue, login, pages, types = (
         load(f"store.client{each}")
-        for each in ("", ".errors", ".lease", ".lock_queue", ".login", ".pages", ".types")
+        for each in ("", ".errors", ".etcdctl_flags", ".lease", ".lock_queue", ".login", ".pages", ".types")
     )

@@ -15,9 +15,10 @@ from functools import partial
 from pathlib import Path
 from typing import Any, SupportsFloat, TypeVar
 
+from balsa_cluster._library import load
 from balsa_cluster.balsa import COMMAND, TIMEOUT_S
 from balsa_cluster.store._library import client as library
-from balsa_cluster.store._library import login
+from balsa_cluster.store._library import etcdctl_flags, login
 from balsa_cluster.store.blocking import BlockingStore, _Loop
 from balsa_cluster.store.client import Store
 from balsa_cluster.store.errors import StoreError, Unavailable
@@ -25,6 +26,7 @@ from balsa_cluster.store.errors import StoreError, Unavailable
 _File = str | os.PathLike[str] | None
 _Stack = TypeVar("_Stack", ExitStack, AsyncExitStack)
 _PREFIX = "ETCDCTL_"
+_NOWHERE: str = load("cluster.store_variables").NOWHERE
 # These are the open blocks, each with the thread or task that has opened it. No collection of garbage ends one.
 _blocks: list[tuple[Connection, object, ExitStack]] = []
 _async_blocks: list[tuple[Connection, object, AsyncExitStack]] = []
@@ -88,6 +90,10 @@ class Connection:
         settings = dict(self._given)
         if "ENDPOINTS" not in settings:
             found = _settings_from_variables(os.environ)
+            if found.get("ENDPOINTS") == _NOWHERE:
+                raise Unavailable(
+                    "`balsa at` and `balsa open` have no store; pass endpoints to use a live one"
+                )
             settings = (found if "ENDPOINTS" in found else await asyncio.to_thread(_of_cluster)) | settings
         make = partial(_client, settings, self._timeout_s)
         store = Store(make(), make)
@@ -119,9 +125,9 @@ def _exported(script: str) -> dict[str, str]:
 
 def _client(settings: Mapping[str, str], timeout_s: float) -> library.StoreClient:
     """Build the internal store client from etcdctl-style settings. Raises StoreError if they cannot work."""
-    scheme = "https" if settings.keys() & {"CACERT", "CERT"} else "http"
+    is_tls = bool(settings.keys() & {"CACERT", "CERT"})
     given = filter(None, map(str.strip, settings["ENDPOINTS"].split(",")))
-    urls = [each if "://" in each else f"{scheme}://{each}" for each in given]
+    urls = [etcdctl_flags.url(each, is_tls) for each in given]
     user, _, password = settings.get("USER", "").partition(":")
     account = login.Login(user, password or settings.get("PASSWORD", "")) if user else None
     try:

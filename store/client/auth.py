@@ -21,6 +21,7 @@ Send = Callable[[str, dict[str, Any]], Awaitable[bytes]]
 
 class _Answer(msgspec.Struct):
     enabled: bool = False
+    authRevision: int = 0
     users: list[str] = msgspec.field(default_factory=list)
     roles: list[str] = msgspec.field(default_factory=list)
     perm: list[Permission] = msgspec.field(default_factory=list)
@@ -48,6 +49,10 @@ class Auth:
             if "authentication failed" not in error.message:
                 raise
         return True
+
+    async def revision(self) -> int:
+        """Return a number that rises with every change to a user or a role. etcd 3.4 does not have this call."""
+        return (await self._ask("status")).authRevision
 
     async def enable(self) -> None:
         await self._change("enable")

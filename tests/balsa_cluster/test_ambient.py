@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
+from contextlib import ExitStack
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -37,3 +38,13 @@ def test_programs_find_the_cluster_of_the_test_while_it_lasts(monkeypatch: pytes
 
 def test_the_commands_of_the_kit_know_no_other_name() -> None:
     assert "BALSA_NAME" not in Balsa(Path("/test")).environment
+
+
+def test_blocks_may_end_in_any_order() -> None:
+    older, newer = ExitStack(), ExitStack()
+    older.enter_context(ambient.pointing_to({"KUBECONFIG": "/older"}))
+    newer.enter_context(ambient.pointing_to({"KUBECONFIG": "/newer"}))
+    older.close()
+    assert seen() == {"KUBECONFIG": "/newer"}
+    newer.close()
+    assert seen() == OWN

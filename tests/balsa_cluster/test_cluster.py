@@ -271,19 +271,19 @@ def test_without():
 
 
 @pytest.mark.costly
-def test_the_store_is_whole_and_empty_after_each_test(machine, inner, monkeypatch):
-    def delete(key, prefix):
-        machine.asked.append((key, prefix, states(machine)))
-
+def test_the_store_is_whole_and_restored_after_each_test(machine, inner, monkeypatch):
     def connect(**_):
-        return nullcontext(SimpleNamespace(endpoints=os.environ["ETCDCTL_ENDPOINTS"], delete=delete))
+        return nullcontext(SimpleNamespace(endpoints=os.environ["ETCDCTL_ENDPOINTS"]))
 
     monkeypatch.setattr("balsa_cluster.pytest_store.connect", connect)
+    monkeypatch.setattr(
+        "balsa_cluster.own_data.OwnData.restore", lambda _: machine.asked.append(states(machine))
+    )
     monkeypatch.setenv("ETCDCTL_ENDPOINTS", "another")
     monkeypatch.setenv("ETCDCTL_USER", "me")
     (machine.directory / "test_inner.py").write_text(WITH_A_STORE)
     assert inner() == {}
-    assert machine.asked == ["store-1 store-2 store-3", ("", True, ["running"] * 3)]
+    assert machine.asked == ["store-1 store-2 store-3", ["running"] * 3]
     assert not machine.home.is_running()
 
 
