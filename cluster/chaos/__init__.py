@@ -3,7 +3,7 @@
 the plan             settings.py, words.py, plan.py and checks.py parse it into planned.py; schedule.py draws rounds
                      from the seed (pure); aim.py makes checks for a workload, and default_plan.py its faults
 a workload           its calls, which are observed; dependencies.py guesses them; leaders.py (Leases), liveness.py
-                     (probes) and empty_dirs.py
+                     (probes), store_leaders.py (elections in the store) and empty_dirs.py
 the faults           catalog has one class for each kind, on fault_kind.py, and they share a scene.py; strikes.py
                      finds their targets; drain.py, rollout.py, oom.py, endings.py and time_skip.py do longer work
 credentials          what the faults that renew tokens and Secrets know about pods
@@ -17,7 +17,8 @@ outages              services.py probes the cluster's services, with work.py; ow
 kill --wait          aftermath.py
 the store's tests    operations.py draws a simulated client's; linearizability.py searches for their order
 Secrets              masking.py keeps them out of what checks print
-helpers              user_function.py calls a user's check; elections.py reads the store's elections from its logs
+helpers              user_function.py calls a user's check; elections.py reads the store's elections from its logs;
+                     environment.py leads a user's check to the cluster
 the result           outcome.py (pure); review.py, remedies.py and verdicts.py give each fault its verdict;
                      changes.py; junit.py; report.py with timeline.py, evidence.py and call_graph.py
 

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from contextlib import aclosing, suppress
 from dataclasses import dataclass
 
-from cluster.chaos import aim
+from cluster.chaos import aim, store_leaders
 from cluster.client import ClusterClient
 from control_plane.api import meta
 from control_plane.api.errors import StatusError
@@ -51,6 +51,15 @@ def find(client: ClusterClient, pods: Sequence[meta.Object]) -> Leadership | Non
     return next((Leadership(lease, pod) for lease in leases for pod in pods if _holds(pod, lease)), None)
 
 
+def find_pod(client: ClusterClient, pods: Sequence[meta.Object]) -> meta.Object | None:
+    """Find the pod that holds a Lease, or else one that leads an election in the store. The call blocks. Raises
+    ClusterError, StoreError."""
+    if leadership := find(client, pods):
+        return leadership.pod
+    identities = store_leaders.identities(client) if pods else ()
+    return next((pod for identity in identities for pod in pods if _is_named_in(pod, identity)), None)
+
+
 async def follow(client: Client, leadership: Leadership) -> None:
     """Pass each change of the Lease to `leadership`, until cancelled. If the watch fails, nothing more is seen."""
     lease = leadership.lease
@@ -72,5 +81,9 @@ def _lease_holder(lease: meta.Object) -> str:
 
 
 def _holds(pod: meta.Object, lease: meta.Object) -> bool:
-    """Tell whether the Lease's holder has the pod's name in its identity. Libraries add a suffix such as _UUID."""
-    return bool(re.search(rf"(?<![a-z0-9-]){re.escape(meta.name_of(pod))}(?![a-z0-9])", _lease_holder(lease)))
+    return _is_named_in(pod, _lease_holder(lease))
+
+
+def _is_named_in(pod: meta.Object, identity: str) -> bool:
+    """Tell whether a leader has the pod's name in its identity. Libraries add a suffix such as _UUID."""
+    return bool(re.search(rf"(?<![a-z0-9-]){re.escape(meta.name_of(pod))}(?![a-z0-9])", identity))

@@ -17,6 +17,7 @@ from cluster.evidence import edits
 from cluster.faults.kinds import KINDS, POD_KILL, POD_OOM, POD_PAUSE
 from control_plane.api import meta
 from control_plane.client import gvr
+from store.client import StoreError
 
 _MAX_FAILED_STARTS = 3  # the kubelet's backoff spreads them over 30 s
 _STEP_DOWN_S = 3.0
@@ -227,6 +228,12 @@ def _choose_target_pods(landing: Landing) -> list[meta.Object]:
     found = strikes.controlled(landing.client, entry)
     if not entry.leader:
         return random.Random(landing.strike.lot).sample(found, min(entry.count or 1, len(found)))
-    if (leadership := leaders.find(landing.client, found)) is None:
-        raise ClusterError(f"no pod of {entry.target} holds a Lease")
-    return [leadership.pod]
+    try:
+        leader = leaders.find_pod(landing.client, found)
+    except StoreError as error:
+        raise ClusterError(
+            f"no pod of {entry.target} holds a Lease, and the store's elections cannot be read: {error}"
+        ) from error
+    if leader is None:
+        raise ClusterError(f"no pod of {entry.target} holds a Lease, or leads an election in the store")
+    return [leader]
