@@ -230,7 +230,6 @@ GROUPS = {
             "save",
             "write the cluster with its volumes and images to a file, for up --from",
             needs_present=True,
-            needs_api=True,
         ),
         Command(
             "open", "browse a Balsa snapshot or a Kubernetes etcd backup with kubectl", finds_own_cluster=True
