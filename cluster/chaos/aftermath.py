@@ -184,7 +184,7 @@ class Aftermath:
     def _awaited(self, struck: _Struck) -> list[str]:
         """List the processes of this machine that are to come back, and have not yet."""
         names = (name for name, pid in struck.pids.items() if pid and name not in struck.back_s)
-        can_become_ready = struck.component == "store" or not self._refusal
+        can_become_ready = not self._refusal or (struck.component == "store" and self._can_read())
         return list(names) if self._awaits_return and can_become_ready else []
 
     async def _await_return(self, name: str, struck: _Struck) -> None:

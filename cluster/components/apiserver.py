@@ -145,4 +145,5 @@ COMPONENT = Component(
     parting_s=PARTING_S,
     uses_network=True,
     added_flags=("--create-defaults=false",),
+    starts_with_writes=True,
 )

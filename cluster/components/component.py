@@ -108,6 +108,7 @@ class Component:
     leaves others behind is told by SIGUSR1 to send its clients to them. `at_first_use`: not started before somebody
     asks the supervisor for it. `uses_network`: it works inside the cluster's network namespaces. `added_flags`
     are for a process that autoscaling starts. SIGUSR2 tells one to drain, and SIGHUP takes that back.
+    With `starts_with_writes`, a new process becomes ready only if the store accepts writes.
     """
 
     name: str
@@ -131,6 +132,7 @@ class Component:
     at_first_use: bool = False
     uses_network: bool = False
     added_flags: tuple[str, ...] = ()
+    starts_with_writes: bool = False
 
     def processes(self, spec: ClusterSpec) -> list[str]:
         """List the names of this component's processes in a cluster."""

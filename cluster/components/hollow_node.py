@@ -51,4 +51,5 @@ COMPONENT = Component(
     names=lambda count: [PROCESS] if count else [],
     leaves=_leaf_certificates,
     ready=_ready,
+    starts_with_writes=True,
 )

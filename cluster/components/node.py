@@ -164,5 +164,6 @@ COMPONENT = Component(
     leaves=_leaves,
     ready=_ready,
     uses_network=True,
+    starts_with_writes=True,
     not_back=lambda client, process: client.not_ready(client.spec.ports[process], "/healthz/started"),
 )

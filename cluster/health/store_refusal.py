@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from certs.errors import CertsError
 from cluster import control, health
-from cluster.errors import ClusterError, StoreRefuses
+from cluster.errors import ClusterError
 from cluster.health import store_damage
 from cluster.home import Home
 from cluster.store_access import StoreAccess
@@ -49,12 +49,6 @@ def find(home: Home) -> Refusal | None:
         if rows := health.store_rows(health.with_signals(status["processes"])):
             return of_members(health.store_statuses(home, rows))
     return None
-
-
-def require_none(home: Home) -> None:
-    """Raise StoreRefuses if the cluster's store refuses requests."""
-    if refusal := find(home):
-        raise StoreRefuses(str(refusal))
 
 
 def of_members(statuses: Iterable[tuple[str, Mapping[str, Any]]]) -> Refusal | None:

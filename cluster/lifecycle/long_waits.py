@@ -1,6 +1,6 @@
 """Says what `balsa up` is waiting for once the wait has lasted ten seconds, also where there is no terminal.
 
-      ! still waiting for apiserver ready after 10 s: [-]etcd failed: reason withheld
+      ! still waiting for "apiserver ready" after 10 s: its health check "etcd" fails: reason withheld
         apiserver-1 last logged: WARNING apiserver the store does not answer
 
 A line of a log is evidence, so it is quoted and never interpreted.
@@ -22,6 +22,7 @@ from cluster.home import Home
 from cluster.lifecycle import crash_loop
 from cluster.lifecycle.progress import Progress
 from cluster.state import spec_file
+from cluster.wording import failed_checks
 from component_base.program.redaction import redacted
 
 _FIRST_REPORT_S = 10.0
@@ -76,9 +77,8 @@ def _evidence(home: Home, awaited: str) -> tuple[str, list[str]]:
     if "/" in awaited:  # An object, such as deployment/web, has no process of its own.
         return f"`balsa why {awaited}` shows what it lacks", []
     missing, behind = _lack_and_processes(client, rows, awaited)
-    # An API server lists all of its checks, and marks those that have passed with [+].
-    missing = "; ".join(line for line in missing.splitlines() if not line.startswith("[+]"))
-    return missing, list(filter(None, (_last_error(home, row) for row in behind)))[:_MAX_PROCESSES]
+    errors = list(filter(None, (_last_error(home, row) for row in behind)))
+    return failed_checks(missing), errors[:_MAX_PROCESSES]
 
 
 def _lack_and_processes(

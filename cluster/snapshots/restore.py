@@ -27,7 +27,7 @@ from cluster.state import spec_file, unfinished_restore
 from control_plane.api import meta
 from control_plane.journal.notes import Note, NoteWriter
 from store.client import pages
-from store.client.errors import StoreError
+from store.client.errors import StoreError, describe
 from store.client.types import DeleteOp, KeyValue, PutOp, prefix_end
 
 LONGEST_PAUSE_S = 5.0
@@ -277,4 +277,4 @@ def with_states(home: Home, spec: ClusterSpec, work: Callable[[States], Awaitabl
     try:
         return asyncio.run(main())
     except StoreError as error:
-        raise ClusterError(f"the store does not answer: {error}") from error
+        raise ClusterError(describe(error)) from error

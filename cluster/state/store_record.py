@@ -23,6 +23,7 @@ from cluster.store_access import StoreAccess
 from component_base.program.overload import stretched
 from control_plane.journal.sealing import NoKey, Seal
 from store.client import Compare, Op, StoreClient, StoreError
+from store.client.errors import describe
 
 T = TypeVar("T")
 
@@ -54,7 +55,7 @@ def run(home: Home, spec: ClusterSpec, work: Callable[[StoreClient], Awaitable[T
     try:
         return StoreAccess.of(home, spec).run(work, stretched(TIMEOUT_S))
     except StoreError as error:
-        raise Unavailable(f"the store does not answer: {error}") from error
+        raise Unavailable(describe(error)) from error
 
 
 async def read(client: StoreClient) -> Record | None:

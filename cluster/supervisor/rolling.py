@@ -17,9 +17,9 @@ from dataclasses import replace
 from cluster import control, health
 from cluster.client import ClusterClient
 from cluster.components import COMPONENTS, not_back
-from cluster.errors import ClusterError, StartFailed
+from cluster.errors import ClusterError, StartFailed, StoreRefuses
 from cluster.faults.kinds import KINDS
-from cluster.health import Row
+from cluster.health import Row, store_refusal
 from cluster.home import Home
 from cluster.state import spec_file
 from cluster.supervisor import store_members
@@ -57,6 +57,7 @@ def replace_pending(
         if resumes_upgrade and names:
             _require_upgraded_ready(client, rows.values())
         for name in sorted(names, key=lambda name: name not in rows or not health.absence(rows[name])):
+            _require_writable_store(client, name)
             with _cluster_wide_restart_lock(client, name, waiting):
                 _await_replicas(client, name, waiting)
                 _require_data_on_disk(client, name, rows.values())
@@ -133,6 +134,14 @@ def _require_upgraded_ready(client: ClusterClient, rows: Iterable[Row]) -> None:
             continue
         if why := health.absence(row) or not_back(client, row["name"], row["component"]):
             raise ClusterError(f"{row['name']} is not ready with the new code: {why}")
+
+
+def _require_writable_store(client: ClusterClient, name: str) -> None:
+    """Raise StoreRefuses if the process `name` would not become ready, because the store refuses writes."""
+    writers = (each for each in COMPONENTS.values() if each.starts_with_writes)
+    needs_writes = any(name in each.processes(client.spec) for each in writers)
+    if needs_writes and (refusal := store_refusal.find(client.home)):
+        raise StoreRefuses(f"{name} is not started, because it could not become ready. {refusal}")
 
 
 def _require_data_on_disk(client: ClusterClient, name: str, rows: Iterable[Row]) -> None:

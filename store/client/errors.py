@@ -153,6 +153,12 @@ def from_reason(reason: str) -> StoreError:
     return from_status(getattr(Code, name, Code.UNKNOWN), found[2])
 
 
+def describe(error: StoreError) -> str:
+    """Say whether the store has refused a request or has not answered it, together with the error's text."""
+    has_refused = error.code is not None and not isinstance(error, Unavailable | OutcomeUnknown)
+    return f"the store {'refuses the request' if has_refused else 'does not answer'}: {error}"
+
+
 def from_status(code: int, message: str) -> StoreError:
     """Turn a gRPC status into an error, by its message if that is a known one, and else by its code."""
     if message.endswith("required revision has been compacted"):

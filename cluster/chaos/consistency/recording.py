@@ -26,6 +26,7 @@ _RETRY_S, _STAGGER_S = 0.1, 0.3
 _TRY_TIMEOUT_S = 2.0
 _HASH_INTERVAL_S = 3.0
 _RENEWALS_PER_TTL = 12
+_ALARMS = ("database space exceeded", "corrupt cluster")  # Waiting does not end these errors.
 
 
 class Unreachable(ClusterError):
@@ -89,7 +90,8 @@ class Recording:
             why = next(
                 (each.error for each in reversed(recorder.history.operations) if each.error), "no answer"
             )
-            raise Unreachable(f"the store granted no lease within {timeout_s:g} s: {why}")
+            waited = "" if why.endswith(_ALARMS) else f" within {timeout_s:g} s"
+            raise Unreachable(f"the store granted no lease{waited}: {why}")
         recorder.lease, recorder.prefix = granted.lease, b"%s%x/" % (PREFIX, granted.lease)
         recorder.history.watched_revision = granted.revision
         places = [*self._members.values(), recorder.endpoints]
@@ -153,7 +155,7 @@ class Recording:
         finally:
             await _cancel(tries)
 
-    async def _insist_at(self, member: str, kind: str, after_s: float) -> Operation:
+    async def _insist_at(self, member: str, kind: str, after_s: float) -> Operation | None:
         recorder = self._recorder
         await asyncio.sleep(after_s)
         while True:
@@ -166,6 +168,8 @@ class Recording:
                 return operation
             if operation.outcome == r.NO_LEASE:
                 await self._replace_lease()
+            if not recorder.lease and operation.error.endswith(_ALARMS):
+                return None
             await asyncio.sleep(_STAGGER_S)
 
     async def _keep_lease(self) -> None:

@@ -50,6 +50,7 @@ class Servers:
         self.processes = Processes(clock, self._register)
         self.answers: dict[str, Any] = {}
         self.leader = "store-1"
+        self.store_status: dict[str, Any] = {}  # further fields of every member's status
         self._clock = clock
         connect = dict.fromkeys(("HTTPConnection", "HTTPSConnection"), partial(_Connection, self))
         for module in (client.connection, apiserver):
@@ -101,7 +102,8 @@ class Servers:
 
     def _of_store(self, member: Running, path: str) -> dict:
         if path.endswith("/status"):
-            return {"leader": self.leader[6:] or "0", "header": {"member_id": member.plan.name[6:]}}
+            header = {"member_id": member.plan.name[6:], "revision": "7"}
+            return {"leader": self.leader[6:] or "0", "header": header, **self.store_status}
         names = [each for each in self.processes.names() if each.startswith("store-")]
         members = [_as_member(self.processes[each]) for each in names if self.processes[each].is_ready]
         return {"health": "true" if self.leader else "false", "members": members}
