@@ -110,9 +110,16 @@ def _starting_member(client: ClusterClient) -> str:
     with suppress(ClusterError):
         for row in health.processes(client.home):
             is_starting = not (health.absence(row) or row["restarts"]) and row["uptime_s"] < _STARTING_S
-            if is_starting and (why := _not_back(client, row["name"])):
+            if is_starting and (why := _not_back(client, row["name"]) or _not_listed(client, row["name"])):
                 return f"{row['name']}: {why}"
     return ""
+
+
+def _not_listed(client: ClusterClient, process: str) -> str:
+    """Return why clients that read the first member's list cannot find a member yet, or ""."""
+    members = other_servers.members(client, client.spec.store_members()[SHARED_MEMBER])
+    is_listed = not members or any(each.get("name") == process and each.get("clientURLs") for each in members)
+    return "" if is_listed else "it has not published its client URL yet"
 
 
 def _keeps_crashing(client: ClusterClient) -> bool:

@@ -141,13 +141,16 @@ async def _add_user(store: StoreClient) -> None:
     from store.auth.messages import Permission
 
     auth = store.auth
-    if USER not in await auth.roles():
-        await auth.add_role(USER)
-    if not await auth.permissions(USER):
-        await auth.grant_permission(USER, Permission("READWRITE", b"\0", b"\0"))
-    if USER not in await auth.users():
+    if (
+        USER not in await auth.users()
+    ):  # A saved cluster can bring a user whose role the owner has restricted.
+        if USER not in await auth.roles():
+            await auth.add_role(USER)
+        if not await auth.permissions(USER):
+            await auth.grant_permission(USER, Permission("READWRITE", b"\0", b"\0"))
         await auth.add_user(USER, None)
-    await auth.grant_role(USER, USER)
+    if USER in await auth.roles() and not await auth.user_roles(USER):
+        await auth.grant_role(USER, USER)
 
 
 async def _remove_user(store: StoreClient) -> None:

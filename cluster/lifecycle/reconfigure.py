@@ -37,7 +37,10 @@ def wanted(home: Home, spec: ClusterSpec, wish: ChangeRequest) -> ClusterSpec:
     others = [name for name, flags in changed.flags.items() if flags != spec.flags.get(name)]
     if others:
         flag_check.check(plan.preview(changed, home), others)
-    if "store" in others or changed.store_members() != spec.store_members():
+    has_new_listeners = (
+        changed.store_members() != spec.store_members() or changed.plain_http != spec.plain_http
+    )
+    if "store" in others or has_new_listeners:
         flag_check.check_store(home, changed)
     _check_store_ports(home, spec, changed)
     for name in _leaving(home, spec, wish):
@@ -52,9 +55,12 @@ def wanted(home: Home, spec: ClusterSpec, wish: ChangeRequest) -> ClusterSpec:
 
 def _check_store_ports(home: Home, spec: ClusterSpec, changed: ClusterSpec) -> None:
     """Raise ClusterError if a running store cannot move to the chosen client ports one member at a time."""
-    if not changed.store_ports or not home.is_running():
+    if not changed.store_ports or changed.chosen_store_ports() == spec.chosen_store_ports():
         return
-    holders = {spec.ports[f"{name}/client"]: name for name in spec.store_names()}
+    try:
+        holders = {row["port"]: row["name"] for row in health.processes(home)}
+    except NotRunning:
+        return
     for listener, port in (grown(spec, changed).chosen_store_ports() | changed.chosen_store_ports()).items():
         member = listener.removesuffix("/client")
         if port not in holders:

@@ -76,12 +76,12 @@ def _problems(
 
 
 def _client_url_problems(spec: ClusterSpec, planned: Namespace, actual: Namespace) -> Iterator[str]:
-    own = flags.split(planned.listen_client_urls)[0]
     if actual.listen_client_fd is not None:
         yield f"--listen-client-fd: the supervisor passes no socket to a member; {_port_advice(spec)}"
     listeners = flags.listen_addresses(actual.listen_client_urls, "--listen-client-urls")
-    if not _is_served(own, listeners):
-        yield f"--listen-client-urls: Balsa could not reach {planned.name} at {own}; {_port_advice(spec)}"
+    for url in flags.split(planned.listen_client_urls):
+        if urlsplit(url).hostname == _LOOPBACK and not _is_served(url, listeners):
+            yield f"--listen-client-urls: Balsa could not reach {planned.name} at {url}; {_port_advice(spec)}"
     for url in flags.split(actual.advertise_client_urls):
         if urlsplit(url).hostname == _LOOPBACK and not _is_served(url, listeners):
             yield f"--advertise-client-urls: {planned.name} does not listen at {url}; {_port_advice(spec)}"

@@ -7,14 +7,16 @@ import asyncio
 import ctypes.util
 import ssl
 import sys
+from contextlib import suppress
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 from cryptography import x509
 
 from certs import openssl
-from certs.client_certificates import shown_by_client
+from certs.client_certificates import shown_by_client, trust_anchor
 from certs.errors import Unreadable
 from certs.key_exchange import choose_curves
 from certs.kubeconfig import KubeConfig
@@ -170,6 +172,29 @@ async def test_a_python_that_hides_its_openssl(tmp_path: Path, monkeypatch: pyte
     assert await shown(context, client_context_of(ROOT.pem)) == ()
     with pytest.raises(OSError):  # the alert, or the reset that overtakes it
         await shown(context, STRANGER.context(tmp_path / "eve.pem", ROOT.pem))
+
+
+@pytest.mark.parametrize("has_certificate", [True, False])
+def test_the_trust_anchor_is_the_end_of_the_verified_chain(tmp_path: Path, has_certificate: bool) -> None:
+    pem = SERVER.write(tmp_path / "server.pem", MIDDLE)
+    server = server_context(pem, pem)
+    server.verify_mode = ssl.CERT_OPTIONAL
+    trust_bundle(server, ROOT.pem)
+    client = (
+        USER.context(tmp_path / "user.pem", ROOT.pem, MIDDLE)
+        if has_certificate
+        else client_context_of(ROOT.pem)
+    )
+    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+    theirs = server.wrap_bio(to_server, to_client, server_side=True)
+    for side in (client.wrap_bio(to_client, to_server, server_hostname="localhost"), theirs) * 3:
+        with suppress(ssl.SSLWantReadError):
+            side.do_handshake()
+    expected = ROOT.der if has_certificate else None
+    assert trust_anchor(theirs) == expected
+    of_python_3_13 = Mock(["get_verified_chain"])
+    of_python_3_13.get_verified_chain.return_value = [USER.der, ROOT.der] if has_certificate else []
+    assert trust_anchor(of_python_3_13) == expected
 
 
 def offered_groups(context: ssl.SSLContext) -> list[int]:

@@ -105,7 +105,7 @@ def test_what_cannot_work_is_refused_with_the_reason(home, capsys, words, reason
 def test_a_flag_that_works_for_one_member_is_accepted_until_the_store_grows(home):
     flags = {"store": ["--listen-client-urls=https://0.0.0.0:2379,http://127.0.0.1:4001", "--data-dir=/data"]}
     changed(home, store_only="on", stores=1, port=2379, flags=flags)
-    for change in ({"stores": 3}, {"port": 2380}):
+    for change in ({"stores": 3}, {"port": 2380}, {"plain_http": "on"}):
         with pytest.raises(ClusterError, match="--flag store="):
             changed(home, **change)
 

@@ -84,6 +84,9 @@ def test_a_lone_store_moves_to_chosen_ports_and_serves_plain_http(own: Cluster) 
 
     refusal = own.balsa("up", f"--port={ports[1]},{ports[0]},{ports[2]},{ports[3]}", check=False)
     assert "balsa down" in refusal
+    own.balsa("down")
+    own.balsa("up", f"--port={ports[1]},{ports[0]},{ports[2]},{ports[3]}")
+    assert own.process("store-1")["port"] == ports[1]
     own.balsa("up", "--plain-http=off")
     assert "kept" not in etcdctl(plain, "--user=root:secret", "--dial-timeout=1s", "get", "a")
 
