@@ -12,11 +12,11 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from typing import IO
 
-from cluster.chaos import words
+from cluster.chaos import environment, words
 from cluster.chaos.checks import Check
 from cluster.chaos.masking import WITHOUT_SECRETS, Masking
 from cluster.chaos.words import BadPlan
-from cluster.home import HOME_VARIABLE, Home
+from cluster.home import Home
 
 _LEAST_TIMEOUT_S = 15.0  # longer than a cut link, so that a request which hangs is seen to
 _TIMEOUT_FACTOR = 3  # times the length of its first run that passed
@@ -31,9 +31,7 @@ async def opened(
     argv = words.split(check.subject)
     if shutil.which(argv[0]) is None:
         raise BadPlan(f"the command {argv[0]} is not found, or is not executable")
-    yield _Command(
-        argv, {**os.environ, "KUBECONFIG": str(home.kubeconfig), HOME_VARIABLE: str(home.root)}, mask
-    )
+    yield _Command(argv, environment.of_checks(home, argv), mask)
 
 
 class _Command:

@@ -20,14 +20,23 @@ from urllib.parse import unquote
 import aiohttp
 
 from certs.kubeconfig import KubeConfig
-from cluster.chaos import checks, command_probe, http_get, presence, service_probe, sockets, user_function
+from cluster.chaos import (
+    checks,
+    command_probe,
+    environment,
+    http_get,
+    presence,
+    service_probe,
+    sockets,
+    user_function,
+)
 from cluster.chaos.checks import Check
 from cluster.chaos.masking import WITHOUT_SECRETS, Masking, Relay
 from cluster.chaos.routing import Traffic
 from cluster.chaos.words import BadPlan
 from cluster.client import ClusterClient
 from cluster.errors import NO_API
-from cluster.home import HOME_VARIABLE, Home
+from cluster.home import Home
 from control_plane.api.errors import StatusError
 from control_plane.client.client import Client
 from control_plane.client.errors import ClientError
@@ -165,7 +174,7 @@ class _Function:
 
     def __init__(self, check: Check, home: Home, mask: Masking = WITHOUT_SECRETS) -> None:
         self._subject, self._is_invariant = check.subject, check.is_invariant
-        self._environment = {**os.environ, "KUBECONFIG": str(home.kubeconfig), HOME_VARIABLE: str(home.root)}
+        self._environment = environment.of_checks(home)
         self._process: asyncio.subprocess.Process | None = None
         self._mask = mask
         self._printed: Relay | None = None

@@ -40,8 +40,10 @@ def main(words: Sequence[str]) -> int:
         print(hint, file=sys.stderr)
     home = Home.find()
     answer = states.serve(home, wanted)
-    os.environ |= command_runner.environment(answer["kubeconfig"], str(home.past / "cache"))
-    os.environ[moment.VARIABLE] = f"{answer['revision']},{wanted.get('time_ms', answer['time_ms'])}"
+    variables = command_runner.environment(answer["kubeconfig"], str(home.past / "cache"))
+    variables[moment.VARIABLE] = f"{answer['revision']},{wanted.get('time_ms', answer['time_ms'])}"
+    os.environ.clear()
+    os.environ |= variables
     sys.stdout.flush()
     try:
         os.execvp(command[0], command)

@@ -5,17 +5,21 @@ from __future__ import annotations
 
 import os
 import shlex
+import sys
 from argparse import ArgumentParser, Namespace
 from contextlib import suppress
 from pathlib import Path
 
+from cluster import store_variables
 from cluster.cluster_spec import ClusterSpec
 from cluster.commands import selection
 from cluster.errors import ClusterError
 from cluster.home import NAME_VARIABLE, Home
+from cluster.past import moment
 from cluster.role import Role
 from cluster.state import spec_file
 from cluster.store_access import StoreAccess
+from component_base.program.redaction import redacted
 
 STORE_COMMANDS = ("status", "snapshot")
 OF_SOME_STORES = ("ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY", "ETCDCTL_USER")
@@ -43,22 +47,53 @@ def lead_to_own_store(words: list[str]) -> None:
     """Set the ETCDCTL_* variables so that `balsa store status` and `balsa store snapshot` address the current
     cluster's store, unless flags or variables name another. This takes `--name` out of `words`. Raises
     ClusterError."""
-    named = any(word.startswith(("--endpoints", "--cacert", "--cert", "--key")) for word in words)
-    if words[:1] != ["store"] or words[1:2] not in ([each] for each in STORE_COMMANDS) or named:
+    if words[:1] != ["store"] or words[1:2] not in ([each] for each in STORE_COMMANDS):
         return
     for position in range(2, len(words)):
         if words[1:3] != ["snapshot", "restore"]:  # there, --name names a member, not a cluster
             words[:] = selection.take(words, position)
     if words[1:3] == ["snapshot", "restore"]:
         words[3:3] = _member_flags(words)
-    if selection.typed_name:
-        os.environ.update(variables(*spec_file.existing()))
-    if os.environ.keys() & {"ETCDCTL_ENDPOINTS", "ETCDCTL_CACERT"}:
+    flags = {word.partition("=")[0] for word in words}
+    connects = words[1] == "status" or words[2:3] == ["save"]
+    if not connects or flags & {"--endpoints", "--data-dir", "-h", "--help"}:
         return
+    if "--endpoint" not in flags:
+        moment.require_present("store")
+    if selection.typed_name:
+        _export(store_variables.replaced(os.environ, variables(*spec_file.existing())))
+        return
+    from cluster.commands import implied
+
+    implied.choose("store")
     try:
-        os.environ.update(variables(*spec_file.existing()))
+        own = variables(*spec_file.existing())
     except ClusterError:
         return  # the command itself reports what it lacks
+    if not (reason := _reason_for_another_store(flags, own[store_variables.ENDPOINTS])):
+        _export(store_variables.completed(os.environ, own))
+    elif "--endpoint" not in flags:
+        print(f"warning: this command does not use the current cluster's store, {reason}", file=sys.stderr)
+
+
+def _reason_for_another_store(flags: set[str], own_endpoints: str) -> str:
+    """Explain why `store status` or `store snapshot save` does not use the cluster's store, or return ""."""
+    if store_variables.names_another_store(os.environ, own_endpoints):
+        if not (endpoints := os.environ.get("ETCDCTL_ENDPOINTS")):
+            return "because ETCDCTL_ENDPOINTS names none of its members"
+        return (
+            f"because ETCDCTL_ENDPOINTS names {redacted(endpoints)}; unset that variable to use the cluster"
+        )
+    has_certificates = "ETCDCTL_CACERT" in os.environ or flags & {"--cacert", "--cert", "--key"}
+    if has_certificates and "ETCDCTL_ENDPOINTS" not in os.environ and "127.0.0.1:2379" not in own_endpoints:
+        return "because certificates without --endpoints or ETCDCTL_ENDPOINTS select https://127.0.0.1:2379"
+    return ""
+
+
+def _export(wanted: dict[str, str]) -> None:
+    for name in os.environ.keys() - wanted.keys():
+        del os.environ[name]
+    os.environ.update(wanted)
 
 
 def _member_flags(words: list[str]) -> list[str]:
@@ -85,7 +120,8 @@ def run(_: Namespace) -> int:
     wanted = selection.variables(home) | variables(home, spec)
     if not spec.etcd_servers:
         _convert_key(Path(wanted["ETCDCTL_KEY"]))
-    if stale := [each for each in OF_SOME_STORES if each in os.environ and each not in wanted]:
+    of_stores = dict.fromkeys((*OF_SOME_STORES, *store_variables.OF_A_STORE))
+    if stale := [each for each in of_stores if each in os.environ and each not in wanted]:
         print("unset", *stale)
     for name, value in wanted.items():
         print(f"export {name}={shlex.quote(value)}")

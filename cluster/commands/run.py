@@ -18,12 +18,13 @@ from argparse import REMAINDER, ArgumentParser, Namespace
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from cluster import stop
+from cluster import stop, store_variables
 from cluster.commands import env, export, selection, start
 from cluster.commands import up as up_command
 from cluster.errors import ClusterError
 from cluster.home import HOME_VARIABLE, NAME_VARIABLE, Home
 from cluster.lifecycle.changes import ChangeRequest
+from cluster.past.command_runner import OF_ANOTHER_CLUSTER
 from cluster.state import layout, spec_file
 from cluster.supervisor import network, owner
 
@@ -31,14 +32,6 @@ EXAMPLE = "balsa run -- go test ./..."
 NOT_FOUND = 127  # a shell's exit status for an unknown command
 DIED_BY_SIGNAL = 128
 FORWARDED = (signal.SIGTERM, signal.SIGHUP)
-# Clients prefer these to KUBECONFIG; in a pod of CI, the last two lead to the cluster that runs the job.
-OF_ANOTHER_CLUSTER = (
-    "HELM_KUBEAPISERVER",
-    "HELM_KUBECONTEXT",
-    "KUBERNETES_MASTER",
-    "KUBERNETES_SERVICE_HOST",
-    "KUBERNETES_SERVICE_PORT",
-)
 ENVTEST = "USE_EXISTING_CLUSTER"  # controller-runtime's test suites then start no API server of their own
 
 
@@ -89,7 +82,7 @@ def temporary_cluster(args: Namespace, usual: Mapping[str, int]) -> Iterator[tup
         spec = spec_file.load(home)
         assert spec is not None  # a cluster that has started has a specification
         inherited = {name: value for name, value in os.environ.items() if name not in OF_ANOTHER_CLUSTER}
-        yield home, {ENVTEST: "true", **inherited, **env.variables(home, spec)}
+        yield home, store_variables.replaced({ENVTEST: "true", **inherited}, env.variables(home, spec))
     finally:
         _stop_and_delete_cluster(home)
 

@@ -82,7 +82,10 @@ def with_store_action_first(words: list[str]) -> list[str]:
         return words
     if (name := words[position + 1]) in HELP_FLAGS:
         return words
-    return ["store", name, *words[1 : position + 1], *words[position + 2 :]]
+    rest = [*words[1 : position + 1], *words[position + 2 :]]
+    if name == "snapshot" and (action := store_command_position(rest)):
+        rest.insert(0, rest.pop(action))
+    return ["store", name, *rest]
 
 
 def store_command_position(words: Sequence[str]) -> int | None:

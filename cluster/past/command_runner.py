@@ -10,10 +10,19 @@ import subprocess
 import sys
 from collections.abc import Sequence
 
+from cluster import store_variables
 from cluster.errors import ClusterError
 from cluster.past import moment
 
 SIGNALLED = 128
+# Clients prefer these to KUBECONFIG; in a pod of CI, the last two lead to the cluster that runs the job.
+OF_ANOTHER_CLUSTER = (
+    "HELM_KUBEAPISERVER",
+    "HELM_KUBECONTEXT",
+    "KUBERNETES_MASTER",
+    "KUBERNETES_SERVICE_HOST",
+    "KUBERNETES_SERVICE_PORT",
+)
 
 
 def words_of(given: Sequence[str], example: str) -> list[str]:
@@ -30,9 +39,11 @@ def words_of(given: Sequence[str], example: str) -> list[str]:
 
 def environment(kubeconfig: str, cache: str) -> dict[str, str]:
     """Return the environment of a command that reads a past state. `cache` is where kubectl 1.33 and newer cache
-    discovery, which is of no use later.
+    discovery, which is of no use later. No inherited variable leads to a live cluster or store.
     """
-    return {**os.environ, "KUBECONFIG": kubeconfig, "KUBECACHEDIR": cache, moment.VARIABLE: moment.SNAPSHOT}
+    inherited = {name: value for name, value in os.environ.items() if name not in OF_ANOTHER_CLUSTER}
+    variables = store_variables.replaced(inherited, {store_variables.ENDPOINTS: store_variables.NOWHERE})
+    return {**variables, "KUBECONFIG": kubeconfig, "KUBECACHEDIR": cache, moment.VARIABLE: moment.SNAPSHOT}
 
 
 def run(words: Sequence[str], env: dict[str, str]) -> int:

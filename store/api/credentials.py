@@ -6,9 +6,10 @@ import argparse
 import os
 import ssl
 
-from certs.tls import client_context
+from certs.tls import client_context, client_context_of, load_chain
 from component_base.program.process import FatalError
 from store.api.flags import split
+from store.client import etcdctl_flags
 
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
@@ -35,14 +36,27 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
 
 
 def endpoints(args: argparse.Namespace) -> list[str]:
-    return split(args.endpoints)
+    """Return the URLs of the members, each with a scheme and a host."""
+    is_tls = bool(args.cacert or args.cert or _skips_verification(args))
+    is_tls = is_tls or not getattr(args, "insecure_transport", True)
+    return [etcdctl_flags.url(each, is_tls) for each in split(args.endpoints)]
 
 
 def context(args: argparse.Namespace) -> ssl.SSLContext:
     """Build a client's TLS context from the flags. Raises FatalError, CertsError."""
+    if _skips_verification(args):
+        unverified = client_context_of()
+        unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
+        if args.cert:
+            load_chain(unverified, args.cert, args.key or args.cert)
+        return unverified
     if not args.cacert:
         raise FatalError(
             "--cacert is required, because members accept only TLS connections with certificates "
             "on both sides"
         )
     return client_context(args.cacert, args.cert, args.key)
+
+
+def _skips_verification(args: argparse.Namespace) -> bool:
+    return bool(getattr(args, "insecure_skip_tls_verify", False))  # a calling program may omit the flag

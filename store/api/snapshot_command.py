@@ -26,6 +26,7 @@ from store.api.etcd_buckets import EtcdView
 from store.api.machine import StoreMachine
 from store.api.service import RELEASE_STEP
 from store.api.snapshot_file import BadSnapshot
+from store.client import etcdctl_flags
 from store.mvcc.snapshot import Damaged
 from store.raft import origin
 from store.raft.disk import OsDisk
@@ -73,6 +74,7 @@ def _parser() -> argparse.ArgumentParser:
     save = commands.add_parser("save", help="save the state of a member to a file")
     save.add_argument("file", type=Path, help="path of the snapshot")
     credentials.add_flags(save)
+    etcdctl_flags.add(save, TIMEOUT_S)
     save.add_argument(
         "--user", default="", metavar="NAME[:PASSWORD]", help="log in as this user (variable: ETCDCTL_USER)"
     )
@@ -190,7 +192,7 @@ def _salvage(args: argparse.Namespace) -> Iterator[bytes]:
 
 
 def _download(args: argparse.Namespace) -> Iterator[bytes]:
-    return snapshot_download.download(args, TIMEOUT_S)
+    return snapshot_download.download(args, max(args.command_timeout, args.dial_timeout))
 
 
 def _status(args: argparse.Namespace) -> None:

@@ -3,41 +3,97 @@
 from __future__ import annotations
 
 import argparse
+import asyncio
 import os
 import sys
 from binascii import a2b_base64
 from collections.abc import Callable, Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
-from http.client import BadStatusLine, HTTPConnection, HTTPSConnection
+from http.client import BadStatusLine, HTTPConnection, HTTPException, HTTPSConnection
 from urllib.parse import SplitResult, urlsplit
 
 import orjson
 
+from certs.errors import CertsError
+from component_base.program.overload import stretched
 from component_base.program.process import FatalError
 from store import certificate_login
 from store.api import credentials
-from store.client import login
-from store.client.errors import Code, StoreError
+from store.client import StatusResponse, StoreClient, login
+from store.client.errors import Code, StoreError, Unavailable
 from store.client.refusals import error_of
 
 _Connect = Callable[[], HTTPConnection]
+_STATUS_TIMEOUT_S = 2.0
 
 
 def download(args: argparse.Namespace, timeout_s: float) -> Iterator[bytes]:
-    """Yield the pieces of the first endpoint's snapshot. Raises FatalError, CertsError, OSError, HTTPException."""
+    """Yield the pieces of a snapshot from the most up-to-date member that answers. Raises FatalError, CertsError,
+    OSError, HTTPException."""
     if not (endpoints := credentials.endpoints(args)):
         raise FatalError("--endpoints names no member")
-    try:
-        yield from _from_endpoint(args, endpoints[0], timeout_s)
-    except (StoreError, ValueError) as error:
-        raise FatalError(f"{endpoints[0]}: {error}") from error
+    statuses = asyncio.run(_statuses(args, endpoints)) if len(endpoints) > 1 else {}
+    failures = []
+    for endpoint in _best_first(endpoints, statuses):
+        pieces = _from_endpoint(args, endpoint, timeout_s)
+        try:
+            first = next(pieces, b"")
+        except (OSError, HTTPException) as error:
+            failures.append(f"{endpoint}: {getattr(error, 'strerror', None) or error}")
+            continue
+        except (StoreError, ValueError) as error:
+            failures.append(f"{endpoint}: {error}")
+            if isinstance(error, Unavailable):
+                continue
+            break  # The other members would refuse for the same reason.
+        if endpoint in statuses and not statuses[endpoint].leader:
+            print(
+                f"warning: {endpoint} has no leader, so the snapshot may lack recent writes", file=sys.stderr
+            )
+        try:
+            yield first
+            yield from pieces
+        except (StoreError, ValueError) as error:
+            raise FatalError(f"{endpoint}: {error}") from error
+        return
+    raise FatalError("; ".join(failures))
+
+
+async def _statuses(args: argparse.Namespace, endpoints: list[str]) -> dict[str, StatusResponse]:
+    """Ask all members at once, so that a paused member does not delay the backup for the whole timeout."""
+
+    async def status(url: str) -> StatusResponse | None:
+        # The download reports any problem with this member or with the flags.
+        with suppress(StoreError, ValueError, FatalError, CertsError):
+            tls = credentials.context(args) if url.startswith("https:") else None
+            async with StoreClient([url], tls) as client:
+                return await client.status(url, stretched(_STATUS_TIMEOUT_S))
+        return None
+
+    answers = await asyncio.gather(*map(status, endpoints))
+    return {url: answer for url, answer in zip(endpoints, answers, strict=True) if answer}
+
+
+def _best_first(endpoints: list[str], statuses: dict[str, StatusResponse]) -> list[str]:
+    """Order the endpoints by their progress, because a partitioned member would give an outdated snapshot. Members
+    of another cluster than the first one that answers are left out, and silent members come last."""
+    cluster_id = next((status.cluster_id for status in statuses.values()), 0)
+    answering = [url for url, status in statuses.items() if status.cluster_id == cluster_id]
+    answering.sort(
+        key=lambda url: (
+            statuses[url].revision,
+            statuses[url].raft_applied_index,
+            bool(statuses[url].leader),
+        ),
+        reverse=True,
+    )
+    return [*answering, *(url for url in endpoints if url not in statuses)]
 
 
 def _from_endpoint(args: argparse.Namespace, endpoint: str, timeout_s: float) -> Iterator[bytes]:
     """Fall back to TLS if an `http://` endpoint does not speak HTTP, because 0.6.0 used TLS for every scheme."""
-    scheme = "https" if args.cacert or args.cert else "http"
-    url = urlsplit(endpoint if "://" in endpoint else f"{scheme}://{endpoint}")
+    url = urlsplit(endpoint)
     pieces = _as_user(_connector(args, url, timeout_s), args)
     try:
         yield next(pieces, b"")

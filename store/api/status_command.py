@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import os
 import ssl
 import sys
 from collections.abc import Sequence
@@ -22,7 +23,8 @@ from component_base.program.overload import stretched
 from component_base.program.process import FatalError
 from store import alarms
 from store.api import credentials
-from store.client import MemberInfo, StatusResponse, StoreClient, StoreError
+from store.client import MemberInfo, StatusResponse, StoreClient, StoreError, etcdctl_flags
+from store.client.login import Login
 
 COLUMNS = (
     *("ENDPOINT", "ID", "VERSION", "DB SIZE", "IS LEADER", "IS LEARNER"),
@@ -48,6 +50,9 @@ def main(argv: list[str]) -> int:
 def _parser() -> argparse.ArgumentParser:
     parser = RedactingParser(prog="balsa store status", description=_TEXT)
     credentials.add_flags(parser)
+    parser.add_argument("--user", default="", metavar="NAME[:PASSWORD]", help="log in as this user")
+    parser.add_argument("--password", default="", help="password of that user")
+    etcdctl_flags.add(parser, _TIMEOUT_S)
     parser.add_argument("--no-cluster", action="store_true", help="ask only the members in --endpoints")
     output.add_flag(parser, "table")
     return parser
@@ -94,7 +99,8 @@ async def _survey(args: argparse.Namespace) -> list[Found]:
     if not (given := credentials.endpoints(args)):
         raise FatalError("--endpoints names no member")
     is_plain = not args.cacert and all(url.startswith("http://") for url in given)
-    query = partial(_ask, None if is_plain else credentials.context(args))
+    timeout_s = stretched(max(args.command_timeout, args.dial_timeout))
+    query = partial(_ask, None if is_plain else credentials.context(args), _login(args), timeout_s)
     found = {each.url: each for each in await asyncio.gather(*map(query, given))}
     named = [url for member in max(found.values(), key=_progress).members for url in member.client_urls]
     if args.no_cluster or not named:
@@ -111,9 +117,17 @@ def _progress(found: Found) -> int:
     return found.status.raft_applied_index if found.status and found.members else -1
 
 
-async def _ask(tls: ssl.SSLContext | None, url: str) -> Found:
-    found, timeout_s = Found(url), stretched(_TIMEOUT_S)
-    async with StoreClient([url], tls, timeout_s) as client:
+def _login(args: argparse.Namespace) -> Login | None:
+    """Return the login that is used if a member refuses. A variable never causes a prompt. Raises ValueError."""
+    password = args.password or os.environ.get("ETCDCTL_PASSWORD", "")
+    exported = os.environ.get("ETCDCTL_USER", "")
+    user = args.user or (exported if password or ":" in exported else "")
+    return Login.from_flags(user, password) if user else None
+
+
+async def _ask(tls: ssl.SSLContext | None, login: Login | None, timeout_s: float, url: str) -> Found:
+    found = Found(url)
+    async with StoreClient([url], tls, timeout_s, login=login) as client:
         try:
             found.status = await client.status(url, timeout_s)
             found.members = await client.members(url)

@@ -228,15 +228,22 @@ class StoreClient:
 
     # -- cluster and maintenance --
 
-    async def members(self, endpoint: str = "", *, linearizable: bool = False) -> list[t.MemberInfo]:
+    async def members(
+        self, endpoint: str = "", *, linearizable: bool = False, needs_leader: bool = True
+    ) -> list[t.MemberInfo]:
         """List the cluster's members.
-        If `endpoint` is given, that member answers from its own knowledge, even without a leader."""
+        If `endpoint` is given, that member answers from its own knowledge, even without a leader.
+        Without `needs_leader`, any member does."""
         path = "/v3/cluster/member/list"
         named = [each for each in self._transport.endpoints.all if each.url == endpoint]
         if endpoint and not named:
             raise ValueError(f"{endpoint} is no endpoint of this client")
         request = {"linearizable": True} if linearizable else {}
-        answer = await (self._ask(named[0], path, request) if named else self._read(path, request))
+        if named:
+            answer = await self._ask(named[0], path, request)
+        else:
+            body = codec.encode(request)
+            answer = await self._transport.call(path, body, idempotent=True, needs_leader=needs_leader)
         return [member.public() for member in codec.decode(codec.MembersBody, answer).members]
 
     async def member_add(self, peer_urls: Sequence[str], is_learner: bool = False) -> t.MemberInfo:

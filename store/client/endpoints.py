@@ -172,6 +172,10 @@ class Endpoint(ConnectionPool):
             async with asyncio.timeout(CLOSE_TIMEOUT_S):
                 for connection in idle:
                     await connection.gone.wait()
+        for connection in idle:
+            if not connection.gone.is_set():  # A paused member does not answer TLS's close_notify.
+                connection.abort()
+                await connection.gone.wait()
 
 
 class Endpoints:

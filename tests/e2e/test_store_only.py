@@ -53,3 +53,17 @@ def test_a_power_loss_of_all_members_loses_nothing_though_its_run_is_killed(bals
     until(lambda: "no fault" in balsa_store_cluster.balsa("chaos", "ls").lower(), "the fault's end")
     balsa_store_cluster.balsa("up")
     assert [each.text for each in balsa_store.list("key-")] == ["acknowledged"] * 50
+
+
+def test_a_backup_and_the_member_list_need_only_one_member(balsa_store, balsa_store_cluster, tmp_path):
+    balsa_store.put("precious", "1")
+    member = ("--member=store-3", "--consistency=s")
+    until(lambda: balsa_store_cluster.balsa("store", "get", "precious", *member), "the write at store-3")
+    balsa_store_cluster.pause("store-1")
+    balsa_store_cluster.pause("store-2")
+    until(
+        lambda: balsa_store_cluster._balsa.run("store", "member", "list", "--member=store-3")[0], "no leader"
+    )
+    balsa_store_cluster.balsa("store", "snapshot", "save", str(tmp_path / "backup.db"))
+    assert b"precious" in (tmp_path / "backup.db").read_bytes()
+    assert balsa_store_cluster.balsa("store", "member", "list", *member).count("started") == 3

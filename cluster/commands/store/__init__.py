@@ -93,7 +93,7 @@ async def _urls_of(store: StoreClient, target: Target, member: str) -> list[str]
         return [target.members[member]]
     if target.members and member.strip(string.hexdigits):
         raise ClusterError(f"there is no member {member!r}; there are: {', '.join(target.members)}")
-    if not (urls := members.find(await store.members(), member).client_urls):
+    if not (urls := members.find(await store.members(needs_leader=False), member).client_urls):
         raise ClusterError(f"the member {member} has not started yet")
     return urls
 

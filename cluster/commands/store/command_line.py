@@ -113,6 +113,8 @@ def _with_flag(parser: ArgumentParser, flags: list[str], word: str, following: I
         return [*flags, name]
     if value not in _FALSE:
         parser.error(f"argument {name}: {value!r} is neither true nor false")
+    if (negated := f"--no-{name[2:]}") in action.option_strings:
+        return [*flags, negated]
     return [flag for flag in flags if flag not in action.option_strings]
 
 

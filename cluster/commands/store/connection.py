@@ -1,26 +1,28 @@
 """Finds the store that a command is meant for, and connects to it.
 
 `--endpoints` comes first, and then the current cluster. `ETCDCTL_ENDPOINTS` counts only if there is no cluster,
-so that a variable which was set for etcdctl never redirects a script. No variable applies to the current cluster.
+so that a variable which was set for etcdctl never redirects a script. Of the other variables, only the login
+applies to the current cluster, and only if `ETCDCTL_ENDPOINTS` does not name another store.
 """
 
 from __future__ import annotations
 
 import os
 import ssl
+import sys
 from argparse import Namespace
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from certs import tls
 from certs.errors import CertsError
-from cluster import health
+from cluster import health, store_variables
 from cluster.commands import selection
 from cluster.errors import NO_OWN_STORE, ClusterError, NotRunning
 from cluster.home import Home
 from cluster.state import spec_file
 from cluster.store_access import StoreAccess
-from store.client import StoreClient
+from store.client import StoreClient, etcdctl_flags
 from store.client.login import Login
 
 _CREDENTIALS = ("cacert", "cert", "key_file", "user", "password")
@@ -74,8 +76,8 @@ def find(args: Namespace) -> Target:
     return Target(
         access.endpoints,
         _context(args.cacert or access.cafile, cert, key, args.insecure_skip_tls_verify),
-        _login(args.user, args.password) or access.login(),
-        args.command_timeout,
+        _login(args.user, args.password) or _exported_login(args, access) or access.login(),
+        _timeout_s(args),
         home,
         "" if spec.is_store_only else access.prefix,
         {} if spec.etcd_servers else spec.store_members(),
@@ -87,14 +89,29 @@ def _elsewhere(args: Namespace, endpoints: str) -> Target:
         getattr(args, name) or os.environ.get(f"ETCDCTL_{name.removesuffix('_file').upper()}", "")
         for name in _CREDENTIALS
     )
-    scheme = "https" if cacert or cert or args.insecure_skip_tls_verify else "http"
-    typed = [word.strip() for word in endpoints.split(",")]
-    spellings = {(word if "://" in word else f"{scheme}://{word}").rstrip("/"): word for word in typed}
+    is_tls = bool(cacert or cert or args.insecure_skip_tls_verify or not args.insecure_transport)
+    spellings = {etcdctl_flags.url(word, is_tls): word.strip() for word in endpoints.split(",")}
     try:
         context = _context(cacert, cert, key, args.insecure_skip_tls_verify)
     except CertsError as error:
         raise ClusterError(str(error)) from error
-    return Target(list(spellings), context, _login(user, password), args.command_timeout, spellings=spellings)
+    return Target(list(spellings), context, _login(user, password), _timeout_s(args), spellings=spellings)
+
+
+def _timeout_s(args: Namespace) -> float:
+    return float(max(args.command_timeout, args.dial_timeout))
+
+
+def _exported_login(args: Namespace, access: StoreAccess) -> Login | None:
+    """Return the login of `ETCDCTL_USER`, unless it belongs to another store or to another client certificate."""
+    user = os.environ.get("ETCDCTL_USER", "")
+    if not user or args.cert or store_variables.names_another_store(os.environ, access.servers):
+        return None
+    password = args.password or os.environ.get("ETCDCTL_PASSWORD", "")
+    if not password and ":" not in user:
+        print("warning: ETCDCTL_USER is ignored, because it has no password", file=sys.stderr)
+        return None
+    return _login(user, password)
 
 
 def _context(cacert: str, cert: str, key: str, is_insecure: bool) -> ssl.SSLContext:

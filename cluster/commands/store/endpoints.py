@@ -59,7 +59,7 @@ async def health(store: StoreClient, args: Namespace, _: Guard) -> None:
 async def _urls(store: StoreClient, args: Namespace) -> dict[str, str]:
     """Return the URLs to ask, each with the spelling that is to be printed."""
     if args.cluster:
-        return {url: url for member in await store.members() for url in member.client_urls}
+        return {url: url for member in await store.members(needs_leader=False) for url in member.client_urls}
     return {url: args.target.spellings.get(url, url) for url in store.endpoints}
 
 

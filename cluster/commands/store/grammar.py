@@ -12,7 +12,7 @@ from functools import partial
 from cluster.commands import STORE_PROGRAMS
 from cluster.commands.store import endpoints, keys, leases, locks, members, transactions
 from cluster.store_access import REQUEST_TIMEOUT_S
-from component_base.program.flags import parse_duration
+from store.client import etcdctl_flags
 
 _INT64_END = 2**63
 _MAX_VALUE_BYTES = 10 * 1024 * 1024  # no member can be set to take more
@@ -88,7 +88,8 @@ def _action(
 
 
 def _connection(parser: ArgumentParser) -> None:
-    add = parser.add_argument_group("connection").add_argument
+    group = parser.add_argument_group("connection")
+    add = group.add_argument
     add("--member", default="", metavar="NAME", help="ask only this member, such as store-2")
     add(
         "--endpoints",
@@ -99,16 +100,9 @@ def _connection(parser: ArgumentParser) -> None:
     add("--cacert", default="", metavar="FILE", help="verify the servers with this certificate authority")
     add("--cert", default="", metavar="FILE", help="present this client certificate")
     add("--key", dest="key_file", default="", metavar="FILE", help="the private key of --cert")
-    add("--insecure-skip-tls-verify", action="store_true", help="do not verify the servers' certificates")
     add("--user", default="", metavar="NAME[:PASSWORD]", help="log in as this user")
     add("--password", default="", help="the password of --user")
-    add(
-        "--command-timeout",
-        type=_timeout_s,
-        default=REQUEST_TIMEOUT_S,
-        metavar="DURATION",
-        help="the timeout of a request (default: 5s)",
-    )
+    etcdctl_flags.add(group, REQUEST_TIMEOUT_S)
 
 
 def _put(parser: ArgumentParser) -> None:
@@ -307,9 +301,3 @@ def _lease_id(text: str) -> int:
     if not re.fullmatch(r"[0-9a-fA-F]+", text) or int(text, 16) >= _INT64_END:
         raise ArgumentTypeError(f"{text!r} is not the hexadecimal ID of a lease")
     return int(text, 16)
-
-
-def _timeout_s(text: str) -> float:
-    if (seconds := parse_duration(text)) <= 0:
-        raise ArgumentTypeError(f"{text!r} is not above 0s")
-    return seconds

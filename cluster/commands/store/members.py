@@ -26,7 +26,9 @@ def find(members: Sequence[MemberInfo], text: str) -> MemberInfo:
 
 
 async def list_all(store: StoreClient, args: Namespace, _: Guard) -> None:
-    members = sorted(await store.members(linearizable=args.consistency == "l"), key=lambda member: member.id)
+    is_linearizable = args.consistency == "l"
+    listed = await store.members(linearizable=is_linearizable, needs_leader=is_linearizable)
+    members = sorted(listed, key=lambda member: member.id)
     documents = [_document(member, args.hex) for member in members]
     show_rows(args, {"members": documents}, _COLUMNS, list(map(_row, members)))
 

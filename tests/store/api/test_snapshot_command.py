@@ -252,4 +252,4 @@ def test_save_does_not_repeat_another_reset_connection(
     monkeypatch.setattr(HTTPConnection, "request", Mock(side_effect=ConnectionResetError("reset")))
     argv = ["save", f"{tmp_path}/file", f"--endpoints={scheme}://127.0.0.1:1"]
     assert snapshot_command.main([*argv, f"--cacert={tls.ca}"] if has_ca else argv) == 1
-    assert capsys.readouterr().err == "error: reset\n"
+    assert capsys.readouterr().err == f"error: {scheme}://127.0.0.1:1: reset\n"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 from argparse import Namespace
 from functools import partial
+from types import SimpleNamespace
 
 import orjson
 import pytest
@@ -91,3 +92,13 @@ def test_a_failure_is_reported_without_a_second_request(
     with pytest.raises(FatalError, match=f"member:2379: .*{error}"):
         gateway.download(response)
     assert len(gateway.requests) == 1
+
+
+def test_the_most_up_to_date_member_is_asked_first_and_a_silent_one_last() -> None:
+    def status(revision: int, cluster_id: int = 1) -> SimpleNamespace:
+        return SimpleNamespace(
+            cluster_id=cluster_id, revision=revision, raft_applied_index=revision, leader=1
+        )
+
+    statuses = {"partitioned": status(5), "of another store": status(99, cluster_id=2), "current": status(9)}
+    assert snapshot_download._best_first(["dead", *statuses], statuses) == ["current", "partitioned", "dead"]

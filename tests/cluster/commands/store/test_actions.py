@@ -239,8 +239,8 @@ def test_the_word_help_shows_the_flags_of_a_member(line):
 
 def test_an_unsupported_switch_before_the_command_is_named(capsys):
     with pytest.raises(SystemExit, match="2"):
-        parse("--debug get a")
-    assert "unrecognized arguments: --debug" in capsys.readouterr().err
+        parse("--cluster get a")
+    assert "unrecognized arguments: --cluster" in capsys.readouterr().err
 
 
 def test_a_word_after_the_dashes_that_is_no_program_still_ends_the_range_of_a_watch(capsys):

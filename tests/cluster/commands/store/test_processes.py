@@ -29,14 +29,23 @@ def balsa(etcd, *words, prefix=(), **options):
 
 
 def test_the_lock_is_held_until_a_process_in_the_background_has_ended(etcd):
-    script = "exec 3<&0; setsid sh -c 'read line <&3; echo $line' & echo $$; exit 7"
-    with balsa(etcd, "lock", "l", "--", "sh", "-c", script) as holder:
+    script = "exec 3<&0; sh -c 'read line <&3; echo $line' & echo $$; exit 7"
+    with balsa(etcd, "lock", "l", "--", "sh", "-c", script, stderr=subprocess.PIPE) as holder:
+        assert "until its background processes exit" in holder.stderr.readline()
         shell = Path("/proc", holder.stdout.readline().strip())
         until(lambda: not shell.exists())
         assert etcd.ctl("get", "--prefix", "l/")
         assert holder.communicate("still running\n")[0] == "still running\n"
     assert holder.returncode == 7
     assert not etcd.ctl("get", "--prefix", "l/")
+
+
+def test_a_daemon_outlives_the_lock(etcd):
+    script = "exec 3<&0; setsid sh -c 'read line <&3; echo $line' & exit 7"
+    with balsa(etcd, "lock", "l", "--", "sh", "-c", script) as holder:
+        assert holder.wait() == 7
+        assert not etcd.ctl("get", "--prefix", "l/")
+        assert holder.communicate("still running\n")[0] == "still running\n"
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGHUP, None], ids=str)
@@ -95,3 +104,13 @@ def test_a_command_inherits_the_open_files_of_the_shell(etcd, tmp_path, words):
         script = f"echo written >&{log.fileno()}; exit 1"
         balsa(etcd, *words, "--", "bash", "-c", script, pass_fds=[log.fileno()]).communicate()
     assert (tmp_path / "log").read_text() == "written\n"
+
+
+def test_the_connection_flags_of_etcdctl_are_accepted(etcd):
+    port = etcd.urls[0].rpartition(":")[2]
+    flags = ["--dial-timeout=3s", "--keepalive-time", "1s", "--debug", "--insecure-transport=true"]
+    program = [Path(sys.executable).with_name("balsa"), "store", f"--endpoints=:{port}"]
+    assert subprocess.check_output([*program, *flags, "put", "k", "v"], text=True) == "OK\n"
+    assert subprocess.run([*program, "status", *flags[:-1]], check=False).returncode == 0
+    with_tls = [*program, "--insecure-transport=false", "--command-timeout=1s", "get", "k"]
+    assert subprocess.run(with_tls, check=False).returncode == 1
