@@ -109,14 +109,21 @@ def _run_command(args: argparse.Namespace) -> int:
 
 
 def _note_refusal(args: argparse.Namespace, printed: str) -> None:
-    """After a command has failed, say that the cluster's store refuses requests, unless the command has done so."""
-    if args.command_name in selection.ABOUT_ALL or getattr(args, "endpoints", None):
+    """After a command has failed, say why the cluster's store does not serve, unless the command has done so."""
+    command = _BY_NAME[args.command_name]
+    has_other_cluster = command.is_global or (command.finds_own_cluster and command.name != "up")
+    if has_other_cluster or getattr(args, "endpoints", None) or getattr(args, "kubeconfig", None):
         return
+    from cluster import health
     from cluster.health import store_refusal
 
     with suppress(ClusterError):
-        if (refusal := store_refusal.find(Home.find())) and refusal.says not in printed:
-            print(as_typed(f"note: {refusal}"), file=sys.stderr)
+        if refusal := store_refusal.find(Home.find()):
+            note = "" if refusal.says in printed else str(refusal)
+        else:  # An error message has this cause already.
+            note = "" if printed else health.trouble(Home.find(), api=False)
+        if note:
+            print(as_typed(f"note: {note}"), file=sys.stderr)
 
 
 def _fail(text: str, error: Exception) -> int:
