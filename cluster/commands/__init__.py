@@ -51,7 +51,7 @@ class Command(NamedTuple):
     finds_own_cluster     It creates or finds its cluster itself, so `implied` does not choose one.
     is_global             It is not about a single cluster, and does not take `--name`.
     works_in_copy         It is allowed in a copy of a project's folder that still links to the original's cluster.
-    prints_data           Its standard output is the user's data, in which no suggested command is rewritten.
+    prints_data           Its standard output is data, in which no suggested command is rewritten.
     ignores_version_skew  It does not warn if the cluster runs another Balsa version. Both `finds_own_cluster` and
                           `is_global` imply this.
     """
@@ -179,7 +179,12 @@ GROUPS = {
         ),
     ),
     "Add machines": (
-        Command("token", "print the command that joins another machine to this cluster", needs_api=True),
+        Command(
+            "token",
+            "print the command that joins another machine to this cluster",
+            needs_api=True,
+            prints_data=True,
+        ),
         Command("join", "join this machine to an existing cluster", finds_own_cluster=True),
         Command(
             "leave",

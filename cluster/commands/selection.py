@@ -28,7 +28,8 @@ def note_environment() -> None:
 def chosen_name() -> str:
     """Return the name that the user has given for the cluster, or "". A variable may have been set for this
     command only, so suggested commands repeat it too."""
-    return typed_name or exported_name
+    is_still_selected = os.environ.get(NAME_VARIABLE) == exported_name and not os.environ.get(HOME_VARIABLE)
+    return typed_name or (exported_name if is_still_selected else "")
 
 
 def select(name: str) -> None:

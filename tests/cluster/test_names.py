@@ -202,3 +202,9 @@ def test_bash_completes(user, line, offered):
     """
     done = subprocess.run(["bash", "-c", script], env=os.environ, capture_output=True, text=True, check=True)
     assert sorted(done.stdout.splitlines()) == offered
+
+
+def test_a_name_in_the_environment_changes_no_document(capsys):
+    os.environ["BALSA_NAME"] = "shop"
+    assert "--name shop" not in balsa(capsys, "up --schema") + balsa(capsys, "completion bash")
+    assert "balsa --name shop up" in balsa(capsys, "status")
