@@ -1,4 +1,4 @@
-"""Explains the CORRUPT alarm in a member's status, with the member's name in place of etcd's decimal ID."""
+"""Explains the alarms in a member's status, with the member's name in place of etcd's decimal ID."""
 
 from __future__ import annotations
 
@@ -7,7 +7,16 @@ from collections.abc import Mapping
 
 from component_base.program import manual
 
+QUOTA_REMEDY = (
+    "the store has reached its quota. Delete keys, compact the history and then run `balsa store alarm disarm`; "
+    "see docs/guides/store-recovery.md"
+)
 _CORRUPT = re.compile(r"memberID:(\d+) alarm:CORRUPT\s*")
+
+
+def remedy(error: str) -> str:
+    """Say what to do if one of the errors in a member's status is the NOSPACE alarm, or else return ""."""
+    return manual.located(f"Writes are refused: {QUOTA_REMEDY}.") if "alarm:NOSPACE" in error else ""
 
 
 def explained(error: str, names: Mapping[int, str]) -> str:

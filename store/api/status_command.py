@@ -88,7 +88,7 @@ async def _run(args: argparse.Namespace) -> int:
         if leader in names and all(at_url.get(each.url) != names[leader] for each in silent):
             print(f"{names[leader]} leads in term {term}", file=sys.stderr)
     for alarm in sorted({error for _, status in answered for error in status.errors}):
-        if meaning := alarms.explained(alarm, names):
+        if meaning := alarms.explained(alarm, names) or alarms.remedy(alarm):
             print(meaning, file=sys.stderr)
     return int(len(answered) < len(found))
 

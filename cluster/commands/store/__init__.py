@@ -33,8 +33,12 @@ from cluster.commands.store.guard import Guard
 from cluster.errors import ClusterError
 from cluster.health import absences
 from cluster.home import Home
-from store.client import OutcomeUnknown, StoreClient, StoreError, Unavailable
+from store import alarms
+from store.client import NoSpace, OutcomeUnknown, StoreClient, StoreError, Unavailable
 from store.client.errors import PermissionDenied
+
+_WAITING_ACTIONS = ("watch", "lock", "elect")  # These continue through an outage.
+_OUTAGE_CHECK_S = 2.0  # A failover is over sooner.
 
 
 def run(args: Namespace) -> int:
@@ -52,7 +56,16 @@ def run(args: Namespace) -> int:
         cause = _cause(target.home, args.member) if target.home else ""
         raise ClusterError(f"{cause or f'{error}.'}{effect}") from error
     except StoreError as error:
-        raise ClusterError(str(error)) from error
+        raise ClusterError(f"{error}{_remedy(error, target)}") from error
+
+
+def _remedy(error: StoreError, target: Target) -> str:
+    """Return what to do about a refusal, as the end of a message. A cluster's alarms are explained elsewhere."""
+    if error.message.endswith("user name is empty"):
+        return "; the store has authentication enabled, so pass --user NAME:PASSWORD or a user's certificate"
+    if isinstance(error, NoSpace) and target.home is None:
+        return f"; {alarms.QUOTA_REMEDY}"
+    return ""
 
 
 async def _until_signal(target: Target, args: Namespace) -> int:
@@ -85,7 +98,27 @@ async def _connected(target: Target, args: Namespace) -> int:
             # A watch tries to connect for ever, which would hide a wrong address or certificate.
             await store.range(args.key or b"\0", serializable=True, count_only=True)
         prefix = await _kubernetes_prefix(store, target) if args.changes and not args.force else ""
-        return await args.act(store, args, Guard(prefix)) or 0
+        if target.home is None or args.action not in _WAITING_ACTIONS:
+            return await args.act(store, args, Guard(prefix)) or 0
+        warnings = asyncio.create_task(_warn_of_outages(store, target.home))
+        try:
+            return await args.act(store, args, Guard(prefix)) or 0
+        finally:
+            warnings.cancel()
+
+
+async def _warn_of_outages(store: StoreClient, home: Home) -> None:
+    """Print one warning for each time that the store loses its majority, since the command waits in silence."""
+    has_warned = False
+    while True:
+        if not has_warned:
+            await store.troubled.wait()
+            store.troubled.clear()
+        await asyncio.sleep(_OUTAGE_CHECK_S)
+        cause = await asyncio.to_thread(_cause, home, "")
+        if cause and not has_warned:
+            print(f"warning: the command keeps waiting. {cause}", file=sys.stderr, flush=True)
+        has_warned = bool(cause)
 
 
 async def _urls_of(store: StoreClient, target: Target, member: str) -> list[str]:
