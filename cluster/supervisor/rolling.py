@@ -221,12 +221,10 @@ def _describe_unready_processes(client: ClusterClient, rows: Sequence[Row]) -> I
 
 def _at_present_port(client: ClusterClient, row: Row) -> ClusterClient:
     """Return a client that also finds a store member which has not moved to its new client port yet."""
-    listener = f"{row['name']}/client"
-    if listener not in client.spec.ports or client.spec.ports[listener] == row["port"]:
+    if not client.spec.is_store_only:  # only a lone store's client ports can change
         return client
-    return ClusterClient(
-        client.home, replace(client.spec, ports={**client.spec.ports, listener: row["port"]})
-    )
+    ports = {**client.spec.ports, f"{row['name']}/client": row["port"]}
+    return ClusterClient(client.home, replace(client.spec, ports=ports))
 
 
 def _try_lock(descriptor: int) -> bool:
