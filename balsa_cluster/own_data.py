@@ -119,7 +119,7 @@ class OwnData:
         return any(own_keys.contains(self._reserved, key) for key in keys)
 
     async def _read_keys(self, client: library.StoreClient) -> dict[bytes, tuple[bytes, int]]:
-        found = {}
+        found: dict[bytes, tuple[bytes, int]] = {}
         for first, end in own_keys.without(own_keys.EVERYTHING, self._reserved):
             async for page in pages.read(client, first, end or b"\0"):
                 found |= {each.key: (each.value, each.lease) for each in page.kvs}

@@ -13,6 +13,7 @@ from pathlib import Path
 from cluster import store_variables
 from cluster.cluster_spec import ClusterSpec
 from cluster.commands import selection
+from cluster.commands.hints import as_typed
 from cluster.errors import ClusterError
 from cluster.home import NAME_VARIABLE, Home
 from cluster.past import moment
@@ -62,6 +63,7 @@ def lead_to_own_store(words: list[str]) -> None:
         moment.require_present("store")
     if selection.typed_name:
         _export(store_variables.replaced(os.environ, variables(*spec_file.existing())))
+        _mention_if_stopped(*spec_file.existing())
         return
     from cluster.commands import implied
 
@@ -72,6 +74,7 @@ def lead_to_own_store(words: list[str]) -> None:
         return  # the command itself reports what it lacks
     if not (reason := _reason_for_another_store(flags, own[store_variables.ENDPOINTS])):
         _export(store_variables.completed(os.environ, own))
+        _mention_if_stopped(*spec_file.existing())
     elif "--endpoint" not in flags:
         print(f"warning: this command does not use the current cluster's store, {reason}", file=sys.stderr)
 
@@ -88,6 +91,12 @@ def _reason_for_another_store(flags: set[str], own_endpoints: str) -> str:
     if has_certificates and "ETCDCTL_ENDPOINTS" not in os.environ and "127.0.0.1:2379" not in own_endpoints:
         return "because certificates without --endpoints or ETCDCTL_ENDPOINTS select https://127.0.0.1:2379"
     return ""
+
+
+def _mention_if_stopped(home: Home, spec: ClusterSpec) -> None:
+    """Explain the refused connections that will follow. Members on other machines may still answer."""
+    if not spec.etcd_servers and not home.is_running():
+        print(as_typed(f"note: no cluster is running in {home.root}; `balsa up` starts it"), file=sys.stderr)
 
 
 def _export(wanted: dict[str, str]) -> None:

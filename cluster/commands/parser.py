@@ -51,8 +51,11 @@ def run(words: list[str]) -> int:
         with message_stream.naming_cluster(prints_data=True):
             return load(words[0])(words[1:])
     args = _parse(words)
-    is_document = getattr(args, "output", None) in ("json", "yaml")
-    with message_stream.naming_cluster(prints_data=is_document or _BY_NAME[args.command_name].prints_data):
+    command = _BY_NAME[args.command_name]
+    is_document = getattr(args, "output", None) in ("json", "yaml") or getattr(args, "schema", False)
+    if command.is_global:
+        selection.exported_name = ""  # Its suggestions are about other clusters too.
+    with message_stream.naming_cluster(prints_data=is_document or command.prints_data):
         return _run_command(args)
 
 

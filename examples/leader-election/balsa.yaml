@@ -1,2 +1,2 @@
-store-for-pods: on # publishes the store's address and credentials to the namespace default
+store-for-pods: true # publishes the store's address and credentials to the namespace default
 manifests: [k8s]
