@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
@@ -41,6 +42,7 @@ _SERVICE_RANGES = b"/registry/servicecidrs/kubernetes"
 _ROOT_CA = b"/registry/configmaps/kube-system/kube-root-ca.crt"
 _VOLUMES = b"/registry/persistentvolumes/"
 _STATE_DIRECTORY = re.compile(rb'"(/[^"]*)/(?:nodes/node-\d+/local-volumes|cloud/disks)/')
+_KUBELET_VERSION = re.compile(rb'"kubeletVersion": ?"v(1\.\d+)')
 _ENCRYPTION_FLAG = "--encryption-provider-config"
 
 
@@ -110,14 +112,21 @@ def implied_settings(backup: Backup) -> dict[str, Any]:
             "or pass --store-only to restore all keys without Kubernetes"
         )
     known, chosen = settings.by_key(), {}
-    names = Counter(name.partition("-")[0] for name in objects.first_machines_nodes(backup.values))
-    for key, count in (("nodes", names["node"]), ("hollow_nodes", names["hollow"])):
-        if names:
-            with suppress(ValueError):  # More nodes than a cluster can have leave the default in effect.
-                chosen[key] = known[key].parse(str(count))
-    if any(":" in each for each in _service_ranges(backup)):
-        chosen["ip_family"] = known["ip_family"].parse(IpFamily.DUAL)
+    for key, text in _implied_texts(backup):
+        with suppress(ValueError):  # A value that Balsa does not support leaves the default in effect.
+            chosen[key] = known[key].parse(text)
     return chosen
+
+
+def _implied_texts(backup: Backup) -> Iterator[tuple[str, str]]:
+    """Yield the keys of settings, each with its value as it would be typed."""
+    if names := objects.first_machines_nodes(backup.values):
+        kinds = Counter(name.partition("-")[0] for name in names)
+        yield from (("nodes", str(kinds["node"])), ("hollow_nodes", str(kinds["hollow"])))
+    if version := _KUBELET_VERSION.search(backup.values.get(relocation.NODES + b"node-1", b"")):
+        yield settings.KUBERNETES_VERSION.key, version[1].decode()
+    if any(":" in each for each in _service_ranges(backup)):
+        yield "ip_family", IpFamily.DUAL
 
 
 def service_range(backup: Backup) -> str:

@@ -55,7 +55,10 @@ def loss(home: Home, spec: ClusterSpec, removed: Collection[str] = (), running: 
     )
     if not (has_copy or running):
         root = str(home.root)
-        left = f"set the rest aside, so that `balsa up` makes a new cluster: mv {shlex.join((root, f'{root}.old'))}"
+        left = (
+            "restore a backup with `balsa up --from FILE`, or set the rest aside, so that `balsa up` makes a new "
+            f"cluster: mv {shlex.join((root, f'{root}.old'))}"
+        )
         if not home.components.exists():
             left += (
                 f". If its objects are in an existing etcd, restore {home.components.name}, which names that"

@@ -9,12 +9,15 @@ from pathlib import Path
 
 import pytest
 
+from cluster.errors import ClusterError
 from cluster.home import Home
-from cluster.lifecycle import own_data
+from cluster.lifecycle import own_data, own_data_move
 from cluster.state import spec_file
 from cluster.store_access import StoreAccess
-from store.auth.messages import Permission
+from store.auth.messages import AuthState, Permission, Role, User
 from store.client import PermissionDenied, StoreClient
+from store.lease.table import Lease
+from store.mvcc.messages import Record
 from tests.e2e.conftest import Cluster
 from tests.support import leftovers
 from tests.support.etcd import Etcd
@@ -172,3 +175,37 @@ def test_passwords_move_to_a_store_that_imports_them_even_after_an_interruption(
     target.run(check_keys, TIMEOUT_S)
     target.run(lambda client: client.auth.enable(), TIMEOUT_S)
     check_login(target, tmp_path)
+
+
+def test_a_move_changes_no_user_role_or_lease_of_the_target_and_grants_no_access_to_its_data(
+    clusters,
+) -> None:
+    store, _ = clusters
+    store.balsa("up", "--store-only", "--stores=1")
+    everything, own = Permission("READWRITE", b"\0", b"\0"), Permission("READ", b"app/", b"app0")
+    users = [User("new", b"", ["own", "root", "shared"]), User("root", b"", ["own", "root"])]
+    auth = AuthState(True, 2, users, [Role("own", [own]), Role("shared", [own])])
+    data = own_data.OwnData(2, [Record(b"app/key", b"", 2, 2, 1, LEASE)], [Lease(LEASE, 60)], auth)
+
+    async def move(client: StoreClient) -> str:
+        await client.auth.add_role("shared")
+        await client.auth.grant_permission("shared", everything)
+        await client.auth.add_user("root", None)
+        await client.auth.grant_role("root", "root")
+        await client.auth.enable()
+        await client.lease_grant(60, LEASE)
+        await client.put(b"theirs", b"", LEASE)
+        warnings = await own_data_move.write(client, spec_file.create(), data, data.records)
+        assert await client.auth.user_roles("new") == ["own"]
+        assert await client.auth.user_roles("root") == ["root"]
+        assert await client.auth.permissions("shared") == [everything]
+        assert (await client.range(b"app/key")).kvs[0].lease not in (0, LEASE)
+        with pytest.raises(
+            ClusterError, match="does not overwrite keys"
+        ):  # The key has appeared since the check.
+            await own_data_move.write(client, spec_file.create(), data, data.records)
+        return "\n".join(warnings)
+
+    output = access_of(store).run(move, TIMEOUT_S)
+    for expected in ("roles there: root", "permissions: shared", "root to new, shared to new", "2a is now"):
+        assert expected in output

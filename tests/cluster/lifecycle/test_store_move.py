@@ -15,12 +15,15 @@ from cluster import stop
 from cluster.cluster_spec import Identity
 from cluster.errors import ClusterError
 from cluster.home import Home
-from cluster.lifecycle import own_data, store_move
+from cluster.lifecycle import etcd, own_data, store_move, store_reset
 from cluster.lifecycle.progress import Progress
 from cluster.state import pki, spec_file
 from cluster.store_access import StoreAccess
 from cluster.supervisor import fork
 from store.api import snapshot_command
+from store.auth.messages import AuthState
+from store.client import StoreError
+from store.mvcc.messages import Record
 from tests.store.in_memory import MemoryStore
 
 ETCD = "http://127.0.0.1:1"
@@ -102,3 +105,63 @@ def test_a_new_store_is_founded_where_other_machines_can_join_it(move, machine, 
 async def test_a_store_without_objects_is_copied_too(monkeypatch):
     MemoryStore(monkeypatch)
     assert await store_move._copy(StoreAccess(ETCD), StoreAccess(ETCD)) == (0, 0)
+
+
+@pytest.mark.parametrize("to_etcd", [True, False])
+def test_clients_cannot_reach_the_own_store_during_a_move(move, to_etcd):
+    own = spec_file.create(stores=1)
+    move(*(own, replace(own, etcd_servers=ETCD))[:: 1 if to_etcd else -1])
+    flags = " ".join(fork.start.call_args.args[1])
+    assert f":{own.ports['store-1/peer']}" in flags
+    assert f":{own.ports['store-1/client']}" not in flags
+
+
+@pytest.mark.parametrize("is_enabled", [True, False])
+def test_a_move_to_the_own_store_says_what_it_lacks_and_whether_authentication_is_on(
+    move, monkeypatch, is_enabled
+):
+    records = [Record(key, b"", 2, 2, 1) for key in (b"/registry/mine", b"moved")]
+    own_data.read.return_value = own_data.OwnData(7, records, auth=AuthState(enabled=is_enabled))
+    earlier = own_data.new_store(
+        own_data.OwnData(), dict.fromkeys([b"/registry/pods/a", b"left", b"moved"], b""), 1
+    )
+    monkeypatch.setattr(store_reset, "newest_state", lambda *_: earlier)
+    wanted = spec_file.create(stores=1)
+    _, _, output = move(replace(wanted, etcd_servers=ETCD), wanted)
+    assert "also moved 1 own key;" in output
+    assert "which Kubernetes uses in Balsa's store: /registry/mine" in output
+    assert "the new store lacks too: left;" in output
+    assert ("authentication is on" in output) == is_enabled
+    assert "fencing" not in output
+
+
+@pytest.mark.parametrize("is_same", [True, False])
+def test_own_keys_are_not_copied_if_only_the_prefix_changes(move, monkeypatch, is_same):
+    monkeypatch.setattr(etcd, "ask", Mock(side_effect=[(1, ["mark"]), (1, ["mark"] if is_same else [])]))
+    before = replace(spec_file.create(), etcd_servers=ETCD)
+    store_move._copy.return_value = (0, 70_000)
+    _, _, output = move(before, replace(before, etcd_prefix="/new"))
+    assert own_data.read.called != is_same
+    assert "fencing" not in output
+
+
+@pytest.mark.parametrize(
+    ("source", "is_same", "answer", "is_checked"),
+    [
+        (ETCD, False, own_data.OwnData(7, [Record(b"key", b"", 2, 2, 1)]), True),
+        (ETCD, True, own_data.OwnData(7, [Record(b"key", b"", 2, 2, 1)]), False),
+        ("", False, own_data.OwnData(7, [Record(b"key", b"", 2, 2, 1)]), False),
+        (ETCD, False, own_data.OwnData(7), False),
+        (ETCD, False, StoreError("no leader"), False),
+    ],
+    ids=["own keys", "same etcd", "stopped store", "no own keys", "no answer"],
+)
+def test_conflicts_are_looked_for_early_where_that_is_possible(
+    tmp_path, monkeypatch, source, is_same, answer, is_checked
+):
+    monkeypatch.setattr(store_move, "_is_same_etcd", lambda *_: is_same)
+    monkeypatch.setattr(StoreAccess, "run", Mock(side_effect=[answer]))
+    monkeypatch.setattr(etcd, "ask", Mock())
+    before = replace(spec_file.create(), etcd_servers=source)
+    store_move._check_own_keys(Home(tmp_path), before, replace(before, etcd_servers=ETCD, etcd_prefix="/new"))
+    assert etcd.ask.called == is_checked

@@ -9,14 +9,16 @@ from dataclasses import replace
 
 import pytest
 
+from cluster.cluster_spec import Identity
 from cluster.commands import start as start_command
 from cluster.errors import ClusterError
 from cluster.home import Home
-from cluster.lifecycle import own_data, restored_members
+from cluster.lifecycle import own_data, restored_members, up
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
 from cluster.saved import restore
 from cluster.state import pki, spec_file
+from control_plane.api import machines
 from store.api import snapshot_command
 from store.raft.membership import Membership
 from tests.cluster.saved.own_data import assert_has_sample, machine_of, records_of, sample
@@ -85,6 +87,9 @@ def test_the_backup_and_the_flags_decide_whether_kubernetes_runs(home, backup, v
     assert spec.is_store_only == is_store_only
     assert " own keys, 1 lease, 2 users and 1 role; authentication is on" in output
     assert "not restored" not in output
+    assert ("object" in output) != is_store_only
+    if not (is_store_only or typed):
+        assert (spec.counts["nodes"], spec.ip_family) == (3, "ipv4")
     for member in spec.store_names():
         machine = machine_of(home, member)
         assert_has_sample(machine)
@@ -108,10 +113,11 @@ def test_one_of_several_clusters_has_to_be_chosen(home, backup):
 
 def test_the_objects_give_the_settings_and_move_to_the_new_directory(home, backup):
     ranges = {"cidrs": ["fd00:10:96::/112", "10.97.0.0/16"]}
+    status = {"nodeInfo": {"kubeletVersion": "v1.33.0+balsa"}}
     volume = {"local": {"path": "/old home/nodes/node-1/local-volumes/pvc-1"}}
     values = {
         **{
-            f"/registry/minions/{each}".encode(): stored("Node", each, spec={})
+            f"/registry/minions/{each}".encode(): stored("Node", each, spec={}, status=status)
             for each in ("node-1", "hollow-1")
         },
         b"/registry/servicecidrs/kubernetes": stored(
@@ -124,11 +130,29 @@ def test_the_objects_give_the_settings_and_move_to_the_new_directory(home, backu
     spec, output = start(backup(cluster() | values), home)
     assert (spec.counts["nodes"], spec.counts["hollow_nodes"]) == (1, 1)
     assert (spec.service_cidr, spec.ip_family) == ("10.97.0.0/16", "dual")
+    assert spec.kubernetes_version() == "1.33"
     records = records_of(machine_of(home))
     assert f'"{home.nodes}/node-1/'.encode() in records[b"/registry/persistentvolumes/pvc-1"].value
     assert b"/registry/configmaps/default/old" in records
     assert "a store backup does not contain: pvc-1" in output
     assert "that Balsa can serve: /registry/pods/default/broken" in output
+
+
+def test_joined_machines_and_the_records_of_balsa_are_not_restored(home, backup):
+    values = {
+        b"/registry/minions/far": stored("Node", "far", labels={machines.JOINED: "true"}, spec={}),
+        b"/registry.balsa_probe": b"",
+    }
+    _, output = start(path := backup(cluster() | values), home)
+    assert "not restored: the joined machines far" in output
+    assert values.keys().isdisjoint(records_of(machine_of(home)))
+    start(path, other := Home(home.root.with_name("other")), store_only="on")
+    assert values.keys() & records_of(machine_of(other)).keys() == {b"/registry/minions/far"}
+
+
+def test_a_revision_that_cannot_be_raised_is_refused(home, backup):
+    with pytest.raises(ClusterError, match="its revision is too high"):
+        start(backup({}, revision=2**62), home)
 
 
 def test_encrypted_objects_need_their_keys(home, backup):
@@ -187,11 +211,16 @@ def test_what_the_certificates_have_signed_stays_only_in_the_same_cluster(home, 
     assert (ROOT_CA in records_of(machine_of(home))) == is_own
 
 
-def test_a_store_is_not_replaced_by_a_backup_that_cannot_stand_for_it(home, backup):
+def test_a_store_is_not_replaced_by_a_backup_that_cannot_stand_for_it(home, backup, monkeypatch):
     spec, _ = start(backup(cluster()), home, stores=1)
     with pytest.raises(ClusterError, match="has no Kubernetes objects"):
         replace_store(home, backup({}), may_replace=True)
-    spec_file.write(home, replace(spec, etcd_servers="http://127.0.0.1:1"))
+    with pytest.raises(ClusterError, match="has several Kubernetes clusters"):
+        replace_store(home, backup(cluster("/a") | cluster("/b")), may_replace=True)
+    monkeypatch.setattr(up, "specification", lambda *_: replace(spec, machine=Identity("m1", 0, "a")))
+    with pytest.raises(ClusterError, match="other machines can be members"):
+        replace_store(home, backup(cluster()), may_replace=True)
+    monkeypatch.setattr(up, "specification", lambda *_: replace(spec, etcd_servers="http://127.0.0.1:1"))
     with pytest.raises(ClusterError, match="uses an existing etcd"):
         replace_store(home, backup(cluster()), may_replace=True)
 
