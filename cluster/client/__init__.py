@@ -177,7 +177,7 @@ def store_post(
 ) -> tuple[int, bytes]:
     """POST to a store member's JSON gateway as the user whom the certificate names, and return the status and the
     body. Raises `FAILURES`."""
-    return request("POST", url, context, body, certificate_login.HEADERS, timeout_s)
+    return request("POST", url, context, body, headers=certificate_login.HEADERS, timeout_s=timeout_s)
 
 
 def get(url: str, context: ssl.SSLContext) -> tuple[int, bytes]:

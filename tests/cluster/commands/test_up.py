@@ -215,6 +215,7 @@ def test_a_stage_that_is_never_reached(sim):
         starting the cluster in HOME
           ✓ store has a leader           0.5 s
           ✓ apiserver ready              1.0 s
+          ! still waiting for "2 nodes Ready" after 10 s: not Ready: node-2
         2> balsa: not ready after 190 s: 2 nodes Ready: not Ready: node-2; the logs are in HOME/logs
         exit 1
     """)
@@ -231,6 +232,7 @@ def test_nodes_that_are_ready_from_before_are_waited_for(sim):
           schedulers: 0 → 1
           ✓ store has a leader           0.5 s
           ✓ apiserver ready              1.0 s
+          ! still waiting for "1 node Ready" after 10 s: still starting: node-1
         2> balsa: not ready after 180 s: 1 node Ready: still starting: node-1; the logs are in HOME/logs
         exit 1
     """)

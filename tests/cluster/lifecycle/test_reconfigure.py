@@ -75,6 +75,7 @@ def test_a_lone_api_server_parts_sooner_and_is_killed_if_it_stays(sim):
     sim.processes.stubborn.add("apiserver")
     assert steps(sim.balsa("up --port 7000")) == text("""
         port: 20001 → 7000
+        ! still waiting for "apiserver-1" after 10 s: no answer yet (refused)
         ✓ apiserver-1 started         11.7 s
     """)
     assert sim.processes.signals == [
@@ -101,6 +102,7 @@ def test_a_change_that_fails_is_rolled_back(sim):
     sim.processes.never_ready.add("node")
     assert steps(sim.balsa("up --nodes 1")) == text("""
         nodes: 0 → 1
+        ! still waiting for "node-1" after 10 s: no answer yet (refused)
         ! the change failed; the previous settings are restored
         ✓ node-1 ended                60.6 s
         2> balsa: node-1 is not ready after 60 s: no answer yet (refused)
@@ -174,6 +176,7 @@ def test_a_member_that_does_not_join_is_taken_out_again(sim):
     assert steps(sim.balsa("up --stores 2")) == text("""
         stores: 1 → 2
         ! a store of 2 members survives no more failures than one of 1, since a majority is 2; use 1 or 3
+        ! still waiting for "store-2 joins the store" after 10 s
         ✓ store-2 left the store      60.5 s
         2> balsa: store-2 does not join the store: it has not started yet; its log is HOME/logs/store-2.log
         exit 1
@@ -314,6 +317,7 @@ def test_a_removal_that_fails_can_be_repeated(sim):
     sim.answers["POST /api/v1/namespaces/default/pods/db/eviction"] = (429, {"message": "its budget"})
     assert steps(sim.balsa("up --nodes 0")) == text("""
         nodes: 1 → 0
+        ! still waiting for "1 pods are moved away from node-1" after 10 s
         2> balsa: node-1 was not removed: its pods default/db do not end: its budget
         exit 1
     """)
