@@ -7,8 +7,16 @@ import os
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING
 
+from balsa_cluster._library import load
 from balsa_cluster.balsa import _OF_A_STORE, MISLEADING
+
+if TYPE_CHECKING:
+    from cluster import etcdctl_wrapper, store_variables
+else:
+    etcdctl_wrapper, store_variables = load("cluster.etcdctl_wrapper"), load("cluster.store_variables")
 
 # These clients read $KUBECONFIG once, when they are imported, which is before any fixture runs.
 _CLIENT_MODULES = tuple(
@@ -33,6 +41,24 @@ def pointing_to(environment: Mapping[str, str]) -> Iterator[None]:
                 undo.callback(setattr, module, _CLIENT_DEFAULT, getattr(module, _CLIENT_DEFAULT))
                 setattr(module, _CLIENT_DEFAULT, environment["KUBECONFIG"])
         yield
+
+
+def _record_of(added: Mapping[str, str]) -> dict[str, str]:
+    """Return the variable that makes these variables of etcdctl give way to its flags."""
+    return store_variables.record_of(added)
+
+
+@contextmanager
+def _wrapping_etcdctl(home: Path) -> Iterator[None]:
+    """Put etcdctl's wrapper first on the PATH while the block runs. Other changes to the PATH outlast the block."""
+    path = os.environ.get("PATH", "")
+    if directory := etcdctl_wrapper.install(home, path):
+        os.environ["PATH"] = f"{directory}{os.pathsep}{path}"
+    try:
+        yield
+    finally:
+        if directory and "PATH" in os.environ:
+            os.environ["PATH"] = os.environ["PATH"].replace(f"{directory}{os.pathsep}", "", 1)
 
 
 @contextmanager

@@ -86,7 +86,7 @@ class Cluster(Namespace):
     def __enter__(self) -> Cluster:
         try:
             self.start()
-            self._ambient.enter_context(ambient.pointing_to(self.environment))
+            self._ambient.enter_context(self._pointing_here())
         except BaseException:
             self.stop()
             raise
@@ -102,13 +102,18 @@ class Cluster(Namespace):
 
     @property
     def environment(self) -> dict[str, str]:
-        """Return the variables by which other programs find the cluster: KUBECONFIG, BALSA_HOME, and etcdctl's
-        variables once the cluster has started."""
-        return {
-            "KUBECONFIG": str(self.kubeconfig),
-            "BALSA_HOME": str(self._balsa.home),
-            **self._balsa.store_variables(),
-        }
+        """Return the variables by which other programs find the cluster: KUBECONFIG and BALSA_HOME."""
+        return {"KUBECONFIG": str(self.kubeconfig), "BALSA_HOME": str(self._balsa.home)}
+
+    @contextmanager
+    def _pointing_here(self) -> Iterator[None]:
+        """Point this process's environment variables to the running cluster and its store while the block runs."""
+        store = self._balsa.store_variables()
+        with (
+            ambient.pointing_to({**self.environment, **store, **ambient._record_of(store)}),
+            ambient._wrapping_etcdctl(self._balsa.home),
+        ):
+            yield
 
     def namespace(self, name: str, timeout_s: float = TIMEOUT_S) -> Namespace:
         """Return the namespace of this name, created if necessary and ready for pods."""

@@ -74,8 +74,7 @@ class OwnData:
     def _run(self, work: Callable[[library.StoreClient], Awaitable[None]]) -> bool:
         """Do the work, and return True. Return False for a stopped cluster, and for one on an existing etcd, where
         the other keys belong to other people."""
-        variables = self._cluster.environment
-        home = Path(variables["BALSA_HOME"])
+        variables, home = self._cluster._balsa.store_variables(), self._cluster._balsa.home
         has_own_store = Path(variables.get("ETCDCTL_CERT", "")).is_relative_to(home)
         if not (has_own_store and (home / "control.sock").exists()):
             return False

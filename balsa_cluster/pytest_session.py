@@ -21,7 +21,7 @@ from typing import Any
 
 import pytest
 
-from balsa_cluster import IN_A_SWEEP, ambient
+from balsa_cluster import IN_A_SWEEP
 from balsa_cluster.cluster import Cluster
 from balsa_cluster.errors import BalsaError
 from balsa_cluster.objects import Namespace
@@ -108,7 +108,7 @@ def _shared(config: pytest.Config, paths: pytest.TempPathFactory) -> Iterator[Cl
         if not started:
             cluster.start(owner=given[OWNER])
             lock.write(str(cluster.kubeconfig.parent))
-    with ambient.pointing_to(cluster.environment):
+    with cluster._pointing_here():
         yield cluster
     cluster.close()
 

@@ -39,7 +39,8 @@ def running(home: Path) -> Iterator[Cluster]:
 @contextmanager
 def connected(cluster: Cluster) -> Iterator[BlockingStore]:
     """Yield a connection to the store, with etcdctl's variables pointing to it."""
-    with ambient._variables(_etcdctl_variables(cluster)), connect() as store:
+    # A test that asks for this connection may use the certificates with any endpoint, such as a proxy's.
+    with ambient._variables(_etcdctl_variables(cluster) | ambient._record_of({})), connect() as store:
         yield store
 
 
@@ -50,7 +51,8 @@ def _managing_tests(request: pytest.FixtureRequest, cluster: Cluster) -> Iterato
     request.config.pluginmanager.register(tests, "balsa-store-tests")
     try:
         tests.point_variables({_FIXTURE, *request.fixturenames})
-        yield
+        with ambient._wrapping_etcdctl(cluster._balsa.home):
+            yield
     finally:
         request.config.pluginmanager.unregister(tests)
         tests.point_variables(())
@@ -69,13 +71,13 @@ class _Tests:
         """Point the variables to the store if these fixtures include it, and else restore them. Nothing changes
         between two similar tests, so a variable that a wider-scoped fixture has set stays."""
         uses_store, uses_cluster = _FIXTURE in fixtures, "balsa_cluster" in fixtures
-        environment = self._cluster.environment if uses_store else {}
-        if (uses_store, uses_cluster, environment) == self._pointed:
+        wanted = uses_store, uses_cluster, self._cluster._balsa.store_variables() if uses_store else {}
+        if wanted == self._pointed:
             return
-        self._pointed = uses_store, uses_cluster, environment
+        self._pointed = wanted
         self._variables.close()
         if uses_store:
-            home = {} if uses_cluster else {"BALSA_HOME": environment["BALSA_HOME"], "BALSA_NAME": None}
+            home = {} if uses_cluster else {"BALSA_HOME": str(self._cluster._balsa.home), "BALSA_NAME": None}
             self._variables.enter_context(ambient._variables({**_etcdctl_variables(self._cluster), **home}))
 
     @pytest.hookimpl(tryfirst=True)
@@ -121,5 +123,6 @@ class _Tests:
 
 def _etcdctl_variables(cluster: Cluster) -> dict[str, str | None]:
     """Return the store's variables, and None for etcdctl's other ones, which would be meant for another store."""
-    own = {name: value for name, value in cluster.environment.items() if name.startswith(_PREFIX)}
-    return {**dict.fromkeys(name for name in os.environ if name.startswith(_PREFIX)), **own}
+    own = cluster._balsa.store_variables()
+    others = dict.fromkeys(name for name in os.environ if name.startswith(_PREFIX))
+    return {**others, **own, **ambient._record_of(own)}

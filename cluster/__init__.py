@@ -27,6 +27,7 @@ bottom, each layer imports only those below it:
     health/             why a cluster cannot answer, what its host has run out of, and the status of its machines
     client/             HTTPS to the components and to other control-plane machines
     store_access.py     the endpoints and credentials of the store
+    etcdctl_wrapper.py  lets etcdctl's flags take precedence over the variables that Balsa has added
     store_variables.py  which of etcdctl's variables a command or a child process gets
     control.py, stop.py the supervisor's control socket
     home.py, cluster_spec.py, errors.py     the paths, the specification and the errors that all share

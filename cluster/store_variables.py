@@ -1,14 +1,17 @@
 """Decides which of etcdctl's environment variables a command or a child process gets. Pure.
 
 Certificates and logins belong to the endpoints that they were exported with. They are therefore kept or replaced
-together with `ETCDCTL_ENDPOINTS`, and the settings of two stores are never mixed.
+together with `ETCDCTL_ENDPOINTS`, and the settings of two stores are never mixed. Balsa records which variables
+it has added to a child's environment, so that they can give way to the child's own flags.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import json
+from collections.abc import Mapping, Sequence
 
 ENDPOINTS = "ETCDCTL_ENDPOINTS"
+ADDED = "BALSA_ADDED_VARIABLES"  # Its value is a JSON object of the added variables.
 # Without any endpoints, clients try 127.0.0.1:2379, where a live store may listen. Nothing can listen here.
 NOWHERE = "unix:///dev/null/a-past-state-has-no-store"
 _LOCATIONS = (ENDPOINTS, "ETCDCTL_DISCOVERY_SRV")
@@ -35,6 +38,14 @@ def replaced(inherited: Mapping[str, str], own: Mapping[str, str]) -> dict[str, 
     }
 
 
+def leading_nowhere(inherited: Mapping[str, str]) -> dict[str, str]:
+    """Return an environment that leads to no store. Certificates and a login that were exported without any
+    endpoints stay, for a command that passes `--endpoints`."""
+    nowhere = {ENDPOINTS: NOWHERE}
+    variables = replaced(inherited, nowhere) if inherited.keys() & _LOCATIONS else {**inherited, **nowhere}
+    return variables | record_of(nowhere)
+
+
 def completed(inherited: Mapping[str, str], own: Mapping[str, str]) -> dict[str, str]:
     """Return an environment in which `own` supplies the variables that the user has not set. It supplies nothing
     if the user's variables name another store."""
@@ -42,6 +53,46 @@ def completed(inherited: Mapping[str, str], own: Mapping[str, str]) -> dict[str,
         return dict(inherited)
     chosen = {name for group in (_CERTIFICATE, _LOGIN) if group[0] in inherited for name in group}
     return {name: value for name, value in own.items() if name not in chosen} | {**inherited}
+
+
+def record_of(added: Mapping[str, str]) -> dict[str, str]:
+    """Return the variable that records that Balsa has added these variables, and not the user."""
+    return {ADDED: json.dumps(dict(added))}
+
+
+def without_added(variables: Mapping[str, str]) -> dict[str, str]:
+    """Return the environment without the variables that Balsa has added, unless they were changed since."""
+    added = _added(variables)
+    return {name: value for name, value in variables.items() if name != ADDED and added.get(name) != value}
+
+
+def for_flags(variables: Mapping[str, str], arguments: Sequence[str]) -> dict[str, str]:
+    """Return the environment for etcdctl with these arguments. A flag removes the added variable for the same
+    setting. If the flags or the user's variables name another store, all added variables are removed."""
+    flags, users = _flags_as_variables(arguments), without_added(variables)
+    if names_another_store(users | flags, _added(variables).get(ENDPOINTS, variables.get(ENDPOINTS, ""))):
+        return users
+    chosen = (users | flags).keys()
+    superseded = {*flags, *(name for group in (_CERTIFICATE, _LOGIN) if group[0] in chosen for name in group)}
+    return {name: value for name, value in variables.items() if name not in superseded} | users
+
+
+def _added(variables: Mapping[str, str]) -> dict[str, str]:
+    return dict(json.loads(variables.get(ADDED) or "{}"))
+
+
+def _flags_as_variables(arguments: Sequence[str]) -> dict[str, str]:
+    """Return etcdctl's connection flags among the arguments, under the names of their variables."""
+    found: dict[str, str] = {}
+    for word, following in zip(arguments, (*arguments[1:], ""), strict=False):
+        if word == "--":
+            break
+        flag, equals, value = word.partition("=")
+        flag = "--discovery-srv" if flag == "-d" else flag
+        name = "ETCDCTL_" + flag.removeprefix("--").upper().replace("-", "_")
+        if flag.startswith("--") and name in OF_A_STORE:
+            found[name] = value if equals else following
+    return found
 
 
 def names_another_store(variables: Mapping[str, str], endpoints: str) -> bool:

@@ -57,8 +57,12 @@ def lead_to_own_store(words: list[str]) -> None:
         words[3:3] = _member_flags(words)
     flags = {word.partition("=")[0] for word in words}
     connects = words[1] == "status" or words[2:3] == ["save"]
-    if not connects or flags & {"--endpoints", "--data-dir", "-h", "--help"}:
+    if not connects or flags & {"--data-dir", "-h", "--help"}:
         return
+    if "--endpoints" in flags:
+        _export(store_variables.for_flags(os.environ, words))
+        return
+    _export(store_variables.without_added(os.environ))  # The caller may have chosen another cluster since.
     if "--endpoint" not in flags:
         moment.require_present("store")
     if selection.typed_name:

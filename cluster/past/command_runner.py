@@ -9,8 +9,9 @@ import signal
 import subprocess
 import sys
 from collections.abc import Sequence
+from pathlib import Path
 
-from cluster import store_variables
+from cluster import etcdctl_wrapper, store_variables
 from cluster.errors import ClusterError
 from cluster.past import moment
 
@@ -42,7 +43,7 @@ def environment(kubeconfig: str, cache: str) -> dict[str, str]:
     discovery, which is of no use later. No inherited variable leads to a live cluster or store.
     """
     inherited = {name: value for name, value in os.environ.items() if name not in OF_ANOTHER_CLUSTER}
-    variables = store_variables.replaced(inherited, {store_variables.ENDPOINTS: store_variables.NOWHERE})
+    variables = etcdctl_wrapper.with_wrapper(store_variables.leading_nowhere(inherited), Path(cache))
     return {**variables, "KUBECONFIG": kubeconfig, "KUBECACHEDIR": cache, moment.VARIABLE: moment.SNAPSHOT}
 
 

@@ -61,6 +61,7 @@ MADE: dict[str, tuple[str, ...]] = {
     "faults": ("*",),
     "journal": ("*",),
     "past": ("*",),
+    "etcdctl-wrapper": ("*",),
     "network": ("*",),
     "logs": ("*.log", "*.log.1"),
     "pki.old": _CERTIFICATES,  # the advice for damaged certificates is to move them here

@@ -1,6 +1,9 @@
 """Which store a command or a child process is led to."""
 
+import json
 import os
+import subprocess
+import sys
 from unittest import mock
 
 import pytest
@@ -56,9 +59,9 @@ def test_only_what_the_user_has_not_set_is_completed(inherited, added):
     assert store_variables.completed(inherited, OWN) == expected
 
 
-def test_a_past_state_leads_to_no_live_store_or_cluster():
+def test_a_past_state_leads_to_no_live_store_or_cluster(tmp_path):
     os.environ |= OWN | {"HELM_KUBECONTEXT": "live"}
-    seen = command_runner.environment("kubeconfig", "cache")
+    seen = command_runner.environment("kubeconfig", str(tmp_path))
     assert {name: seen[name] for name in seen if name.startswith(("ETCDCTL_", "HELM_KUBE"))} == variables(
         ENDPOINTS=store_variables.NOWHERE
     )
@@ -68,12 +71,66 @@ def test_a_past_state_leads_to_no_live_store_or_cluster():
     env.lead_to_own_store(["store", "snapshot", "status", "file"])
 
 
-def test_a_check_of_chaos_gets_the_variables_unless_it_has_the_flags(sim):
+@pytest.mark.parametrize(
+    ("arguments", "exported", "left"),
+    [
+        pytest.param("get a", {}, "ENDPOINTS CACERT CERT KEY", id="no flags"),
+        pytest.param("--endpoints :2 get a", {}, "CACERT CERT KEY", id="one member"),
+        pytest.param("get a --endpoints=:3", {}, "", id="another store"),
+        pytest.param("-d example.com get a", {}, "", id="discovery"),
+        pytest.param("--cert mine get a", {}, "ENDPOINTS CACERT", id="a certificate with its key"),
+        pytest.param("--user ann:secret get a", {}, "ENDPOINTS CACERT CERT KEY", id="a login"),
+        pytest.param("put -- a --endpoints", {}, "ENDPOINTS CACERT CERT KEY", id="a value"),
+        pytest.param("get a", variables(ENDPOINTS=":3"), "ENDPOINTS", id="another store in a variable"),
+        pytest.param("--endpoints=:3 get a", variables(CACERT="mine"), "CACERT", id="the script's own CA"),
+    ],
+)
+def test_added_variables_give_way_to_what_a_script_chooses(arguments, exported, left):
+    seen = store_variables.for_flags(OWN | store_variables.record_of(OWN) | exported, arguments.split())
+    assert {name.removeprefix("ETCDCTL_") for name in seen if name in OWN} == set(left.split())
+
+
+@pytest.fixture
+def seen_by_etcdctl(tmp_path):
+    """Put an etcdctl on the PATH, and return a function that tells which variables a script passes to it."""
+    program = tmp_path / "bin" / "etcdctl"
+    program.parent.mkdir()
+    program.write_text(f"#!{sys.executable}\nimport json, os\nprint(json.dumps(dict(os.environ)))\n")
+    program.chmod(0o755)
+    os.environ["PATH"] = f"{program.parent}:{os.environ['PATH']}"
+
+    def run(script, env):
+        seen = json.loads(subprocess.check_output(["sh", "-c", script], env=env))
+        return {name: value for name, value in seen.items() if name.startswith("ETCDCTL_")}
+
+    return run
+
+
+def test_a_script_under_chaos_gets_the_variables_unless_it_passes_flags(sim, seen_by_etcdctl):
     sim.balsa("up --store-only")
-    assert environment.of_checks(sim.home, ["./test.sh"])["ETCDCTL_ENDPOINTS"].count("https://") == 3
-    assert "ETCDCTL_ENDPOINTS" not in environment.of_checks(
-        sim.home, ["etcdctl", "--endpoints=:1", "get", "a"]
-    )
+    for _ in range(2):  # The second run of chaos is started by the first.
+        os.environ |= environment.of_checks(sim.home, ["./test.sh"])
+        assert seen_by_etcdctl("etcdctl get a", os.environ)["ETCDCTL_ENDPOINTS"].count("https://") == 3
+        assert seen_by_etcdctl("etcdctl --endpoints=:1 get a", os.environ) == {}
+    assert "ETCDCTL_ENDPOINTS" not in environment.of_checks(sim.home, ["/bin/etcdctl", "--endpoints=:1"])
+
+
+def test_a_script_in_a_past_state_can_name_a_live_store(tmp_path, seen_by_etcdctl):
+    os.environ |= variables(CACERT="mine")
+    past = command_runner.environment("kubeconfig", str(tmp_path / "cache"))
+    assert seen_by_etcdctl("etcdctl get a", past)["ETCDCTL_ENDPOINTS"] == store_variables.NOWHERE
+    assert seen_by_etcdctl("etcdctl --endpoints :1 get a", past) == variables(CACERT="mine")
+
+
+def test_added_variables_do_not_redirect_the_store_command(sim, capsys):
+    sim.balsa("up --store-only")
+    os.environ |= OWN | store_variables.record_of(OWN)
+    assert connection.find(parser._parse(["store", "get", "a", "--endpoints=:3"])).urls == [
+        "http://127.0.0.1:3"
+    ]
+    env.lead_to_own_store(["store", "snapshot", "save", "file"])
+    assert os.environ["ETCDCTL_ENDPOINTS"].count("https://") == 3
+    assert "warning" not in capsys.readouterr().err
 
 
 def test_a_backup_of_another_store_comes_with_a_warning(sim, capsys):

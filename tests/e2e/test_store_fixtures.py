@@ -85,6 +85,11 @@ def test_they_are_undone(shared, FIXTURE):
     assert os.environ["BALSA_HOME"] == FIXTURE.environment["BALSA_HOME"]
 
 
+def test_flags_take_precedence_over_the_variables(shared):
+    flags = [f"--{name.lower()}={os.environ['ETCDCTL_' + name]}" for name in ("ENDPOINTS", "CACERT", "CERT", "KEY")]
+    assert "app/a" in ctl(*flags, "get", "app/a")
+
+
 @pytest.mark.usefixtures("authentication")
 class TestWithAuthentication:
     def test_changes(self, shared):
@@ -118,4 +123,4 @@ def test_keys_leases_and_users_are_undone_in_the_store_of_the_fixture(tmp_path, 
         check=False,
     )
     assert done.returncode == 0, done.stdout
-    assert "5 passed" in done.stdout
+    assert "6 passed" in done.stdout

@@ -85,8 +85,9 @@ def find(args: Namespace) -> Target:
 
 
 def _elsewhere(args: Namespace, endpoints: str) -> Target:
+    variables = store_variables.for_flags(os.environ, ["--endpoints", endpoints])
     cacert, cert, key, user, password = (
-        getattr(args, name) or os.environ.get(f"ETCDCTL_{name.removesuffix('_file').upper()}", "")
+        getattr(args, name) or variables.get(f"ETCDCTL_{name.removesuffix('_file').upper()}", "")
         for name in _CREDENTIALS
     )
     is_tls = bool(cacert or cert or args.insecure_skip_tls_verify or not args.insecure_transport)
