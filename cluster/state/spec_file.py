@@ -12,8 +12,9 @@ cluster.json has only the settings of the first release, which would take a file
 belongs to components that came later is in components.json, and a cluster that is older than a component starts
 with the default number of it. That file has format 2 only for a cluster on an existing etcd, which an older version
 would start on an empty store, format 3 only on a control-plane machine that may be one of several, and format 4
-only for nodes with names of their own, which an older version would register again as node-1 and so on. A change to
-both files is first written whole as an intent, so that a killed command leaves no half of it.
+only for nodes with names of their own, which an older version would register again as node-1 and so on. It has
+format 5 only with chosen ports, plain HTTP or access for pods, since an older version would drop those settings. A
+change to both files is first written whole as an intent, so that a killed command leaves no half of it.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ T = TypeVar("T")
 
 FORMAT = 3
 READABLE = (1, 2, 3)  # these formats can be read; a start writes the newest
-COMPONENTS_FORMAT = 4
+COMPONENTS_FORMAT = 5
 # The components whose counts are in cluster.json.
 COUNTS = ("stores", "apiservers", "schedulers", "controller_managers", "nodes", "hollow_nodes")
 FIRST_COMPONENTS = ("store", "apiserver", "scheduler", "controller-manager", "node", "hollow-node")
@@ -121,10 +122,7 @@ def _documents(spec: ClusterSpec) -> tuple[dict[str, Any], dict[str, Any]]:
     counts, later_counts = _partition_by_key(spec.counts, lambda name: name in COUNTS)
     first: dict[str, Any] = {"format": FORMAT, "token": spec.token, **{name: counts[name] for name in COUNTS}}
     first |= {name: getattr(spec, name) for name in FIRST_FIELDS}
-    oldest_reader = (
-        COMPONENTS_FORMAT if spec.hostnames else 3 if spec.machine else 2 if spec.etcd_servers else 1
-    )
-    later: dict[str, Any] = {"format": oldest_reader, "counts": later_counts}
+    later: dict[str, Any] = {"format": _components_format(spec), "counts": later_counts}
     default = ClusterSpec()
     later |= {
         name: value for name in _LATER_FIELDS if (value := getattr(spec, name)) != getattr(default, name)
@@ -134,6 +132,13 @@ def _documents(spec: ClusterSpec) -> tuple[dict[str, Any], dict[str, Any]]:
     )
     first["flags"], later["flags"] = _partition_by_key(spec.flags, lambda name: name in FIRST_COMPONENTS)
     return first, later
+
+
+def _components_format(spec: ClusterSpec) -> int:
+    """Return the lowest format of components.json whose readers know all settings of this cluster."""
+    if spec.store_ports or spec.plain_http != "off" or spec.store_namespaces():
+        return 5
+    return 4 if spec.hostnames else 3 if spec.machine else 2 if spec.etcd_servers else 1
 
 
 def _partition_by_key(

@@ -92,7 +92,7 @@ def test_what_a_newer_balsa_knows_of_its_components_is_kept(home: Home, with_clo
     [
         pytest.param("{", StateDamaged, id="not JSON"),
         pytest.param('{"format": 1}', StateDamaged, id="nothing in it"),
-        pytest.param('{"format": 5, "counts": {}, "ports": {}, "flags": {}}', StateNewer, id="newer"),
+        pytest.param('{"format": 6, "counts": {}, "ports": {}, "flags": {}}', StateNewer, id="newer"),
     ],
 )
 def test_a_damaged_file_of_later_components_is_named(home: Home, text: str, error: type[Exception]) -> None:

@@ -1,9 +1,12 @@
 """The settings that open the store to the user's programs: ports, names, plain HTTP, and access for pods."""
 
+import json
+import shutil
+from pathlib import Path
+
 import pytest
 from cryptography import x509
 
-from certs.ca import CertificateAuthority
 from cluster import cli
 from cluster.cluster_file import reader
 from cluster.components import plan, store_for_pods
@@ -86,14 +89,13 @@ def test_a_change_of_names_reissues_the_certificates_and_restarts_the_members(ho
         ("--store-only --flag store=--listen-client-urls=unix:///a", "--port"),
         ("--store-only --port 2379 --flag store=--listen-client-urls=https://0.0.0.0:2379", "reach store-2"),
         ("--store-only --flag store=--listen-client-fd=3", "--port"),
-        ("--store-only --flag store=--advertise-client-urls=http://127.0.0.1:2379", "--port"),
         (
             "--store-only --flag store=--listen-peer-urls=https://127.0.0.1:2380",
             "other members could not reach",
         ),
         ("--store-only --flag store=--name=a", "--name: several members"),
-        ("--store-only --flag store=--peer-trusted-ca-file=/no/file", "store-ca.crt"),
-        ("--store-only --flag store=--cert-file=/no/file", "--tls-san"),
+        ("--store-only --flag store=--peer-cert-file=/a", "--peer-cert-file: several members"),
+        ("--store-only --flag store=--data-dir=/data", "--data-dir: several members"),
         ("--store-only --flag store=--config-file=/no/file", "No such file"),
     ],
 )
@@ -110,16 +112,50 @@ def test_a_flag_that_works_for_one_member_is_accepted_until_the_store_grows(home
             changed(home, **change)
 
 
-def test_a_members_own_certificate_must_be_from_the_stores_ca(home, tmp_path):
-    pki.ensure(home, changed(home, store_only="on"))
-    files = tmp_path / "own.crt", tmp_path / "own.key"
-    flags = {"store": [f"--cert-file={files[0]}", f"--key-file={files[1]}"]}
-    CertificateAuthority.create("other").issue_server("own", ["127.0.0.1"]).write(*files)
-    with pytest.raises(ClusterError, match="--cert-file"):
-        changed(home, flags=flags)
-    authority = CertificateAuthority.load(home.pki / "store-ca.crt", home.pki / "store-ca.key")
-    authority.issue_server("own", ["127.0.0.1"]).write(*files)
+@pytest.mark.parametrize(
+    "words",
+    [
+        "--advertise-client-urls=http://127.0.0.1:2379",
+        "--advertise-client-urls=http://127.0.0.1",
+        "--trusted-ca-file={pki}/../pki/store-ca.crt",
+        "--cert-file={pki}/store-1.crt --key-file={pki}/store-1.key",
+        "--initial-cluster=store-1=https://127.0.0.1:1",
+    ],
+)
+def test_a_flag_with_which_the_store_can_run_is_accepted(home, words):
+    changed(home, store_only="on")
+    flags = {"store": [each.format(pki=home.pki) for each in words.split()]}
     assert changed(home, flags=flags).flags["store"] == flags["store"]
+
+
+def test_a_member_may_listen_at_any_name_of_the_loopback_address(home):
+    flags = {"store": ["--listen-client-urls=https://etcd.test:2379"]}
+    assert changed(home, store_only="on", stores=1, port=2379, flags=flags).flags["store"] == flags["store"]
+
+
+@pytest.mark.parametrize(
+    "chosen",
+    [
+        {"store_only": "on", "port": 2379},
+        {"store_only": "on", "plain_http": "on"},
+        {"store_for_pods": "shop"},
+    ],
+)
+def test_only_a_cluster_with_these_settings_has_format_5(home, chosen):
+    changed(home, **chosen)
+    assert json.loads(home.components.read_text())["format"] == 5
+    changed(home, *(chosen.keys() - {"store_only"}))
+    assert json.loads(home.components.read_text())["format"] == 1
+
+
+def test_format_5_opens(home):
+    changed(home)
+    shutil.copy(Path(__file__).with_name("components-format-5.json"), home.components)
+    spec = spec_file.load(home)
+    assert client_ports(spec) == [2379, 22379, 22380]
+    assert spec.plain_http == "on"
+    assert spec.store_namespaces() == ["default", "shop"]
+    assert spec.store_for_pods_keys == "all"
 
 
 @pytest.mark.parametrize("prefix", ["/registry", "/shop"])

@@ -127,7 +127,7 @@ def test_one_of_several_machines_has_their_list(home):
 @pytest.mark.parametrize(
     ("file", "changes", "error", "words"),
     [
-        ("components.json", {"format": 5}, StateNewer, "format 5; this version reads 4"),
+        ("components.json", {"format": 6}, StateNewer, "format 6; this version reads 5"),
         ("cluster.json", {"format": "4"}, StateDamaged, r"damaged \(format '4' instead of 3\)"),
         ("cluster.json", {"ports": {}}, StateDamaged, r"damaged \('apiserver' is missing\)"),
     ],
