@@ -143,6 +143,11 @@ def run_restore(args: Namespace) -> int:
     state = _read_snapshot(home, args.name)
     _check_addresses(state, spec, args.name)
     health.require(home)  # check only once, since a restore pauses the API servers itself
+    if spec.store_namespaces():
+        from cluster.lifecycle import pod_credentials  # most clusters do without this import
+
+        present = with_states(home, spec, States.take)
+        state = State(state.revision, pod_credentials.carried_over(state.values, present.values))
     # The state that an interrupted restore has left is a mixture, and must not replace the one before it.
     # A test suite's restore, whose mark has no name, has kept no such state.
     kept_as = _UNFINISHED if unfinished_restore.snapshot(home) else _BEFORE

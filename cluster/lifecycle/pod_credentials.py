@@ -9,8 +9,9 @@ without the setting tells the next `balsa up` that a withdrawal was interrupted.
 
 from __future__ import annotations
 
+import re
 from base64 import b64encode
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING
 
 from cluster import control
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
 NAME = "balsa-store"
 MOUNT_PATH = "/var/run/secrets/balsa-store"
 _RESOURCES = {"secrets": "Secret", "configmaps": "ConfigMap"}
+_STORE_KEY = re.compile(rf"/registry/(?:{'|'.join(_RESOURCES)})/(?P<namespace>[^/]+)/{NAME}".encode())
 _CONFLICT, _NOT_FOUND = 409, 404
 
 
@@ -58,6 +60,18 @@ def publish(home: Home, spec: ClusterSpec) -> None:
             f"{AUTHORITY}.crt",
         ):
             (home.pki / name).unlink(missing_ok=True)
+
+
+def carried_over(snapshot: Mapping[bytes, bytes], present: Mapping[bytes, bytes]) -> dict[bytes, bytes]:
+    """Return a snapshot's keys and values with the present credentials in place of its own, and with the namespaces
+    that they need. A restore must not take the credentials away, or give them to a namespace that has lost them.
+    The objects are recognized by name, because their values may be encrypted."""
+    values = {key: value for key, value in snapshot.items() if not _STORE_KEY.fullmatch(key)}
+    for match in filter(None, map(_STORE_KEY.fullmatch, present)):
+        values[match.string] = present[match.string]
+        if (namespace := b"/registry/namespaces/" + match["namespace"]) in present:
+            values.setdefault(namespace, present[namespace])
+    return values
 
 
 # -- the objects --
@@ -141,9 +155,8 @@ async def _add_user(store: StoreClient) -> None:
     from store.auth.messages import Permission
 
     auth = store.auth
-    if (
-        USER not in await auth.users()
-    ):  # A saved cluster can bring a user whose role the owner has restricted.
+    # A saved cluster can bring a user whose role the owner has restricted.
+    if USER not in await auth.users():
         if USER not in await auth.roles():
             await auth.add_role(USER)
         if not await auth.permissions(USER):

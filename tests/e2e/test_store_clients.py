@@ -120,7 +120,10 @@ def test_a_pod_uses_the_store_but_not_the_keys_of_kubernetes(own: Cluster, tmp_p
     own.balsa("down")
     for certificate in (own.home / "pki").glob("store-[0-9].*"):  # the next start issues new ones
         certificate.unlink()
-    own.balsa("up", "--stores=4", "--store-for-pods=default,shop")
+    own.balsa("up", "--stores=4")
+    own.balsa("snapshot")
+    own.balsa("up", "--store-for-pods=default,shop")
+    own.balsa("restore")
     check_access("after a restart")
     variables = json.loads(kubectl("get", "configmap", "balsa-store", "--namespace=shop", "-o", "json"))[
         "data"

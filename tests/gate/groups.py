@@ -59,7 +59,7 @@ GROUPS = (
     Group(
         "chaos",
         E2E,
-        _e2e("chaos bench slow_and_dead store_only store_states store_commands"),
+        _e2e("chaos bench slow_and_dead store_only store_states store_commands store_clients"),
         "cluster/chaos/ cluster/faults/ cluster/bench/ store/",
     ),
     Group(

@@ -1,6 +1,7 @@
 """What `balsa snapshot` and `balsa restore` say, and the protocol of `--listen`."""
 
 import asyncio
+import dataclasses
 import io
 import json
 import os
@@ -10,9 +11,10 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from cluster.commands import snapshot
+from cluster.snapshots import snapshot_file
 from cluster.snapshots.informers import Informers
 from cluster.snapshots.restore import State
-from cluster.state import unfinished_restore
+from cluster.state import spec_file, unfinished_restore
 from component_base.program import durability
 from store.client.errors import StoreError
 from tests.cluster.simulated.cluster import SMALL
@@ -179,3 +181,26 @@ def test_repeating_an_interrupted_restore_does_not_overwrite_its_source(sim, sto
     sim.balsa("restore @unfinished")
     assert store.values() == config_map("a")
     assert source.read_bytes() == recorded
+
+
+def test_a_restore_neither_removes_nor_brings_back_the_credentials_of_pods(sim, store):
+    def published(namespace, version):
+        value = json.dumps({"metadata": {"name": "balsa-store", "uid": version}})
+        keys = (f"secrets/{namespace}/balsa-store", f"configmaps/{namespace}/balsa-store")
+        return {f"/registry/{key}": value for key in keys}
+
+    def namespace(name):
+        return {f"/registry/namespaces/{name}": json.dumps({"metadata": {"name": name, "uid": name}})}
+
+    home, spec = spec_file.existing()
+    spec_file.write(home, dataclasses.replace(spec, store_for_pods="default,shop"))
+    earlier = (
+        config_map("a") | namespace("default") | published("default", "revoked") | published("old", "old")
+    )
+    values = {key.encode(): value.encode() for key, value in earlier.items()}
+    home.snapshots.mkdir(exist_ok=True)
+    (home.snapshots / "default").write_bytes(snapshot_file.encode(State(1, values)))
+    present = namespace("shop") | published("default", "new") | published("shop", "new")
+    store.put(config_map("b") | present)
+    sim.balsa("restore")
+    assert store.values() == config_map("a") | namespace("default") | present
