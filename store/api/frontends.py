@@ -62,19 +62,13 @@ class Frontends:
         calls: Calls,
         guest_authorities: Collection[bytes] = (),
     ) -> None:
-        self._args, self._service, self._tokens, self._probes, self._calls = (
-            args,
-            service,
-            tokens,
-            probes,
-            calls,
-        )
+        self._args, self._service = args, service
+        self._tokens, self._probes, self._calls = tokens, probes, calls
         self._guest_authorities = guest_authorities
-        self.servers: list[
-            Server
-        ] = []  # Each has its own limit on connections, so guests cannot lock others out.
+        # Each server has its own limit on connections, so guests cannot lock others out.
+        self.servers: list[Server] = []
         self._regular = self._build(service)
-        self._guest = self._build(self._guest_service()) if guest_authorities else None
+        self._guest = self._build(self._guest_service()) if guest_authorities else self._regular
         has_mixed_ports = any(len(each) > 1 for each in flags.client_listeners(args).values())
         self._plain = self._build(self._plain_service()) if has_mixed_ports else self._regular
 
@@ -92,13 +86,10 @@ class Frontends:
         return partial(_SchemeSelector, secure, plain) if "https" in schemes else plain
 
     def _selector_for(self, tls: ssl.SSLObject) -> asyncio.Protocol:
-        frontend = self._regular
-        if self._guest is not None and self._is_guest(trust_anchor(tls)):
-            frontend = self._guest
+        anchor = trust_anchor(tls)
+        is_guest = anchor is None or anchor in self._guest_authorities  # An unknown CA gets the least access.
+        frontend = self._guest if is_guest else self._regular
         return ProtocolSelector(frontend.server, frontend.methods)
-
-    def _is_guest(self, anchor: bytes | None) -> bool:
-        return anchor is None or anchor in self._guest_authorities
 
     def _guest_service(self) -> StoreService:
         prefixes = (each.encode() for each in flags.split(self._args.guest_denied_prefixes))

@@ -26,9 +26,8 @@ from store.auth.reserved import ReservedKeys
 from store.mvcc import slices
 from store.mvcc.messages import DeleteRangeRequest, Operation, PutRequest, TxnRequest
 
-_LAST_ORDINARY_LEASE = (
-    2**62
-)  # The store chooses IDs up to this one for other clients, and higher IDs for guests.
+# The store chooses IDs up to this one for other clients, and higher IDs for guests.
+_LAST_ORDINARY_LEASE = 2**62
 _WRITES = PutRequest | DeleteRangeRequest | TxnRequest
 # Any other command is refused, including those that a later release adds.
 _WITHOUT_KEYS = c.LeaseGrant | c.OpenSession | c.SetVersion | AssignToken

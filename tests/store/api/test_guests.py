@@ -17,7 +17,10 @@ from aetcd.rpc import rpc_pb2 as pb
 from certs.ca import CertificateAuthority
 from certs.tls import client_context
 from store import certificate_login
+from store.api import frontends
 from store.api.json_gateway import ROUTES
+from store.api.messages import LeaseTimeToLiveResponse
+from store.api.service import StoreService
 from store.auth.messages import Permission
 from store.client import StoreClient, StoreError
 from store.client.login import Login
@@ -192,6 +195,39 @@ async def test_the_leases_of_reserved_keys_are_out_of_reach(store: Store) -> Non
     assert set(await store.owner.leases()) == {held, unused, shared}
 
 
+async def test_a_guest_can_choose_a_lease_id_but_sees_no_unused_lease_of_others(store: Store) -> None:
+    await store.owner.lease_grant(600, id=2**62)  # the highest ID that the store chooses for other clients
+    async with store.guest() as guest:
+        assert (await guest.lease_grant(600, id=7)).id == 7
+        assert 2**62 not in await guest.leases()
+
+
+async def test_a_lease_that_ends_during_the_request_does_not_reveal_its_keys(
+    store: Store, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    time_to_live = StoreService.lease_time_to_live
+
+    async def then_revoked(service: StoreService, id: int, keys: bool) -> LeaseTimeToLiveResponse:
+        response = await time_to_live(service, id, keys)
+        await store.owner.lease_revoke(id)
+        return response
+
+    lease = (await store.owner.lease_grant(600)).id
+    await store.owner.put(b"/registry/events/a", b"", lease=lease)
+    monkeypatch.setattr(StoreService, "lease_time_to_live", then_revoked)
+    async with store.guest() as guest:
+        with pytest.raises(StoreError, match=DENIED):
+            await guest.lease_time_to_live(lease, keys=True)
+
+
+async def test_a_client_whose_ca_is_unknown_is_a_guest(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    with monkeypatch.context() as patch:
+        patch.setattr(frontends, "trust_anchor", lambda _: None)
+        async with store.cluster.client() as client:
+            with pytest.raises(StoreError, match=DENIED):
+                await client.range(SECRET)
+
+
 async def test_a_guest_also_needs_the_permissions_of_its_user(store: Store) -> None:
     auth = store.owner.auth
     await auth.revoke_role("guest", "root")
@@ -203,6 +239,7 @@ async def test_a_guest_also_needs_the_permissions_of_its_user(store: Store) -> N
         await guest.put(b"a", b"")
         with pytest.raises(StoreError, match=DENIED):
             await guest.put(b"b", b"")
+    assert DENIED in await store.post("watch", {"create_request": {"key": b(b"b")}})
 
 
 async def test_only_guests_see_their_host_in_the_member_list(store: Store) -> None:
@@ -210,6 +247,20 @@ async def test_only_guests_see_their_host_in_the_member_list(store: Store) -> No
     async with store.guest() as guest:
         assert (await guest.members())[0].client_urls == [f"https://host.test:{port}"]
     assert (await store.owner.members())[0].client_urls == [f"https://127.0.0.1:{port}"]
+
+
+@pytest.mark.parametrize(("guest_host", "seen_host"), [("", "127.0.0.1"), ("host.test", "host.test")])
+async def test_only_a_loopback_address_is_replaced_by_the_guests_host(
+    tls: TlsFiles, tmp_path: Path, guest_host: str, seen_host: str
+) -> None:
+    flags = [
+        f"--guest-ca-file={tls.ca}",
+        f"--guest-host={guest_host}",
+        "--advertise-client-urls=https://127.0.0.1:1,https://store.test:1",
+    ]
+    async with running_cluster(tmp_path, tls, flags=flags) as cluster, cluster.client() as guest:
+        await guest.put(b"a", b"")
+        assert (await guest.members())[0].client_urls == [f"https://{seen_host}:1", "https://store.test:1"]
 
 
 async def test_the_peer_listener_refuses_a_guest(store: Store) -> None:
