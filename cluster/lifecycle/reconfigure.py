@@ -13,7 +13,7 @@ from cluster import control, health, settings
 from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec
 from cluster.components import machine_agent, node, plan
-from cluster.errors import ClusterError, NotRunning
+from cluster.errors import ClusterError, NotRunning, StoreRefuses
 from cluster.home import Home
 from cluster.lifecycle import changes, flag_check, pod_credentials, rollout
 from cluster.lifecycle.changes import ChangeRequest
@@ -158,7 +158,10 @@ def change_running(
         _check_room(ClusterClient(home, spec), changed)
     try:
         _write_and_roll(home, changed, began, progress)
-    except ClusterError:
+    except ClusterError as error:
+        # The store's members already run with their new flags, and a larger quota is part of the remedy.
+        if isinstance(error, StoreRefuses) and changed.flags.get("store") != spec.flags.get("store"):
+            raise
         progress.warn("the change failed; the previous settings are restored")
         with contextlib.suppress(ClusterError):
             _write_and_roll(home, spec, began, progress)

@@ -104,7 +104,12 @@ def up(
             specification(home, request)  # A request that is refused must not turn the machines on.
         instances.restore(home)
         adaptation.adapt(home, request, progress, check=lambda: specification(home, request))
-        upgrade.upgrade(home, began, progress, check=lambda: specification(home, request))
+        try:
+            upgrade.upgrade(home, began, progress, check=lambda: specification(home, request))
+        except StoreRefuses:
+            # A flag of the store, such as a larger quota, may be the remedy. The rest of the upgrade stays pending.
+            if "store" not in request.chosen.get("flags", ()):
+                raise
         _renew_running(home, progress)
         _choose_store(home, request, progress)
         with _shared_settings_trial(home, request):

@@ -8,6 +8,7 @@ import pytest
 from cluster import health
 from cluster.components import apiserver
 from cluster.errors import ClusterError
+from cluster.health import store_refusal
 from cluster.lifecycle import declared, reconfigure
 from cluster.state import intents
 from cluster.supervisor import record
@@ -428,6 +429,19 @@ def test_an_upgrade_restarts_one_process_after_the_other(sim):
     assert not any(each.is_executed for each in sim.processes.running.values())
     sim.balsa("down")
     assert (sim.exit_status, sim.home.network.exists()) == (0, False)
+
+
+def test_the_quota_can_be_raised_while_a_full_store_holds_up_an_upgrade(sim, monkeypatch):
+    sim.up(f"{SMALL} --nodes 1")
+    sim.code = "2"
+    full = store_refusal.Refusal("has reached its quota", "Raise it.", allows_reads=True)
+    monkeypatch.setattr(store_refusal, "find", lambda _: full)
+    assert "has reached its quota" in sim.balsa("up --flag store=--quota-backend-bytes=9000000000")
+    assert "--quota-backend-bytes=9000000000" in sim.processes["store-1"].argv
+
+    monkeypatch.setattr(store_refusal, "find", lambda _: None)
+    assert "apiserver-1 started" in sim.balsa("up")
+    assert "--quota-backend-bytes=9000000000" in sim.processes["store-1"].argv
 
 
 def test_an_upgrade_that_cannot_be(sim, monkeypatch):
