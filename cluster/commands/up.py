@@ -265,6 +265,7 @@ def _start(
     except ClusterError:
         project_link.remove_if_empty(home)
         raise
+    restored_members.finish(home)
     if args.cluster_reset and home.role().is_server:
         from cluster.machines import recovery
 

@@ -232,3 +232,12 @@ def test_members_that_were_restored_without_a_cluster_become_a_backup(home, back
     start(restored_members.as_backup(home, progress), home)
     assert_has_sample(machine_of(home, "store-3"))
     assert restored_members.as_backup(home, progress) is None
+
+
+def test_restored_members_are_not_forgotten_if_the_start_from_them_fails(home, backup):
+    progress = Progress(io.StringIO(), 0)
+    assert snapshot_command.main(["restore", str(backup({})), f"--data-dir={home.stores}/store-1"]) == 0
+    path = restored_members.as_backup(home, progress)
+    assert restored_members.as_backup(home, progress) == path
+    restored_members.finish(home)
+    assert restored_members.as_backup(home, progress) is None
