@@ -15,6 +15,7 @@ consistency          the check of the store and the API, which store_check.py an
 outages              services.py probes the cluster's services, with work.py; owner.py names what a run creates
 --observe            observe.py; happenings.py reads kills and elections from the logs
 kill --wait          aftermath.py
+kill --whole-node    lost_node.py follows the loss, and lost_pods.py gives each pod its fate (pure)
 the store's tests    operations.py draws a simulated client's; linearizability.py searches for their order
 Secrets              masking.py keeps them out of what checks print
 helpers              user_function.py calls a user's check; elections.py reads the store's elections from its logs;

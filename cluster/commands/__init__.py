@@ -13,7 +13,8 @@ access          env, kubeconfig, net, dashboard, store/
 machines        token, join, cloud
 diagnosis       logs, why, export
 earlier states  at, history, revert, open, snapshot, save
-faults, tests   signals (kill, pause, resume), chaos with chaos_results, bench/, sweep (test-operator), envtest
+faults, tests   signals (kill, pause, resume) with lose_node, chaos with chaos_results, bench/,
+                sweep (test-operator), envtest
 others          image/, kind, completion
 """
 
@@ -162,7 +163,9 @@ GROUPS = {
     "Break and measure": (
         _signal_command("kill", "kill processes (SIGKILL); they restart automatically"),
         _signal_command("pause", "suspend processes (SIGSTOP)"),
-        _signal_command("resume", "resume suspended processes (SIGCONT), or restart held-down ones"),
+        _signal_command(
+            "resume", "resume suspended processes (SIGCONT), or bring back held-down ones and lost nodes"
+        ),
         Command("chaos", "inject faults, and report their effect on clients", announces_cluster=True),
         Command(
             "bench",

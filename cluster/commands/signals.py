@@ -45,6 +45,16 @@ def arguments(parser: ArgumentParser) -> None:
             choices=("KILL", "TERM"),
             help="KILL simulates a crash, and TERM lets the process stop gracefully (default: KILL)",
         )
+        parser.add_argument(
+            "--whole-node",
+            action="store_true",
+            help="take the node's pods and network down too, until `balsa resume`, and report where the pods move",
+        )
+        parser.add_argument(
+            "--skip-waits",
+            action="store_true",
+            help="with --whole-node: skip the six minutes that Kubernetes waits before it evicts pods",
+        )
     if not parser.prog.endswith("resume"):
         parser.add_argument(
             "--for",
@@ -70,6 +80,10 @@ def _duration_s(text: str) -> float:
 
 def _make_signal_command(default_signal: str) -> Callable[[Namespace], int]:
     def run(args: Namespace) -> int:
+        if getattr(args, "whole_node", False) or getattr(args, "skip_waits", False):
+            from cluster.commands import lose_node  # A plain kill does without these imports.
+
+            return lose_node.run(args)
         signal_name = "SIGTERM" if getattr(args, "signal", None) == "TERM" else default_signal
         is_kill = default_signal == "SIGKILL"
         client, for_s = ClusterClient(*spec_file.existing()), getattr(args, "for_s", None)
@@ -103,6 +117,10 @@ def _make_signal_command(default_signal: str) -> Callable[[Namespace], int]:
                     if signal_name == "SIGTERM":  # A paused process cannot handle it.
                         os.kill(pid, signal.SIGCONT)
                 print(f"{_DONE[signal_name]} {name}{_pid_suffix(pid)}", flush=True)
+            if is_kill and (
+                nodes := [name for name in names if name in rows and rows[name]["component"] == "node"]
+            ):
+                print(as_typed(_only_agents(nodes)), flush=True)
 
         wait = getattr(args, "wait", False)
         if wait and with_supervisor and signal_name == "SIGSTOP":
@@ -135,6 +153,15 @@ def _signal(
     if signal_name == "SIGCONT" and row and row["state"] not in (absences.PAUSED, absences.STOPPED):
         return f"{name}{suffix} is running already"
     return done + suffix
+
+
+def _only_agents(nodes: Sequence[str]) -> str:
+    """Return the note that killing a node's agent does not move its pods, with the command that does."""
+    killed = "the node's agent was" if len(nodes) == 1 else "the nodes' agents were"
+    return (
+        f"  only {killed} killed, so the pods keep running. To lose a whole node, run:\n"
+        f"    balsa kill {nodes[0]} --whole-node --skip-waits"
+    )
 
 
 def _helpers(home: Home, wanted: Sequence[str], for_s: float | None) -> dict[str, int]:

@@ -343,7 +343,7 @@ def _print_summary(
         )
     for row in status["processes"]:
         for fault in row.get("faults", ()):
-            if fault not in ("kill", "pause"):  # the remark on its absence says all
+            if fault not in ("kill", "pause", "node-loss"):  # the remark on its absence says all
                 print(as_typed(f"{row['name']} has the fault {fault}; `balsa chaos heal` removes it"))
     for remark in filter(None, remarks):
         print(as_typed(remark))

@@ -38,7 +38,7 @@ from node.runtime.leftovers import end_pods
 POLL_INTERVAL_S = 0.2  # this often, ended holders are detected and failed heals are retried
 _POWER_LOSS_S = 2.0  # for members to drop their data; the supervisor does nothing else meanwhile
 _MAX_LINKS = 16  # each has a process
-_RESUMABLE = ("kill", "pause")
+_RESUMABLE = ("kill", "pause", "node-loss")
 
 log = logs.get("supervisor")
 
@@ -133,7 +133,7 @@ class Leases:
         )
 
     def is_resumable(self, process: str) -> bool:
-        """Tell whether a process has a timed kill or pause of its own, which `balsa resume` ends."""
+        """Tell whether a process has a timed kill, pause or node loss of its own, which `balsa resume` ends."""
         own = (each for each in self._held.values() if each.processes == (process,))
         return any(each.fault.kind in _RESUMABLE for each in own)
 
@@ -346,8 +346,8 @@ class Leases:
 
 
 def end_timed_absence(home: Home, process: str, call: Callable[[control.Faults], Any] | None = None) -> bool:
-    """Have the supervisor end a process's own timed kill or pause, and report whether it had one. Raises
-    ClusterError. If `call` is given, it sends the requests, so they can go to another machine."""
+    """Have the supervisor end a process's own timed kill, pause or node loss, and report whether it had one.
+    Raises ClusterError. If `call` is given, it sends the requests, so they can go to another machine."""
     send = call or (lambda request: control.call(home, request))
     held = send({"op": "faults"})["faults"]
     ids = [each["id"] for each in held if each["fault"] in _RESUMABLE and each["processes"] == [process]]
