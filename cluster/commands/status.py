@@ -18,7 +18,15 @@ from cluster.commands import targets
 from cluster.commands.hints import as_typed
 from cluster.components import COMPONENTS, ingress_controller
 from cluster.errors import REMOVED_SERVER, ClusterError, Unavailable
-from cluster.health import absences, helper_processes, machine_status, shortages, store_damage, store_quota
+from cluster.health import (
+    absences,
+    helper_processes,
+    machine_status,
+    shortages,
+    store_damage,
+    store_quota,
+    store_refusal,
+)
 from cluster.health.machine_status import Machine
 from cluster.home import Home
 from cluster.lifecycle import crash_loop, membership
@@ -72,6 +80,8 @@ def run(args: Namespace) -> int:
     problem = problem or next(
         (f"the etcd reports: {each['alarms']}" for each in members if "alarms" in each), ""
     )
+    if spec.etcd_servers and not problem:  # An etcd that wants a login still reports a healthy status.
+        problem = str(store_refusal.find(home) or "")
     if args.output in output.FOR_PROGRAMS:
         document = {
             **status,

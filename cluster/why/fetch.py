@@ -111,7 +111,7 @@ async def fetch(home: Home, config: KubeConfig, namespace: str, at_s: float | No
             namespace, objects, time.time(), complaints, _processes(home), images.host_files_check(home)
         )
         world.taken_ports = host_ports.taken(home.nodes / host_ports.LOCK)
-        if refusal := store_refusal.find(home):
+        if refusal := await asyncio.to_thread(store_refusal.find, home):
             world.refusal = store.of_refusal(refusal)
         world.complaints += nodes.silent(world)
     else:

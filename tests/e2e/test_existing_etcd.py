@@ -84,6 +84,15 @@ def test_a_cluster_moves_to_three_members_outlives_their_leader_and_moves_back(
     assert "create" in own.balsa("history", f"configmap/{acknowledged[0]}")
 
 
+def test_why_and_status_tell_whether_the_etcd_refuses_the_cluster(own: Cluster, tmp_path: Path) -> None:
+    with Etcd(tmp_path / "etcd", tls=False) as etcd:
+        own.balsa("up", *SMALL, *etcd.flags())
+        assert "has been ready" in own.balsa("why", "node/node-1")
+        etcd.add_user("shop", "s3cret", "/registry")
+        for command in ("why", "status"):
+            assert "has authentication enabled" in own.balsa(command, check=False)
+
+
 def test_a_user_and_a_prefix_keep_a_cluster_to_itself(own: Cluster, tmp_path: Path) -> None:
     password, other = tmp_path / "password", Cluster(tmp_path / "other")
     with Etcd(tmp_path / "etcd", tls=False) as etcd:
