@@ -6,9 +6,11 @@ the cluster.
 
 from __future__ import annotations
 
+import json
 import os
 from collections.abc import Collection, Iterator
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +23,7 @@ from balsa_cluster.store import BlockingStore, connect
 
 _PREFIX = "ETCDCTL_"
 _FIXTURE = "balsa_store_cluster"
+_RESTARTING = "down"  # This is the state of a killed member that comes back by itself.
 
 
 @contextmanager
@@ -109,16 +112,34 @@ class _Tests:
             self._begin(item)
 
     def _begin(self, item: pytest.Item) -> None:
-        """Record the store's data before any of the test's own set-up."""
-        if self._begun is not item:
-            self._begun = item
+        """Record the store's data before any of the test's own set-up. A test that uses only `balsa_store_cluster`
+        may find or leave the store without a majority, and keeps the pauses of wider-scoped fixtures."""
+        if self._begun is item:
+            return
+        self._begun = item
+        is_connected = "balsa_store" in getattr(item, "fixturenames", ())
+        kept_pauses = set() if is_connected else set(self._cluster._paused)
+        if is_recorded := is_connected or not self._has_lost_majority():
             self._own_data.record()
-            item.addfinalizer(self._restore_after_test)
+        item.addfinalizer(partial(self._restore_after_test, kept_pauses, is_recorded, is_connected))
 
-    def _restore_after_test(self) -> None:
+    def _restore_after_test(
+        self, kept_pauses: set[tuple[str, ...]], is_recorded: bool, is_connected: bool
+    ) -> None:
         self._begun = None
+        kept_pauses &= self._cluster._paused
+        self._cluster._paused -= kept_pauses
         self._cluster.resume()
-        self._own_data.restore()
+        self._cluster._paused |= kept_pauses
+        if is_connected or (is_recorded and not self._has_lost_majority()):
+            self._own_data.restore()
+
+    def _has_lost_majority(self) -> bool:
+        """Tell whether so many members are paused, held down or cut off that waiting for the store is useless."""
+        status = json.loads(self._cluster._balsa.run("status", "-o", "json")[1] or "{}")
+        absent = [member for member in status.get("away", ()) if member["state"] != _RESTARTING]
+        members = [process for process in status.get("processes", ()) if process["component"] == "store"]
+        return bool(absent) and 2 * len(absent) >= len(members)
 
 
 def _etcdctl_variables(cluster: Cluster) -> dict[str, str | None]:

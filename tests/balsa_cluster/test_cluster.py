@@ -287,6 +287,30 @@ def test_the_store_is_whole_and_restored_after_each_test(machine, inner, monkeyp
     assert not machine.home.is_running()
 
 
+WITHOUT_A_MAJORITY = """
+import pytest
+from tests.balsa_cluster.test_cluster import seen, states
+
+@pytest.fixture(scope="module", autouse=True)
+def without_majority(balsa_store_cluster):
+    with balsa_store_cluster.paused("store-1"), balsa_store_cluster.paused("store-2"):
+        yield
+
+@pytest.mark.parametrize("turn", [1, 2])
+def test_still_paused(balsa_store_cluster, turn):
+    assert states(seen.machine) == ["paused", "paused", "running"]
+"""
+
+
+@pytest.mark.costly
+def test_a_wider_fixture_can_keep_the_store_without_a_majority(machine, inner, monkeypatch):
+    monkeypatch.setattr(
+        "balsa_cluster.own_data.OwnData._run", lambda *_: pytest.fail("the store cannot answer")
+    )
+    (machine.directory / "test_inner.py").write_text(WITHOUT_A_MAJORITY)
+    assert inner() == {}
+
+
 @pytest.mark.costly
 def test_workers_share_the_cluster_that_the_first_one_starts(machine):
     options = {"--balsa-shared": True, "--balsa-small": True, "--balsa-artifacts": "failed"}
