@@ -10,7 +10,7 @@ import asyncio
 import http.client
 import tempfile
 from argparse import Namespace
-from collections.abc import AsyncIterator, Iterable, Mapping
+from collections.abc import AsyncIterator, Iterable, Mapping, Set
 from dataclasses import dataclass, field, replace
 from itertools import chain
 from pathlib import Path
@@ -62,13 +62,16 @@ class OwnData:
         return join_with_and(found) if found else ""
 
     def keep(self, ranges: list[Range], reason: str = "") -> None:
-        """Drop the keys outside `ranges`, and the leases without keys. With a `reason`, name them in `left_out`."""
-        dropped = {each.key for each in self.records if not own_keys.contains(ranges, each.key)}
-        self.records = [each for each in self.records if each.key not in dropped]
+        """Drop the keys outside `ranges`, as `drop` does."""
+        self.drop({each.key for each in self.records if not own_keys.contains(ranges, each.key)}, reason)
+
+    def drop(self, keys: Set[bytes], reason: str = "") -> None:
+        """Drop these keys, and the leases without keys. With a `reason`, name the keys in `left_out`."""
+        self.records = [each for each in self.records if each.key not in keys]
         used = {each.lease for each in self.records}
         self.leases = [each for each in self.leases if each.id in used]
-        if dropped and reason:
-            self.left_out.append(f"{counted(len(dropped), 'own key')} {reason}: {own_keys.named(dropped)}")
+        if keys and reason:
+            self.left_out.append(f"{counted(len(keys), 'own key')} {reason}: {own_keys.named(keys)}")
 
     def fit_beside_kubernetes(self) -> None:
         """Drop the keys that would lie among Kubernetes' objects in Balsa's store, which always uses /registry."""
@@ -86,7 +89,7 @@ async def read(home: Home, spec: ClusterSpec, revision: int = 0) -> OwnData:
     Raises StoreError, ClusterError."""
     access = plain_access(home, spec)
     async with access.client(TIMEOUT_S) as client:
-        data = await read_keys(client, spec, revision)
+        data = await _read_keys(client, spec, revision)
         try:
             has_accounts = await client.auth.users() or await client.auth.roles()
         except PermissionDenied:
@@ -99,7 +102,7 @@ async def read(home: Home, spec: ClusterSpec, revision: int = 0) -> OwnData:
     return data
 
 
-async def read_keys(client: StoreClient, spec: ClusterSpec, revision: int = 0) -> OwnData:
+async def _read_keys(client: StoreClient, spec: ClusterSpec, revision: int) -> OwnData:
     """Read the user's keys and their leases, through a client of `plain_access`. Raises StoreError."""
     probe = f"{spec.etcd_prefix}/".encode()  # Every user of a cluster's store may read this key.
     data = OwnData(revision or (await client.range(probe, count_only=True)).revision)

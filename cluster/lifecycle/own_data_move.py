@@ -1,8 +1,8 @@
 """Copies the user's own keys, leases, users and roles into an existing etcd, for `balsa up --move-data`.
 
-The etcd may have other clients, so nothing that it has is changed. A key that it has with another value stops the
-move. A user or a role that it has stays as it is. Authentication is never turned on, because that would lock its
-other clients out.
+The etcd may have other clients, so nothing that it has is changed: its keys, users and roles stay as they are.
+Authentication is never turned on, because that would lock its other clients out. What cannot be copied does not
+stop the move. It stays in the source, and `OwnData.left_out` names it.
 
 A copy that was interrupted can be repeated. Keys that are there already are skipped. Adding a user or a role
 takes several calls, so `_ADDING` names the one that is not complete yet.
@@ -14,16 +14,23 @@ import re
 import secrets
 from collections.abc import Iterator
 from contextlib import suppress
-from itertools import chain, groupby
+from itertools import groupby
 
 from cluster.cluster_spec import ClusterSpec
-from cluster.errors import ClusterError
 from cluster.lifecycle import own_data, own_keys
 from cluster.lifecycle.own_data import OwnData
-from cluster.wording import counted, some
+from cluster.wording import some
 from store.auth.messages import AuthState, Role, User
 from store.auth.table import ROOT
-from store.client import Compare, LeaseNotFound, Op, PermissionDenied, StoreClient, StoreError
+from store.client import (
+    Compare,
+    InvalidArgument,
+    LeaseNotFound,
+    Op,
+    PermissionDenied,
+    StoreClient,
+    StoreError,
+)
 from store.lease.table import Lease
 from store.mvcc.messages import Record
 
@@ -34,29 +41,31 @@ _BATCH_KEYS, _BATCH_BYTES = 100, 512 * 1024  # etcd takes 128 operations and 1.5
 _FIRST_TO_TAKE_HASHES = (3, 5)
 
 
-async def missing_keys(client: StoreClient, spec: ClusterSpec, data: OwnData) -> list[Record]:
-    """Return the keys of `data` that the etcd of `spec` lacks, and drop from `data` those that its user may not
-    write. Raises ClusterError if a key cannot be copied without harming the etcd's data, and StoreError."""
-    if not data.records:
-        return []
+async def write(client: StoreClient, spec: ClusterSpec, data: OwnData) -> list[str]:
+    """Write `data` into the etcd of `spec`, and return warnings about what differs there. What cannot be written
+    is moved to `data.left_out`. Raises StoreError."""
+    warnings = await _write_accounts(client, spec, data)  # These come first, because leases are running out.
+    if data.records:
+        warnings += await _write_keys(client, data, await _missing_keys(client, spec, data))
+    return warnings
+
+
+# ---- keys and leases
+
+
+async def _missing_keys(client: StoreClient, spec: ClusterSpec, data: OwnData) -> list[Record]:
+    """Return the keys of `data` that the etcd lacks, and drop from `data` those that must not be written."""
     writable = await own_data.permitted(client, spec.etcd_user, "READWRITE")
-    clusters = [spec.etcd_prefix, *await own_data.other_clusters(client, writable)]
-    reserved = list(chain.from_iterable(map(own_keys.of_cluster, clusters)))
     data.keep(writable, f"that the etcd's user {spec.etcd_user} is not allowed to write")
-    if inside := [each.key for each in data.records if own_keys.contains(reserved, each.key)]:
-        raise ClusterError(
-            f"--move-data: in the etcd, {counted(len(inside), 'own key')} would lie among the objects of a cluster "
-            f"({some(sorted(set(clusters)))}): {own_keys.named(inside)}. Choose another --etcd-prefix, or rename "
-            "those keys"
-        )
-    missing, different = {each.key: each for each in data.records}, []
-    async for there in own_data.scan(client, own_keys.without(writable, reserved)):
-        if (here := missing.pop(there.key, None)) is not None and not _is_same(
-            here, there.value, there.lease
-        ):
-            different.append(there.key)
-    if different:
-        raise _conflict(spec, different)
+    for prefix in sorted({spec.etcd_prefix, *await own_data.other_clusters(client, writable)}):
+        writable = own_keys.without(writable, own_keys.of_cluster(prefix))
+        data.keep(writable, f"under {prefix}, which Kubernetes uses in the etcd")
+    missing, different = {each.key: each for each in data.records}, set()
+    async for there in own_data.scan(client, writable):
+        here = missing.pop(there.key, None)
+        if here is not None and not _is_same(here, there.value, there.lease):
+            different.add(there.key)
+    data.drop(different, "for which the etcd keeps its own, different value or lease")
     return list(missing.values())
 
 
@@ -65,41 +74,20 @@ def _is_same(record: Record, value: bytes, lease: int) -> bool:
     return record.value == value and bool(record.lease) == bool(lease)
 
 
-def _conflict(spec: ClusterSpec, keys: list[bytes]) -> ClusterError:
-    return ClusterError(
-        f"--move-data does not overwrite keys, and the etcd at {spec.etcd_servers} has a different value or lease "
-        f"for {counted(len(keys), 'own key')}: {own_keys.named(keys)}. Delete each of those keys in one of the two "
-        "stores, and repeat the command"
-    )
-
-
-async def write(client: StoreClient, spec: ClusterSpec, data: OwnData, missing: list[Record]) -> list[str]:
-    """Write the `missing` keys and the users and roles of `data`, and return warnings about what differs in the
-    etcd. What cannot be written at all is moved to `data.left_out`. Raises ClusterError, StoreError."""
-    warnings = await _write_accounts(client, spec, data)  # These come first, because leases are running out.
-    return warnings + await _write_keys(client, spec, data, missing)
-
-
-# ---- keys and leases
-
-
-async def _write_keys(
-    client: StoreClient, spec: ClusterSpec, data: OwnData, missing: list[Record]
-) -> list[str]:
+async def _write_keys(client: StoreClient, data: OwnData, missing: list[Record]) -> list[str]:
     leases, ids = {each.id: each for each in data.leases}, {0: 0}
     keys_of: dict[int, set[bytes]] = {}
     for each in data.records:
         keys_of.setdefault(each.lease, set()).add(each.key)
     is_batched = len(missing) > _MAX_SINGLE_WRITES
+    failed: dict[str, set[bytes]] = {}
     for batch in _transactions(missing, is_batched):
         if (lease := batch[0].lease) not in ids:
             ids[lease] = await _grant(client, leases[lease], keys_of[lease])
-        is_absent = [Compare.version(each.key, "=", 0) for each in batch]
-        puts = [Op.put(each.key, each.value, ids[lease]) for each in batch]
-        with suppress(LeaseNotFound):  # The lease has expired meanwhile, which ends its keys.
-            if not (await client.txn(is_absent, puts)).succeeded:
-                taken = [each.key for each in batch if (await client.range(each.key, count_only=True)).count]
-                raise _conflict(spec, taken)
+        for key, reason in (await _create(client, batch, ids[lease])).items():
+            failed.setdefault(reason, set()).add(key)
+    for reason, keys in failed.items():
+        data.drop(keys, reason)
     warnings = []
     if renamed := [f"{old:x} is now {new:x}" for old, new in ids.items() if old != new]:
         warnings.append(f"the etcd uses some lease IDs already, so those leases got new IDs: {some(renamed)}")
@@ -108,6 +96,22 @@ async def _write_keys(
             "own keys without a lease were copied in batches, so several keys share each revision"
         )
     return warnings
+
+
+async def _create(client: StoreClient, batch: list[Record], lease: int) -> dict[bytes, str]:
+    """Write those keys of `batch` that the etcd lacks and accepts. Return the other keys, each with the reason."""
+    is_absent = [Compare.version(each.key, "=", 0) for each in batch]
+    try:
+        if (await client.txn(is_absent, [Op.put(each.key, each.value, lease) for each in batch])).succeeded:
+            return {}
+        reason = "that another client wrote to the etcd during the move"
+    except LeaseNotFound:
+        reason = "whose lease expired during the move"
+    except InvalidArgument as error:  # For example, the etcd has a lower limit for the size of a request.
+        reason = f"that the etcd refuses ({error.message})"
+    if len(batch) == 1:
+        return {batch[0].key: reason}
+    return {key: why for each in batch for key, why in (await _create(client, [each], lease)).items()}
 
 
 def _transactions(records: list[Record], is_batched: bool) -> Iterator[list[Record]]:
@@ -174,7 +178,7 @@ async def _write_accounts(client: StoreClient, spec: ClusterSpec, data: OwnData)
     takes_hashes = version >= _FIRST_TO_TAKE_HASHES
     for role in (each for each in auth.roles if each.name not in roles):
         await client.put(marker, f"role {role.name}".encode())
-        await _add_role(client, role)
+        await _add_role(client, role, data.left_out)
     for user in (each for each in auth.users if each.name not in users):
         await client.put(marker, f"user {user.name}".encode())
         await _add_user(client, user, withheld, takes_hashes)
@@ -200,10 +204,18 @@ async def _differs(client: StoreClient, role: Role) -> bool:
     return here != there
 
 
-async def _add_role(client: StoreClient, role: Role) -> None:
+async def _add_role(client: StoreClient, role: Role, left_out: list[str]) -> None:
     await client.auth.add_role(role.name)
     for permission in role.permissions:
-        await client.auth.grant_permission(role.name, permission)
+        try:
+            await client.auth.grant_permission(role.name, permission)
+        except (
+            InvalidArgument
+        ) as error:  # For example, only etcd 3.4 accepts a range that ends before it begins.
+            left_out.append(
+                f"the permission of the role {role.name} on {own_keys.named([permission.key])}, which the etcd "
+                f"refuses ({error.message})"
+            )
 
 
 async def _add_user(client: StoreClient, user: User, withheld: set[str], takes_hashes: bool) -> None:

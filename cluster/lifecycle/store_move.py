@@ -17,6 +17,7 @@ from __future__ import annotations
 import asyncio
 import os
 import secrets
+import shlex
 import signal
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -47,7 +48,6 @@ PAGE = 200
 TIMEOUT_S = 60.0  # for one request; members may still be reading their logs
 MAX_RAISE = 50_000  # the most revisions by which the new store is advanced
 _PARALLEL_RAISES = 32
-_CHECK_TIMEOUT_S = 5.0
 END = prefix_end(keys.ROOT)
 API_SERVERS = b"/registry/masterleases/"  # these keys belong to API servers that have just stopped
 
@@ -81,6 +81,8 @@ def move(home: Home, before: ClusterSpec, wanted: ClusterSpec, progress: Progres
         spec_file.write(home, after)
     progress.done(f"{moved.count:,} keys moved to {after.etcd_servers or 'the store in ' + str(home.stores)}")
     _report(moved, progress)
+    if moved.own.left_out:
+        progress.warn(_whereabouts(home, before))
     if before.etcd_servers:
         progress.say(f"the previous data stay in the etcd; this deletes them: {etcd.removal(before)}")
 
@@ -101,6 +103,21 @@ def _report(moved: _Moved, progress: Progress) -> None:
         progress.warn(
             "fencing tokens have fallen with the revision; reset whatever remembers the highest one"
         )
+
+
+def _whereabouts(home: Home, source: ClusterSpec) -> str:
+    """Say how the user gets what a move has left in its source."""
+    if source.etcd_servers:
+        return f"what was not moved is still in the etcd at {source.etcd_servers}"
+    member = None
+    with suppress(OSError, StorageError, Damaged):  # The move is done, so this must not fail it.
+        member = store_reset.newest_member(home, source)
+    directory = shlex.quote(str(home.stores / (member or source.store_names()[0])))
+    return (
+        "what was not moved is still in the previous store; to start a copy of that store, run "
+        f"`balsa store snapshot save previous.db --data-dir {directory}` and "
+        "`balsa up --name previous --from previous.db --store-only`"
+    )
 
 
 def _out_of_reach(spec: ClusterSpec) -> ClusterSpec:
@@ -145,23 +162,16 @@ def _only_in_earlier_store(home: Home, spec: ClusterSpec, own: OwnData) -> list[
 
 
 def _move_to_etcd(home: Home, before: ClusterSpec, after: ClusterSpec, progress: Progress) -> _Moved:
-    async def copy_all() -> _Moved:
-        own = OwnData() if is_same_etcd else await own_data.read(home, before)
-        warnings: list[str] = []
-        async with own_data.plain_access(home, after).client(TIMEOUT_S) as plain:
-            missing = await own_data_move.missing_keys(plain, after, own)
+    async def write_own_data() -> None:
+        async with own_data.plain_access(home, after).client(TIMEOUT_S) as client:
+            warnings.extend(await own_data_move.write(client, after, own))
 
-            async def write_own_data() -> None:
-                warnings.extend(await own_data_move.write(plain, after, own, missing))
-
-            count, behind = await _copy(
-                StoreAccess.of(home, before), StoreAccess.of(home, after), write_own_data
-            )
-        return _Moved(count, behind, own, warnings)
-
-    is_same_etcd = _is_same_etcd(home, before, after)
+    warnings: list[str] = []
+    source, target = StoreAccess.of(home, before), StoreAccess.of(home, after)
     with running_members(home, before), progress.during("moving"):
-        return asyncio.run(copy_all())
+        own = OwnData() if _is_same_etcd(home, before, after) else asyncio.run(own_data.read(home, before))
+        count, behind = asyncio.run(_copy(source, target, write_own_data))
+    return _Moved(count, behind, own, warnings)
 
 
 def _is_same_etcd(home: Home, before: ClusterSpec, after: ClusterSpec) -> bool:
@@ -180,22 +190,6 @@ def _is_same_etcd(home: Home, before: ClusterSpec, after: ClusterSpec) -> bool:
     return source == target
 
 
-def _check_own_keys(home: Home, before: ClusterSpec, after: ClusterSpec) -> None:
-    """Raise ClusterError if the user's own keys conflict with those of the target etcd. This spares a running
-    cluster the stop. The move checks again, so nothing is missed if the source does not answer now."""
-    if not (before.etcd_servers or home.is_running()) or _is_same_etcd(home, before, after):
-        return
-    try:
-        own = own_data.plain_access(home, before).run(
-            lambda client: own_data.read_keys(client, before), _CHECK_TIMEOUT_S
-        )
-    except StoreError:
-        return
-    if own.records:
-        target = own_data.plain_access(home, after)
-        etcd.ask(target, lambda client: own_data_move.missing_keys(client, after, own))
-
-
 def _check(home: Home, before: ClusterSpec, after: ClusterSpec) -> None:
     """Check that the cluster's data can be moved from the store of `before` to that of `after`, and raise
     ClusterError if not. This runs before the cluster is stopped."""
@@ -206,7 +200,6 @@ def _check(home: Home, before: ClusterSpec, after: ClusterSpec) -> None:
     if _place(home, before) == _place(home, after):
         raise ClusterError("--move-data: the cluster is in this store already; nothing was changed")
     if after.etcd_servers:
-        _check_own_keys(home, before, after)
         target = StoreAccess.of(home, after)
         etcd.ask(target, lambda client: _claim_target(client, home, after))
 

@@ -106,9 +106,19 @@ def _highest_revision(home: Home, spec: ClusterSpec) -> int:
 def newest_state(home: Home, spec: ClusterSpec) -> StoreMachine | None:
     """Load the most up-to-date state of this machine's stopped members, or return None if none has data. Raises
     StorageError, Damaged, OSError."""
-    directories = filter(store_members.has_data, (home.stores / name for name in spec.store_names()))
-    newest = _most_up_to_date([_read_copy(directory, {}) for directory in directories])
+    newest = _newest_stopped(home, spec)
     return newest.machine if newest else None
+
+
+def newest_member(home: Home, spec: ClusterSpec) -> str | None:
+    """Return the name of the member whose state `newest_state` loads. Raises StorageError, Damaged, OSError."""
+    newest = _newest_stopped(home, spec)
+    return newest.name if newest else None
+
+
+def _newest_stopped(home: Home, spec: ClusterSpec) -> _Copy | None:
+    directories = filter(store_members.has_data, (home.stores / name for name in spec.store_names()))
+    return _most_up_to_date([_read_copy(directory, {}) for directory in directories])
 
 
 def _rescue(home: Home, spec: ClusterSpec) -> None:

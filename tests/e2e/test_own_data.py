@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 from collections.abc import Iterator
 from dataclasses import replace
@@ -9,7 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import own_data, own_data_move
 from cluster.state import spec_file
@@ -111,10 +111,20 @@ def test_own_data_moves_to_an_etcd_and_back_and_overwrites_nothing(clusters, tmp
         access_of(cluster).run(fill, TIMEOUT_S)
         move = ("up", *etcd.flags(), "--etcd-prefix=/shop", "--move-data")
         etcd.ctl("put", "app/key", "theirs")
-        assert "does not overwrite keys" in cluster.balsa(*move, check=False)
+        access_of(cluster).run(lambda client: client.put(b"/shop/cart", b""), TIMEOUT_S)
+        output = cluster.balsa(*move)
+        assert "different value or lease: app/key" in output
+        assert "which Kubernetes uses in the etcd: /shop/cart" in output
+        assert "authentication was on, but is off in the etcd" in output
         assert etcd.ctl("get", "app/key", "--print-value-only") == "theirs\n"
-        etcd.ctl("del", "app/key")
-        assert "authentication was on, but is off in the etcd" in cluster.balsa(*move)
+        previous = str(tmp_path / "previous.db")
+        cluster.balsa(
+            "store", "snapshot", "save", previous, "--data-dir", re.findall(r"--data-dir (.*?)`", output)[0]
+        )
+        copy.balsa("up", "--from", previous, "--store-only", "--stores=1")
+        access_of(copy).run(check_keys, TIMEOUT_S)
+        copy.balsa("down", "--delete")
+        etcd.ctl("put", "app/key", "value")
         access_of(cluster).run(check_keys, TIMEOUT_S)
         assert "Roles: app" in etcd.ctl("user", "get", "app")
 
@@ -195,15 +205,11 @@ def test_a_move_changes_no_user_role_or_lease_of_the_target_and_grants_no_access
         await client.auth.enable()
         await client.lease_grant(60, LEASE)
         await client.put(b"theirs", b"", LEASE)
-        warnings = await own_data_move.write(client, spec_file.create(), data, data.records)
+        warnings = await own_data_move.write(client, spec_file.create(), data)
         assert await client.auth.user_roles("new") == ["own"]
         assert await client.auth.user_roles("root") == ["root"]
         assert await client.auth.permissions("shared") == [everything]
         assert (await client.range(b"app/key")).kvs[0].lease not in (0, LEASE)
-        with pytest.raises(
-            ClusterError, match="does not overwrite keys"
-        ):  # The key has appeared since the check.
-            await own_data_move.write(client, spec_file.create(), data, data.records)
         return "\n".join(warnings)
 
     output = access_of(store).run(move, TIMEOUT_S)

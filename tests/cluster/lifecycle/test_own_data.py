@@ -1,4 +1,4 @@
-"""Which keys are the user's own, and in which transactions they are written to an etcd."""
+"""Which keys are the user's own."""
 
 from __future__ import annotations
 
@@ -8,9 +8,8 @@ from itertools import product
 import pytest
 
 from cluster.home import Home
-from cluster.lifecycle import own_data, own_data_move, own_keys
+from cluster.lifecycle import own_data, own_keys
 from cluster.state import spec_file
-from store.mvcc.messages import Record
 from tests.store.in_memory import MemoryStore
 
 
@@ -58,14 +57,3 @@ async def test_the_other_clusters_of_a_shared_etcd_are_named_and_not_read(tmp_pa
     assert [each.key.decode() for each in data.records] == own
     assert data.left_out == ["the keys of the etcd's other clusters: /b, /k"]
     assert await own_data.count_keys(Home(tmp_path), spec) == len(own)
-
-
-@pytest.mark.parametrize(
-    ("is_batched", "expected"),
-    [(False, [b"z", b"y", b"x", b"w", b"v"]), (True, [b"zy", b"x", b"w", b"v"])],
-)
-def test_keys_are_written_in_order_of_creation_and_leased_keys_alone(is_batched, expected):
-    leases = {b"z": 0, b"y": 0, b"x": 7, b"w": 7, b"v": 0}
-    records = [Record(key, b"", at, 9, 1, lease) for at, (key, lease) in enumerate(leases.items(), 2)]
-    batches = own_data_move._transactions(records[::-1], is_batched)
-    assert [b"".join(each.key for each in batch) for batch in batches] == expected

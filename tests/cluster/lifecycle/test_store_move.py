@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import io
 import os
-from contextlib import nullcontext
 from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
@@ -22,7 +21,6 @@ from cluster.store_access import StoreAccess
 from cluster.supervisor import fork
 from store.api import snapshot_command
 from store.auth.messages import AuthState
-from store.client import StoreError
 from store.mvcc.messages import Record
 from tests.store.in_memory import MemoryStore
 
@@ -84,7 +82,6 @@ def move(tmp_path, monkeypatch):
         snapshot_command, "write_member", written := Mock(side_effect=lambda at, *_: at.mkdir(parents=True))
     )
     monkeypatch.setattr(own_data, "read", AsyncMock(return_value=own_data.OwnData(7)))
-    monkeypatch.setattr(StoreAccess, "client", lambda *_: nullcontext())
     monkeypatch.setattr(store_move, "_copy", AsyncMock(return_value=(0, 0)))
     return moved
 
@@ -146,22 +143,28 @@ def test_own_keys_are_not_copied_if_only_the_prefix_changes(move, monkeypatch, i
 
 
 @pytest.mark.parametrize(
-    ("source", "is_same", "answer", "is_checked"),
+    ("source", "newest", "left_out", "expected"),
     [
-        (ETCD, False, own_data.OwnData(7, [Record(b"key", b"", 2, 2, 1)]), True),
-        (ETCD, True, own_data.OwnData(7, [Record(b"key", b"", 2, 2, 1)]), False),
-        ("", False, own_data.OwnData(7, [Record(b"key", b"", 2, 2, 1)]), False),
-        (ETCD, False, own_data.OwnData(7), False),
-        (ETCD, False, StoreError("no leader"), False),
+        (ETCD, None, ["a key"], f"still in the etcd at {ETCD}"),
+        ("", "store-2", ["a key"], "/store/store-2`"),
+        ("", OSError(), ["a key"], "/store/store-1`"),
+        ("", "store-2", [], None),
     ],
-    ids=["own keys", "same etcd", "stopped store", "no own keys", "no answer"],
+    ids=["etcd", "newest member", "damaged member", "everything moved"],
 )
-def test_conflicts_are_looked_for_early_where_that_is_possible(
-    tmp_path, monkeypatch, source, is_same, answer, is_checked
+def test_a_move_says_where_the_data_that_it_left_behind_is(
+    move, monkeypatch, source, newest, left_out, expected
 ):
-    monkeypatch.setattr(store_move, "_is_same_etcd", lambda *_: is_same)
-    monkeypatch.setattr(StoreAccess, "run", Mock(side_effect=[answer]))
-    monkeypatch.setattr(etcd, "ask", Mock())
+    monkeypatch.setattr(store_move, "_is_same_etcd", lambda *_: False)
+    monkeypatch.setattr(store_reset, "newest_member", Mock(side_effect=[newest]))
+    own_data.read.return_value = own_data.OwnData(7, left_out=left_out)
     before = replace(spec_file.create(), etcd_servers=source)
-    store_move._check_own_keys(Home(tmp_path), before, replace(before, etcd_servers=ETCD, etcd_prefix="/new"))
-    assert etcd.ask.called == is_checked
+    _, _, output = move(before, replace(before, etcd_servers="http://127.0.0.1:2"))
+    assert expected in output if expected else "not moved" not in output
+
+
+def test_the_newest_member_is_named_only_if_one_has_data(tmp_path):
+    home, spec = Home(tmp_path), spec_file.create(stores=1)
+    assert store_reset.newest_member(home, spec) is None
+    store_move._found_store(home, spec, own_data.OwnData(7))
+    assert store_reset.newest_member(home, spec) == "store-1"
