@@ -10,7 +10,7 @@ import re
 import shlex
 import shutil
 import sys
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 
 from cluster.commands import COMMANDS, COMPONENT_NAMES, selection
@@ -30,15 +30,16 @@ _ASSIGNED = rf"({HOME_VARIABLE}|{NAME_VARIABLE})=('[^']*'|\S)* $"
 _NOT_ABOUT_THIS_CLUSTER = (*selection.ABOUT_ALL, "run", "test-operator", "join")
 
 
-def as_typed(text: str) -> str:
+def as_typed(text: str, cluster_name: str = "") -> str:
     """Rewrite each `balsa COMMAND` in a message so that it works in the user's shell: with the program's path
     if it is not on the PATH, and with the flag that names the current cluster if that is needed. An installed
     Balsa also gives the full path of a page of its manual, since the user has no checkout.
 
     The user's own text stays as it is: a value in quotation marks, and a line of a log after `| `. Rewriting a
-    message twice changes nothing more."""
+    message twice changes nothing more. Pass `cluster_name` if the message is about another cluster."""
+    spelled = partial(_spelled, cluster_name or selection.chosen_name())
     return "\n".join(
-        line if re.match(_QUOTED_LINE, line) else re.sub(_NAMED, _spelled, manual.located(line))
+        line if re.match(_QUOTED_LINE, line) else re.sub(_NAMED, spelled, manual.located(line))
         for line in text.split("\n")
     )
 
@@ -48,11 +49,10 @@ def with_cluster_name(text: str) -> str:
     return as_typed(text) if selection.chosen_name() else text
 
 
-def _spelled(found: re.Match[str]) -> str:
+def _spelled(name: str, found: re.Match[str]) -> str:
     before, after = found.string[: found.start()], found.string[found.end() :]
     if re.search(_OPEN_QUOTE, before) and re.search(_CLOSING_QUOTE, after):
         return found[0]
-    name = selection.chosen_name()
     arguments = re.split(_END_OF_COMMAND, after, maxsplit=1)[0]
     names_its_own = re.search(_ASSIGNED, before) or re.search(_OWN_SELECTION, arguments)
     is_named = name and not names_its_own and _is_about_a_cluster(arguments.split())

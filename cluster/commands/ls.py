@@ -76,4 +76,5 @@ def _print_table(rows: list[dict[str, Any]]) -> None:
     output.print_table(lines, gap="  ")
     for row in rows:
         if row["problem"]:
-            print(f"{row['name'] or row['directory']}: {row['problem']}", file=sys.stderr)
+            problem = as_typed(row["problem"], row["name"]) if row["name"] else row["problem"]
+            print(f"{row['name'] or row['directory']}: {problem}", file=sys.stderr)

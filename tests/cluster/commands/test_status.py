@@ -209,7 +209,7 @@ def test_a_cluster_that_runs_other_code(sim):
 
 
 @pytest.mark.slow
-def test_the_list_of_clusters(sim):
+def test_the_list_of_clusters(sim, monkeypatch):
     assert sim.balsa("ls") == "2> there are no clusters; `balsa up` starts one\n"
     sim.up(f"{SMALL} --nodes 1")
     sim.balsa("down")
@@ -221,11 +221,12 @@ def test_the_list_of_clusters(sim):
     ]
     sim.balsa("pause apiserver")
     sim.directory.joinpath("home/cluster.json").write_text("{}")
+    monkeypatch.setattr("cluster.commands.selection.typed_name", "")  # A new process has no name from `up`.
     assert sim.balsa("ls") == (
         "   NAME  STATE        NODES  CONTEXT     SERVER                   DIRECTORY\n"
         "*  shop  unavailable  0      balsa-shop  https://127.0.0.1:20001  HOME\n"
         "   -     unknown      -      -           -                        TMP/home\n"
-        "2> shop: No API server is running. apiserver-1 is paused; run `balsa resume apiserver`.\n"
+        "2> shop: No API server is running. apiserver-1 is paused; run `balsa --name shop resume apiserver`.\n"
         "2> TMP/home: TMP/home/cluster.json is damaged (format None instead of 3); to restore it "
         "from the copy of the last start: cp TMP/home/cluster.json.good TMP/home/cluster.json\n"
     )
