@@ -8,6 +8,7 @@ import re
 from collections.abc import Iterable, Mapping
 
 from cluster.cluster_file.description import Build
+from node.images import manifest
 
 CONTEXT, CACHE, INPUTS = "/balsa/context", "/balsa/cache", "/balsa/inputs"
 SCRATCH = "scratch"  # in the cache
@@ -76,7 +77,7 @@ def import_base() -> list[str]:
 
 def with_history(config: bytes) -> bytes:
     """Give a base image's configuration a history if it has none. Without one, Buildah finds no cached step."""
-    found = json.loads(config)
+    found = manifest.config_of(config)
     entries = [{"created": "1970-01-01T00:00:00Z", "comment": each} for each in found["rootfs"]["diff_ids"]]
     return config if found.get("history") else json.dumps(found | {"history": entries}).encode()
 

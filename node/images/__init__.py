@@ -1,6 +1,7 @@
 """Container images: found, fetched, unpacked and garbage-collected, whatever runtime uses them.
 
 types          interface, reference (image names), manifest, errors
+JSON           go_json decodes as Go does, and documents has the shapes
 pulling        client and worker (the process that pulls), pull, concurrency
 registries     registry, hosts (mirrors), web (HTTP), answers, authentication, challenges, credentials
 other sources  archive (image files), engines (Docker and Podman), docker_context, docker_settings, containerd

@@ -6,7 +6,6 @@ Requests ask for no compression, but a proxy or a CDN may compress all the same.
 from __future__ import annotations
 
 import asyncio
-import json
 import time
 import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -15,6 +14,7 @@ from email.utils import mktime_tz, parsedate_tz
 
 import aiohttp
 
+from node.images import documents, go_json
 from node.images.errors import Damaged, PullFailed
 from node.images.stream import CHUNK_BYTES
 
@@ -114,7 +114,7 @@ def reason_of(body: bytes) -> str:
     unless that is HTML.
     """
     try:
-        errors = json.loads(body)["errors"]
+        errors = go_json.decode(body, documents.ERRORS)["errors"]
         text = "; ".join(
             ": ".join(filter(None, (each.get("code", "").lower(), each.get("message")))) for each in errors
         )

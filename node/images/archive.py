@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import fcntl
 import hashlib
-import json
 import posixpath
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
@@ -18,7 +17,7 @@ from pathlib import Path
 from typing import Any, BinaryIO
 
 from certs.files import write_atomic
-from node.images import disk, manifest, packed, stream, tar
+from node.images import disk, documents, go_json, manifest, packed, stream, tar
 from node.images.concurrency import all_or_none, locked
 from node.images.errors import Damaged, ImagesError, NotFound, Unusable
 from node.images.manifest import Descriptor, Manifest
@@ -68,10 +67,15 @@ class Archive:
     def images(self) -> list[Found]:
         try:
             if "manifest.json" in self._members:
-                return [self._image_from_docker_entry(each) for each in self._read_json("manifest.json")]
+                return [
+                    self._image_from_docker_entry(each)
+                    for each in self._read_json("manifest.json", documents.DOCKER_ARCHIVE)
+                ]
             if "index.json" in self._members:
                 return list(
-                    self._images_from_oci_layout(self._read_json("index.json").get("manifests") or [])
+                    self._images_from_oci_layout(
+                        self._read_json("index.json", documents.MANIFEST).get("manifests") or []
+                    )
                 )
         except (AttributeError, TypeError) as error:
             raise Damaged(f"the archive's list of images is not valid: {error}") from error
@@ -115,9 +119,9 @@ class Archive:
             wanted = found
         raise Damaged("the index of the image refers to other indexes only")
 
-    def _read_json(self, name: str) -> Any:
+    def _read_json(self, name: str, shape: go_json.Shape) -> Any:
         try:
-            return json.loads(self._read(name))
+            return go_json.decode(self._read(name), shape)
         except (ValueError, RecursionError) as error:
             raise Damaged(f"{name} in the archive is not valid: {error}") from error
 

@@ -6,7 +6,6 @@ asked for them, and a password goes only to the host that it is for, or to the t
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Awaitable, Callable
 from http import HTTPStatus
@@ -14,7 +13,7 @@ from urllib.parse import urlencode, urlsplit
 
 import aiohttp
 
-from node.images import answers, challenges
+from node.images import answers, challenges, documents, go_json
 from node.images.credentials import Credentials
 from node.images.errors import Denied, PullFailed, Unreachable
 from node.images.hosts import Endpoint
@@ -118,7 +117,7 @@ class Authenticator:
         except (aiohttp.ClientError, OSError, ValueError, Unreachable) as error:
             raise PullFailed(f"{what}: {broken_off(error)}") from error
         try:
-            document = json.loads(data)
+            document = go_json.decode(data, documents.TOKEN)
             return str(document.get("token") or document["access_token"])
         except (ValueError, KeyError, AttributeError, RecursionError) as error:
             raise PullFailed(

@@ -18,7 +18,8 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any
 
-from node.images import docker_context
+from node.images import docker_context, go_json
+from node.images.documents import HELPER_ANSWER, LOGINS
 from node.images.reference import DOCKER
 
 HELPER_TIMEOUT_S = 10.0
@@ -71,7 +72,8 @@ def from_secret(document: Document, metadata: Mapping[str, Any]) -> Document:
     it. A tag that its author has written is removed."""
     coordinates = [metadata.get(each, "") for each in ("namespace", "name", "uid")]
     mark = {_SOURCE: "/".join(coordinates)} if all(coordinates) else {}
-    return {key: value for key, value in document.items() if key != _SOURCE} | mark
+    conformed = go_json.conform(dict(document), LOGINS)
+    return {key: value for key, value in conformed.items() if key != _SOURCE} | mark
 
 
 def lookup(documents: Iterable[Document], repository: str) -> list[Credentials]:
@@ -100,7 +102,7 @@ def of_user(domain: str, helpers: bool, environment: Mapping[str, str] = os.envi
     """
     found: list[Document] = []
     for file in _auth_files(environment):
-        document = docker_context.document(file)
+        document = go_json.conform(docker_context.document(file), LOGINS)
         name = _dict_at(document, "credHelpers").get(domain) or (helpers and document.get("credsStore"))
         if name:
             found.append(_ask(f"docker-credential-{name}", domain))
@@ -139,7 +141,7 @@ def _ask(program: str, domain: str) -> Document:
             check=True,
             start_new_session=True,
         )
-        answer = json.loads(done.stdout)
+        answer = go_json.decode(done.stdout, HELPER_ANSWER)
         name, secret = str(answer["Username"]), str(answer["Secret"])
     except subprocess.TimeoutExpired:
         return {

@@ -3,13 +3,13 @@ Pure."""
 
 from __future__ import annotations
 
-import json
 import platform
 from dataclasses import dataclass
 from typing import Any, TypedDict
 
 import msgspec
 
+from node.images import documents, go_json
 from node.images.errors import Damaged, NotFound, PullFailed
 
 DOCKER = "application/vnd.docker.distribution.manifest"
@@ -70,10 +70,10 @@ def parse(data: bytes, media_type: str = "", wanted: str = "") -> Manifest | Des
             f'media type "{SCHEMA_1[1]}" is no longer supported since containerd v2.0, please rebuild the image as '
             f'"{MANIFESTS[1]}" or "{MANIFESTS[0]}": not implemented'
         )
-    if "manifests" in document:
+    if document.get("manifests") is not None:
         return _choose(document["manifests"], wanted or architecture())
     try:
-        layers = tuple(_parse_descriptor(each) for each in document["layers"])
+        layers = tuple(_parse_descriptor(each) for each in document.get("layers") or ())
         made = Manifest(_parse_descriptor(document["config"]), layers)
     except (KeyError, TypeError, ValueError, OverflowError) as error:
         raise Damaged(f"the manifest is not one of an image ({kind or 'unknown media type'})") from error
@@ -82,9 +82,9 @@ def parse(data: bytes, media_type: str = "", wanted: str = "") -> Manifest | Des
     return made
 
 
-def document_of(data: bytes) -> dict[str, Any]:
+def document_of(data: bytes, shape: go_json.Shape = documents.MANIFEST) -> dict[str, Any]:
     try:
-        document = json.loads(data)
+        document = go_json.decode(data, shape)
     except (ValueError, RecursionError) as error:
         raise Damaged(f"invalid JSON: {error}") from error
     if not isinstance(document, dict):
@@ -94,7 +94,7 @@ def document_of(data: bytes) -> dict[str, Any]:
 
 def config_of(data: bytes) -> dict[str, Any]:
     """Parse the configuration of an image. Raises Damaged if it is invalid."""
-    document = document_of(data)
+    document = document_of(data, documents.CONFIG)
     try:
         msgspec.convert(document, _Config)
     except msgspec.ValidationError as error:
@@ -114,7 +114,7 @@ def diff_ids(config: dict[str, Any], layers: int) -> list[str]:
     """Return the digests of the unpacked layers from the configuration. Raises Damaged unless there are `layers` of
     them.
     """
-    found = (config.get("rootfs") or {}).get("diff_ids")
+    found = (config.get("rootfs") or {}).get("diff_ids") or []
     if not isinstance(found, list) or len(found) != layers or not all(map(is_digest, found)):
         raise Damaged("mismatched image rootfs and manifest layers")
     return found
@@ -156,4 +156,4 @@ def _platform_score(platform_: Any, wanted: str) -> int:
     if platform_.get("os") != "linux" or platform_.get("architecture") != wanted:
         return 0
     baselines = ("", "v1") if wanted == "amd64" else ("", "v8", "v7")
-    return 3 if platform_.get("variant", "") in baselines else 2
+    return 3 if (platform_.get("variant") or "") in baselines else 2

@@ -121,11 +121,16 @@ class Puller:
         self, registry: Registry, reference: str, tag: str, report: Report, fingerprints: Collection[str]
     ) -> UnpackedImage:
         digest = tag if "@" in reference else await self._resolve(registry, reference, tag)
-        known = self._store.find(f"{repository(reference)}@{digest}")
-        is_private = known is not None and self._store.pulled_with(known.id, reference)
-        if is_private and "@" in reference:
-            await registry.manifest(digest)  # so that the registry checks these credentials
-        async with locked(self._store.lock_file, fcntl.LOCK_SH):
+        by_digest = f"{repository(reference)}@{digest}"
+        was_known = self._store.find(by_digest) is not None
+        # Nodes that want the same image take turns, so that only the first one fetches its manifest.
+        async with locked(self._store.lock_file, fcntl.LOCK_SH), locked(self._store.lock_of(digest)):
+            known = self._store.find(by_digest)
+            is_private = self._store.pulled_with(known.id, reference) if known else ()
+            # The registry has just accepted these credentials, if another node used them while this one waited.
+            is_accepted = not was_known and not set(is_private).isdisjoint(fingerprints)
+            if is_private and "@" in reference and not is_accepted:
+                await registry.manifest(digest)  # so that the registry checks these credentials
             if known is None:
                 image_id = await self._fetch(registry, digest, report)
             else:

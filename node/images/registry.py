@@ -215,13 +215,15 @@ class _Download:
         self._size_bytes = 0
         self._was_compressed = False
         self._decodes = False
+        self._may_resume = True
+        self._has_resumed = False
 
     async def run(self) -> None:
         """Download the layer as it is sent, and again with its content encoding removed if that proves
         damaged. The first try does not decode, because object stores call a layer's own gzip a content
         encoding."""
         try:
-            await self._run()
+            await self._resume_or_restart()
         except Damaged:
             if not self._was_compressed:
                 raise
@@ -229,8 +231,27 @@ class _Download:
             self._decodes = True
             await self._run()
 
-    async def _run(self) -> None:
+    async def _resume_or_restart(self) -> None:
+        """Download the layer, and once more from its start if a resumed download fails.
+
+        The partial file may be damaged, and a server need not support ranges. An intact partial file is replaced
+        only when the server begins to send the whole layer, so it survives an outage.
+        """
         self._resume_partial()
+        self._has_resumed = self._size_bytes > 0
+        try:
+            await self._run()
+        except PullFailed as error:
+            if not self._has_resumed or isinstance(error, Unreachable) or _is_of_disk(error.__cause__):
+                raise
+            if not self._file.exists():
+                self._begin_anew()
+            self._may_resume = False
+            await self._run()
+
+    async def _run(self) -> None:
+        if not self._wanted.size_bytes:
+            self._file.touch()  # an empty layer is never fetched
         idle = 0
         while self._size_bytes < self._wanted.size_bytes:
             before = self._size_bytes
@@ -238,7 +259,7 @@ class _Download:
                 await self._fetch()
                 break
             except (aiohttp.ClientError, TimeoutError, OSError) as error:
-                idle = idle + 1 if self._size_bytes == before else 0
+                idle = idle + 1 if self._size_bytes == before or not self._may_resume else 0
                 if _is_of_disk(error):
                     self._file.unlink(missing_ok=True)  # free the space rather than keep the partial file
                     raise PullFailed(f"failed to copy: write {self._file}: {error}") from error
@@ -249,8 +270,6 @@ class _Download:
         self._verify_or_discard()
 
     def _resume_partial(self) -> None:
-        if not self._wanted.size_bytes:
-            self._file.touch()  # an empty layer is never fetched
         if not self._file.exists():
             return
         with self._file.open("rb") as file:
@@ -261,8 +280,9 @@ class _Download:
     async def _fetch(self) -> None:
         disk.check_room(self._file.parent, "the layer", self._wanted.size_bytes - self._size_bytes)
         headers = {"Accept": f"{self._wanted.media_type}, */*"}
-        if self._size_bytes:
+        if self._size_bytes and self._may_resume:
             headers["Range"] = f"bytes={self._size_bytes}-"
+            self._has_resumed = True
         async with await self._place.ask("GET", f"blobs/{self._wanted.digest}", headers) as answer:
             await self._check_blob_status(answer)
             self._was_compressed = answers.is_compressed(answer)
@@ -323,7 +343,7 @@ def _furthest(failures: list[PullFailed]) -> PullFailed | None:
     return max(failures, key=rank, default=None)
 
 
-def _is_of_disk(error: BaseException) -> bool:
+def _is_of_disk(error: BaseException | None) -> bool:
     return isinstance(error, OSError) and not isinstance(
         error, (ConnectionError, TimeoutError, aiohttp.ClientError)
     )

@@ -8,7 +8,8 @@
     packed/pushed-<digest>             manifests and blobs of pushed images, which list them as "blobs"
     blobs/<digest>                     one that is being fetched: a later pull goes on with it
     uses/<hash of a directory>.json    which images the containers of a node need (uses.py)
-    lock, locks/<diff id>              flock: shared while images are added, exclusive while layers are removed
+    lock                               flock: shared while images are added, exclusive while layers are removed
+    locks/<digest>                     flock: held while a layer or a manifest's image is fetched
     documents.lock                     flock: held while a file of images/ is changed
 
 The directory is closed to other users: images have set-user-ID programs. Nothing here is changed in place: a
@@ -34,7 +35,8 @@ from typing import Any
 
 from certs.files import remove_abandoned, write_atomic
 from component_base.program import user_directories
-from node.images import powers, uses
+from node.images import go_json, powers, uses
+from node.images.documents import CONTAINER_DEFAULTS
 from node.images.errors import InUse, StoreError
 from node.images.interface import HeldImage, UnpackedImage
 from node.images.layers import EMPTY, Layers, hex_of
@@ -168,7 +170,9 @@ class Store:
         paths = self.layers.paths(document["layers"])
         if paths is None:
             return None
-        return UnpackedImage(image_id, name, digest, paths, document["config"], document["size_bytes"])
+        # Earlier releases stored the keys as the image spells them.
+        config = go_json.conform(document["config"], CONTAINER_DEFAULTS)
+        return UnpackedImage(image_id, name, digest, paths, config, document["size_bytes"])
 
     # ---- writing
 
@@ -284,7 +288,7 @@ class Store:
     # ---- housekeeping
 
     def lock_of(self, diff_id: str) -> Path:
-        """Return the path of the lock file that is held while the layer is fetched."""
+        """Return the path of the lock file that is held while a layer, or the image of a manifest, is fetched."""
         return self.root / "locks" / hex_of(diff_id)
 
     def tidy(self) -> None:

@@ -23,7 +23,7 @@ from typing import Any
 
 from certs.files import write_atomic
 from component_base.program import logs
-from node.images import archive, manifest
+from node.images import archive, documents, manifest
 from node.images.concurrency import locked
 from node.images.errors import Damaged, InvalidName, NotFound, PullFailed
 from node.images.layers import hex_of
@@ -259,7 +259,7 @@ def _image(digest: str, files: dict[str, Path]) -> archive.Found | None:
         if found.config.media_type not in _IMAGE_CONFIGS:
             return None
         config = _read(files[found.config.digest])
-        if platform := manifest.foreign_platform(manifest.document_of(config)):
+        if platform := manifest.foreign_platform(manifest.document_of(config, documents.CONFIG)):
             raise NotFound(
                 f"this image is for {platform}, and this machine is linux/{manifest.architecture()}"
             )

@@ -76,7 +76,7 @@ def test_which_credential_helper_is_asked(
         """Answer with the program's name as the user, and the server as the password."""
         if (name := command[0].removeprefix("docker-credential-")) == "missing":
             raise FileNotFoundError
-        return SimpleNamespace(stdout=json.dumps({"Username": name, "Secret": input.decode()}))
+        return SimpleNamespace(stdout=json.dumps({"Username": name, "Secret": input.decode()}).encode())
 
     monkeypatch.setattr(subprocess, "run", run)
     (tmp_path / "config.json").write_text(json.dumps(config))

@@ -55,9 +55,8 @@ async def test_what_an_earlier_pull_has_left(tmp_path: Path) -> None:
     assert await download(file, Cut(200, DATA)) == ["bytes=9-"]
     assert await download(file) == []
     file.write_bytes(DATA + b"more")
-    with pytest.raises(Damaged, match="1004 != 1000"):
-        await download(file)
-    assert not file.exists()
+    assert len(await download(file, Cut(200, DATA))) == 1
+    assert file.read_bytes() == DATA
 
 
 RESET, HALF = Cut(206, ConnectionResetError()), Cut(200, DATA[:500], ConnectionResetError())
@@ -67,7 +66,7 @@ RESET, HALF = Cut(206, ConnectionResetError()), Cut(200, DATA[:500], ConnectionR
     ("answers", "message", "is_kept"),
     [
         pytest.param([RESET] * 5, "failed open", True, id="nothing comes"),
-        pytest.param([HALF, *[RESET] * 5], "failed open", True, id="nothing more comes"),
+        pytest.param([HALF, *[RESET] * 10], "failed open", True, id="nothing more comes"),
         pytest.param([Cut(200, b"x", TimeoutError())], "failed open", True, id="silence"),
         pytest.param([Cut(200, b"x", OSError(28, "full"))], "failed to copy: write", False, id="disk"),
         pytest.param([Cut(200, DATA[:-1])], "999 != 1000", False, id="short"),

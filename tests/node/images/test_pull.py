@@ -226,6 +226,42 @@ async def test_what_an_earlier_pull_has_fetched_is_used(
     assert f"GET /v2/a/blobs/{packed} bytes=100-" in registry.asked
 
 
+@pytest.mark.parametrize(
+    "partial", [lambda whole: whole[:100], lambda _: bytes(100), lambda whole: whole * 2]
+)
+@pytest.mark.parametrize("status", [None, 400, 403, 404, 416, 501])
+async def test_neither_a_damaged_partial_download_nor_a_refused_range_fails_a_pull(
+    registry, store, puller, partial, status
+):
+    image = Image([BASE])
+    packed = image.packed_layers[0]
+    (store.blobs / packed.partition(":")[2]).write_bytes(partial(image.blobs[packed]))
+
+    async def refuse_ranges(request):
+        return web.Response(status=status) if status and "Range" in request.headers else None
+
+    registry.interceptor = refuse_ranges
+    assert (await puller.pull(registry.push("a:1", image))).id == image.id
+
+
+async def test_a_partial_download_survives_a_registry_that_refuses_everything(registry, store, puller):
+    image = Image([BASE])
+    packed = image.packed_layers[0]
+    (file := store.blobs / packed.partition(":")[2]).write_bytes(image.blobs[packed][:100])
+    registry.interceptor = _status(502, packed)
+    with pytest.raises(PullFailed, match="502"):
+        await puller.pull(registry.push("a:1", image))
+    assert file.stat().st_size == 100
+
+
+async def test_keys_of_the_configuration_count_in_any_case(registry, store, puller):
+    image = Image([BASE], {"user": "1000", "ENV": ["A=1"]})
+    name = registry.push("a:1", image)
+    assert (await puller.pull(name)).config == {"User": "1000", "Env": ["A=1"]}
+    store.save(image.id, {"config": {"user": "7"}}, [digest(BASE)], 1)  # as earlier releases stored it
+    assert store.find(name).config == {"User": "7"}
+
+
 def _status(code: int, part: str = "/manifests/") -> Any:
     async def answer(request: web.Request) -> web.Response | None:
         return web.Response(status=code) if part in request.path else None
@@ -365,6 +401,33 @@ async def test_one_that_is_pulled_by_two_at_once(registry: Registry, store: Stor
     assert first == second
     fetched = [each for each in registry.asked if each.startswith("GET") and "/blobs/" in each]
     assert all(fetched.count(f"GET /v2/a/blobs/{packed}") == 1 for packed in image.packed_layers)
+    assert registry.asked.count(f"GET /v2/a/manifests/{image.digest}") == 1
+
+
+@pytest.mark.parametrize("by_digest", [False, True])
+async def test_a_shared_pull_admits_only_those_with_credentials(registry, store, by_digest):
+    image, registry.password = Image([BASE]), "right"
+    name = registry.push("a:1", image)
+    name = f"{registry.host}/a@{image.digest}" if by_digest else name
+    logins = [
+        [{"auths": {registry.host: {"username": "me", "password": it}}}] for it in ("right", "right", "no")
+    ]
+    pullers, served = [Puller(store, is_offline=True) for _ in range(4)], []
+
+    async def note(request):
+        if request.method == "GET" and "/manifests/" in request.path and registry._is_allowed(request):
+            served.append(request.path)
+
+    registry.interceptor = note
+    try:
+        pulls = (puller.pull(name, secrets) for puller, secrets in zip(pullers, [*logins, []], strict=True))
+        outcomes = await asyncio.gather(*pulls, return_exceptions=True)
+    finally:
+        for each in pullers:
+            await each.close()
+    assert [isinstance(each, PullFailed) for each in outcomes] == [False, False, True, True]
+    assert len(served) == 1
+    assert store.pulled_with(image.id, name) == Credentials("me", "right").fingerprints
 
 
 async def test_directories_that_a_layer_does_not_describe(registry: Registry, puller: Puller) -> None:
