@@ -314,6 +314,7 @@ class Chunks:
         self.done = False
         self.is_between_chunks = True
         self.payload: list[bytes] | None = [] if with_payload else None
+        self.payload_bytes = 0
         self._max_line_bytes = max_line_bytes
         self._framing_bytes = 0  # the bytes read since llhttp last reported something
         self._after_size = False  # from now on, whatever is not payload is a trailer
@@ -344,6 +345,7 @@ class Chunks:
             if self.done:
                 taken = self._end_in(data)
         payload = b"".join(seen)
+        self.payload_bytes += len(payload)
         framing_bytes = self._framing_bytes + taken - len(payload)
         trailer_bytes = MAX_TRAILER_BYTES if self._after_size else 0
         if framing_bytes > self._max_line_bytes * (len(seen) or 1) + trailer_bytes:

@@ -73,7 +73,7 @@ class Forward:
     http2: bool = False
     deadline_s: float = 0.0
     tls: bool = False
-    max_body_bytes: int = 0  # the limit for a chunked request, with its framing; 0: no limit
+    max_body_bytes: int = 0  # the limit for a chunked request, without its framing; 0: no limit
     like_nginx: bool = False  # `timeout_s` limits each later silence too, and a chunked request gets a length
     streams_requests: bool = False  # A chunked request stays chunked, despite `like_nginx`.
 
@@ -266,7 +266,8 @@ class Exchange:
         413, or abort the connection if the response has begun.
         """
         self._taken += taken
-        if not 0 < self._plan.max_body_bytes < self._taken:
+        size_bytes = self._body.payload_bytes if isinstance(self._body, Chunks) else self._taken
+        if not 0 < self._plan.max_body_bytes < size_bytes:
             return False
         self.cancel()
         if self._answer is None:

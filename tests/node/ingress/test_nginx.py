@@ -375,6 +375,16 @@ async def test_a_server_that_speaks_tls(world, tmp_path):  # noqa: F811
         await answered(world.ask, "GET / HTTP/1.1")
 
 
+async def test_the_framing_of_chunks_does_not_count_towards_the_limit(world):  # noqa: F811
+    stand_in(world, {"proxy-body-size": "1k"})
+    await answered(world.ask, "200 OK")
+    reader, writer = await asyncio.open_connection("127.0.0.1", world.http_port)
+    head = b"POST / HTTP/1.1\r\nHost: shop.localhost\r\nTransfer-Encoding: chunked\r\n\r\n"
+    writer.write(head + b"1\r\nx\r\n" * 1024 + b"0\r\n\r\n")
+    assert (await reader.readline()).startswith(b"HTTP/1.1 200")
+    writer.close()
+
+
 async def test_a_body_in_chunks_has_the_limit_too(world):  # noqa: F811
     stand_in(world, {"proxy-body-size": "1k"})
     await answered(world.ask, "200 OK")
