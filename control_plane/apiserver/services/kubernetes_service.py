@@ -14,6 +14,7 @@ from component_base.program.ticks import IDLE_S, tick
 from control_plane.api import meta
 from control_plane.api.errors import StatusError, is_conflict
 from control_plane.api.meta import Object
+from control_plane.apiserver import bootstrap
 from control_plane.apiserver.core import Core
 from control_plane.apiserver.services.ranges import first_address
 from control_plane.apiserver.services.repair import Repair
@@ -61,8 +62,8 @@ class KubernetesService:
             log.warning("cannot create the kubernetes Service", reason=error)
 
     async def run(self, core: Core) -> None:
-        """Keep this API server among the endpoints of the `kubernetes` Service, and repair Service
-        allocations, until cancelled."""
+        """Keep this API server among the endpoints of the `kubernetes` Service, repair Service
+        allocations, and create a deleted system namespace again, until cancelled."""
         while True:
             await tick(RENEW_INTERVAL_S)
             try:
@@ -70,6 +71,7 @@ class KubernetesService:
                 await (self._give_up_lease(core) if core.is_retiring else self._reconcile(core))
                 await self._repair.look(core)
                 await self._ensure_service(core)
+                await bootstrap.system_namespaces(core)
             except (StoreError, StatusError, AlsoFailed, codec.Undecodable) as error:
                 log.warning("cannot renew this server's endpoint", reason=error)
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import defaultdict
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import pytest
 
+from control_plane.apiserver import bootstrap
 from control_plane.apiserver.services import kubernetes_service
 from control_plane.apiserver.watch_cache.feed import Feed
 from store.client.errors import Unavailable
@@ -60,6 +62,16 @@ async def test_a_round_that_has_lost_every_race_is_made_again(server):
     kubernetes_service._write.return_value = False
     await server.round()
     assert READ in await server.round()
+
+
+async def test_each_round_creates_the_system_namespaces_that_are_missing(server, monkeypatch):
+    core, created = AsyncMock(is_retiring=False, feed=server.feed), AsyncMock()
+    monkeypatch.setattr(bootstrap, "ensure_all", created)
+    monkeypatch.setattr(kubernetes_service, "tick", AsyncMock(side_effect=[None, asyncio.CancelledError]))
+    server._service._repair = server._service._ensure_service = AsyncMock()
+    with pytest.raises(asyncio.CancelledError):
+        await server._service.run(core)
+    assert "kube-node-lease" in [each["metadata"]["name"] for each in created.await_args.args[1]]
 
 
 async def test_the_feed_notes_the_end_of_another_servers_lease():
