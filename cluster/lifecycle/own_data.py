@@ -22,7 +22,7 @@ from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import own_keys
 from cluster.store_access import StoreAccess
-from cluster.wording import counted, join_with_and, some
+from cluster.wording import counted, join_with_and, mib, some
 from component_base.program.process import FatalError
 from store.api import etcd_restore, snapshot_download, snapshot_file
 from store.api.machine import StoreMachine
@@ -31,6 +31,7 @@ from store.auth.ranges import Range, key_range, merge
 from store.auth.table import ROOT, AuthTable
 from store.client import KeyValue, PermissionDenied, StoreClient, pages
 from store.lease.table import Lease, LeaseTable
+from store.mvcc.index import RECORD_OVERHEAD_BYTES
 from store.mvcc.messages import Record
 from store.mvcc.snapshot import rebuild
 
@@ -38,6 +39,7 @@ TIMEOUT_S = 60.0  # for one request
 _PARALLEL_LEASES = 32
 # A lease up to this long starts again with its full TTL, as after a restore, so that its holder can reconnect.
 _SHORT_LEASE_S = 300
+_QUOTA_MARGIN = 1.5  # etcd does not fill its pages, and Kubernetes needs room too.
 
 
 @dataclass(slots=True)
@@ -72,6 +74,19 @@ class OwnData:
         self.leases = [each for each in self.leases if each.id in used]
         if keys and reason:
             self.left_out.append(f"{counted(len(keys), 'own key')} {reason}: {own_keys.named(keys)}")
+
+    def fit_under_quota(self, new: list[Record], quota_bytes: int, used_bytes: int = 0) -> list[Record]:
+        """Return the `new` keys if a store has room for them. Otherwise drop them, because a full store refuses the
+        writes of all its clients. As in etcd's flag, a quota of 0 is the default, and a negative quota is off."""
+        from store.api.service import QUOTA_BYTES  # `balsa save` does without this slow import.
+
+        size_bytes = sum(RECORD_OVERHEAD_BYTES + len(each.key) + len(each.value) for each in new)
+        quota_bytes = quota_bytes or QUOTA_BYTES
+        if 0 < quota_bytes < used_bytes + size_bytes * _QUOTA_MARGIN:
+            reason = f"of {mib(size_bytes)}, which would fill the new store's quota of {mib(quota_bytes)}"
+            self.drop({each.key for each in new}, reason)
+            return []
+        return new
 
     def fit_beside_kubernetes(self) -> None:
         """Drop the keys that would lie among Kubernetes' objects in Balsa's store, which always uses /registry."""

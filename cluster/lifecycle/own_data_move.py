@@ -66,7 +66,8 @@ async def _missing_keys(client: StoreClient, spec: ClusterSpec, data: OwnData) -
         if here is not None and not _is_same(here, there.value, there.lease):
             different.add(there.key)
     data.drop(different, "for which the etcd keeps its own, different value or lease")
-    return list(missing.values())
+    used_bytes = (await client.status()).db_size_in_use_bytes
+    return data.fit_under_quota(list(missing.values()), await client.quota_bytes(), used_bytes)
 
 
 def _is_same(record: Record, value: bytes, lease: int) -> bool:

@@ -36,7 +36,7 @@ from cluster.store_access import StoreAccess
 from cluster.supervisor import fork, store_members
 from cluster.wording import counted
 from control_plane.apiserver.storage import keys, migration
-from store.api import snapshot_command
+from store.api import config_file, flags, snapshot_command
 from store.client import KeyValue, Op, PermissionDenied, StoreClient, StoreError, pages
 from store.client.types import prefix_end
 from store.mvcc.index import TO_THE_END
@@ -64,6 +64,8 @@ def move(home: Home, before: ClusterSpec, wanted: ClusterSpec, progress: Progres
     """Stop the cluster, copy its keys to the store that `wanted` names (Balsa's own or an external etcd), and
     save the specification that uses that store. Raises ClusterError."""
     settings = {name: getattr(wanted, name) for name in ClusterSpec.__slots__ if name.startswith("etcd_")}
+    if not wanted.etcd_servers and "store" in wanted.flags:  # For example, the data may need a larger quota.
+        settings["flags"] = {**before.flags, "store": wanted.flags["store"]}
     after = spec_file.completed(replace(before, **settings))
     _check(home, before, after)
     with progress.during("stopping"):
@@ -134,6 +136,7 @@ def _move_to_own_store(home: Home, before: ClusterSpec, after: ClusterSpec, prog
     with progress.during("reading own keys"):
         own = asyncio.run(own_data.read(home, before))
     own.fit_beside_kubernetes()
+    own.fit_under_quota(own.records, _own_quota_bytes(after))
     warnings = ["authentication is on, as it was in the etcd"] if own.auth.enabled else []
     if earlier := _only_in_earlier_store(home, after, own):
         warnings.append(
@@ -147,6 +150,11 @@ def _move_to_own_store(home: Home, before: ClusterSpec, after: ClusterSpec, prog
     with running_members(home, target), progress.during("moving"):
         count, behind = asyncio.run(_copy(StoreAccess.of(home, before), StoreAccess.of(home, target)))
     return _Moved(count, behind, own, warnings)
+
+
+def _own_quota_bytes(spec: ClusterSpec) -> int:
+    given, _ = flags.parser().parse_known_args(config_file.expanded(spec.flags.get("store", ())))
+    return int(given.quota_backend_bytes)
 
 
 def _only_in_earlier_store(home: Home, spec: ClusterSpec, own: OwnData) -> list[bytes]:

@@ -9,6 +9,7 @@ how a watch resumes.
 from __future__ import annotations
 
 import asyncio
+import re
 import ssl
 from collections.abc import Sequence
 from contextlib import suppress
@@ -331,6 +332,19 @@ class StoreClient:
             except StoreError as error:
                 failure = error
         raise failure or ValueError(f"{endpoint} is no endpoint of this client")
+
+    async def quota_bytes(self, timeout_s: float = 2.0) -> int:
+        """Return the quota of whichever member answers. It is negative if the quota is off, and 0 if the member
+        does not report it. Before 3.6, etcd has the quota only in its metrics."""
+        status = await self.status(timeout_s=timeout_s)
+        if status.quota_bytes:
+            return status.quota_bytes
+        member = next(each for each in self._transport.endpoints.all if each.url == status.endpoint)
+        metrics = await self._transport.ask(member, "GET", "/metrics", b"", timeout_s)
+        found = re.search(
+            rb"^etcd_server_quota_backend_bytes (-?[0-9.]+(?:e\+[0-9]+)?)$", metrics.body, re.MULTILINE
+        )
+        return int(float(found[1])) if found else 0
 
     async def raft_view(self, endpoint: str, timeout_s: float = 2.0) -> dict[str, Any]:
         """Return one member's role, last entries and recent votes. It needs no leader. Members of etcd and of

@@ -81,6 +81,7 @@ class Etcd(MemoryStore):
         self.store = MvccStore(LeaseTable.load(Lease(each, 60) for each in (LEASE, NEW_LEASE)))
         monkeypatch.setattr(StoreClient, "auth", self.accounts)
         monkeypatch.setattr(StoreClient, "lease_grant", self._grant)
+        monkeypatch.setattr(StoreClient, "quota_bytes", AsyncMock(return_value=0))
         monkeypatch.setattr(StoreClient, "lease_time_to_live", self._time_to_live)
 
     async def move(self, data: OwnData, user: str = "") -> str:
@@ -149,6 +150,19 @@ async def test_keys_that_the_user_may_not_write_stay_behind(etcd):
     await etcd.move(data := keys("app/key", "other"), "shop")
     assert etcd.values() == {"app/key": "mine"}
     assert data.left_out == ["1 own key that the etcd's user shop is not allowed to write: other"]
+
+
+@pytest.mark.parametrize(
+    ("quota_bytes", "used_bytes", "fits"),
+    [(1000, 0, True), (1000, 990, False), (0, 990, True), (0, 2 << 30, False), (-1, 2 << 30, True)],
+)
+async def test_keys_that_would_fill_the_etcd_stay_behind(etcd, quota_bytes, used_bytes, fits):
+    etcd.put({"same": "mine"})
+    etcd.statuses[""] = status(db_size_in_use_bytes=used_bytes)
+    StoreClient.quota_bytes.return_value = quota_bytes
+    await etcd.move(data := keys("new", "same"))
+    assert ("new" in etcd.values()) == fits
+    assert [each.rpartition(": ")[2] for each in data.left_out] == ([] if fits else ["new"])
 
 
 async def test_an_etcd_is_not_asked_if_there_is_no_own_data(etcd):

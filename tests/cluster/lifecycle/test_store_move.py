@@ -163,6 +163,18 @@ def test_a_move_says_where_the_data_that_it_left_behind_is(
     assert expected in output if expected else "not moved" not in output
 
 
+@pytest.mark.parametrize("to_etcd", [True, False])
+@pytest.mark.parametrize("store_flags", [{}, {"store": ["--quota-backend-bytes=1000"]}])
+def test_own_keys_stay_behind_if_they_would_fill_the_own_store(move, tmp_path, to_etcd, store_flags):
+    own_data.read.return_value = own_data.OwnData(7, [Record(b"large", b"x" * 1000, 2, 2, 1)])
+    own = spec_file.create(stores=1)
+    before, wanted = (own, replace(own, etcd_servers=ETCD))[:: 1 if to_etcd else -1]
+    _, _, output = move(before, replace(wanted, flags=store_flags))
+    is_limited = bool(store_flags) and not to_etcd
+    assert ("would fill the new store's quota" in output) == is_limited
+    assert ("store" in spec_file.load(Home(tmp_path)).flags) == is_limited
+
+
 def test_the_newest_member_is_named_only_if_one_has_data(tmp_path):
     home, spec = Home(tmp_path), spec_file.create(stores=1)
     assert store_reset.newest_member(home, spec) is None
