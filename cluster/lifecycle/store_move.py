@@ -125,8 +125,6 @@ def _whereabouts(home: Home, source: ClusterSpec) -> str:
 def _out_of_reach(spec: ClusterSpec) -> ClusterSpec:
     """Give Balsa's own store other client ports for the time of the move. On its usual ports, it would acknowledge
     writes of the user's application that the copy has already passed."""
-    if spec.etcd_servers:
-        return spec
     names = [f"{name}/client" for name in spec.store_names()]
     unused = ports.free_ports(len(names), spec.ports.values())
     return replace(spec, ports={**spec.ports, **dict(zip(names, unused, strict=True))})
@@ -185,7 +183,7 @@ def _move_to_etcd(home: Home, before: ClusterSpec, after: ClusterSpec, progress:
 def _is_same_etcd(home: Home, before: ClusterSpec, after: ClusterSpec) -> bool:
     """Tell whether only the prefix changes, so that the user's own keys stay where they are. The cluster ID does
     not suffice, because all etcds with the default peer URL have the same one."""
-    if not (before.etcd_servers and after.etcd_servers):
+    if not before.etcd_servers:
         return False
 
     async def identity(client: StoreClient) -> tuple[int, list[KeyValue]]:

@@ -85,7 +85,7 @@ def read(path: Path, prefix: str = "") -> Backup:
     if machine.store.revision > _MAX_REVISION:
         raise file.damaged(path, "its revision is too high")
     index = machine.store.index
-    live = (each.plain() for each in map(index.current, index.live_keys(b"", TO_THE_END)) if each is not None)
+    live = (each.plain() for each in filter(None, map(index.current, index.live_keys(b"", TO_THE_END))))
     # A key whose lease is missing was about to be deleted.
     records = [each for each in live if not each.lease or machine.leases.exists(each.lease)]
     leases = [Lease(each.id, each.ttl_s, remaining_s=each.remaining_s) for each in machine.leases]

@@ -29,6 +29,7 @@ class MemoryStore:
         self.statuses: dict[str, t.StatusResponse | Exception] = {"": status()}
         monkeypatch.setattr(Transport, "_route", lambda _, operation, needs_leader: self._operate(operation))
         monkeypatch.setattr(StoreClient, "status", lambda _, endpoint="", timeout_s=0: self._status(endpoint))
+        monkeypatch.setattr(StoreClient, "quota_bytes", _default_quota)
         monkeypatch.setattr(StoreClient, "raft_view", _no_view)
         monkeypatch.setattr(StoreClient, "auth", Auth(_no_accounts, _no_accounts))
 
@@ -59,6 +60,10 @@ class MemoryStore:
 
 async def _no_view(*_: object) -> None:
     raise StoreError("Not Found")
+
+
+async def _default_quota(*_: object) -> int:
+    return 0
 
 
 async def _no_accounts(*_: object) -> bytes:

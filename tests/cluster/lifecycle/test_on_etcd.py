@@ -170,26 +170,17 @@ def test_an_earlier_copy_of_the_state_does_not_overwrite_the_etcd(sim, stores):
     assert "/registry/pods/default/new" in stores.etcd.values()
 
 
-def test_a_key_that_the_etcd_has_with_another_value_stops_the_move_before_the_cluster(sim, stores):
+def test_own_keys_that_conflict_with_the_etcd_stay_behind_and_the_cluster_moves(sim, stores):
     sim.up(f"{SMALL} --nodes 0")
-    stores.own.put({"app/same": "1", "app/different": "ours"})
-    stores.etcd.put(theirs := {"app/same": "1", "app/different": "theirs"})
-    assert "for 1 own key: app/different." in sim.balsa(f"up --move-data {ETCD}")
-    assert stores.etcd.values() == theirs
+    stores.own.put({"app/same": "1", "app/different": "ours", "/shop/pods/default/web": ""})
+    stores.etcd.put(theirs := {"app/same": "1", "app/different": "theirs", "/shop.balsa_owner": "token /x"})
+    output = sim.balsa(f"up --move-data {ETCD}")
+    assert "different value or lease: app/different\n" in output
+    assert "which Kubernetes uses in the etcd: /shop/pods/default/web\n" in output
+    assert "what was not moved is still in the previous store" in output
+    assert {key: value for key, value in stores.etcd.values().items() if "registry" not in key} == theirs
+    assert sim.spec.etcd_servers
     assert sim.home.is_running()
-
-    sim.balsa("down")
-    assert "for 1 own key: app/different." in sim.balsa(f"up --move-data {ETCD}")
-    assert theirs.items() <= stores.etcd.values().items()
-    assert sim.spec.etcd_servers == ""
-
-
-def test_own_keys_do_not_move_into_the_prefix_of_another_cluster(sim, stores):
-    sim.up(f"{SMALL} --nodes 0")
-    stores.own.put({"/shop/pods/default/web": ""})
-    stores.etcd.put({"/shop.balsa_owner": "token /elsewhere"})
-    assert "would lie among the objects of a cluster" in sim.balsa(f"up --move-data {ETCD}")
-    assert list(stores.etcd.values()) == ["/shop.balsa_owner"]
 
 
 def test_a_move_that_is_repeated_keeps_the_stores_earlier_data(sim, stores):

@@ -18,7 +18,7 @@ from cluster.lifecycle import etcd, own_data, store_move, store_reset
 from cluster.lifecycle.progress import Progress
 from cluster.state import pki, spec_file
 from cluster.store_access import StoreAccess
-from cluster.supervisor import fork
+from cluster.supervisor import fork, store_members
 from store.api import snapshot_command
 from store.auth.messages import AuthState
 from store.mvcc.messages import Record
@@ -180,3 +180,49 @@ def test_the_newest_member_is_named_only_if_one_has_data(tmp_path):
     assert store_reset.newest_member(home, spec) is None
     store_move._found_store(home, spec, own_data.OwnData(7))
     assert store_reset.newest_member(home, spec) == "store-1"
+
+
+@pytest.mark.parametrize("to_etcd", [True, False])
+def test_a_move_names_its_target_and_the_data_that_it_keeps(move, tmp_path, to_etcd):
+    own = spec_file.create(stores=1)
+    store_move._found_store(home := Home(tmp_path), own, own_data.OwnData(7))
+    (home.stores / "store-1" / "member" / "wal").mkdir(parents=True)
+    (home.stores / "store-1" / "member" / "wal" / "log").touch()
+    store_members.unmark(home.stores / "store-1")
+    _, _, output = move(*(own, replace(own, etcd_servers=ETCD))[:: 1 if to_etcd else -1])
+    assert f"moved to {ETCD if to_etcd else f'the store in {home.stores}'}" in output
+    assert ("the previous data stay in the etcd" in output) != to_etcd
+    assert ("store-1.former" in output) != to_etcd
+    assert "also moved" not in output
+
+
+@pytest.mark.parametrize("behind", [0, 70_000])
+def test_a_move_warns_if_the_revision_has_fallen(move, behind):
+    own_data.read.return_value = own_data.OwnData(7, [Record(b"key", b"", 2, 2, 1)])
+    store_move._copy.return_value = (0, behind)
+    _, _, output = move(before := spec_file.create(), replace(before, etcd_servers=ETCD))
+    assert ("resourceVersions have fallen" in output) == bool(behind)
+    assert ("fencing tokens have fallen" in output) == bool(behind)
+
+
+async def test_the_copy_leaves_out_stopped_api_servers_and_finishes_before_it_is_marked_complete(monkeypatch):
+    async def finish():
+        seen.append(etcd.MOVING.decode() in memory.values())
+
+    memory, seen = MemoryStore(monkeypatch), []
+    await store_move._copy(StoreAccess(ETCD), StoreAccess(ETCD), finish)
+    assert seen == [True]
+    assert memory.values() == {}
+    found = [Record(key, b"", 2, 2, 1) for key in (store_move.API_SERVERS + b"a", b"/registry/pods/a")]
+    async with StoreAccess(ETCD).client() as client:
+        assert await store_move._write(client, client, found, {0: 0}) == 1
+
+
+def test_a_move_to_the_same_store_is_refused_and_the_own_store_is_not_claimed(tmp_path, monkeypatch):
+    home, own = Home(tmp_path), spec_file.create()
+    with pytest.raises(ClusterError, match="in this store already"):
+        store_move._check(home, own, own)
+    monkeypatch.setattr(etcd, "require", Mock())
+    monkeypatch.setattr(etcd, "ask", Mock())
+    store_move._check(home, replace(own, etcd_servers=ETCD), own)
+    assert [each.args[0].servers for each in etcd.ask.call_args_list] == [ETCD]

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import io
 import json
+import os
 import shutil
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
@@ -16,10 +18,13 @@ from cluster.home import Home
 from cluster.lifecycle import own_data, restored_members, up
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
+from cluster.saved import backup as backup_file
 from cluster.saved import restore
 from cluster.state import pki, spec_file
 from control_plane.api import machines
-from store.api import snapshot_command
+from store.api import snapshot_command, snapshot_file
+from store.auth.messages import AuthState
+from store.mvcc.messages import Record
 from store.raft.membership import Membership
 from tests.cluster.saved.own_data import assert_has_sample, machine_of, records_of, sample
 
@@ -49,10 +54,10 @@ def home(tmp_path, monkeypatch):
 def backup(tmp_path):
     """Write a backup of a store with the sample data and these other keys."""
 
-    def write(values, revision=0):
+    def write(values, revision=0, own=None):
         shutil.rmtree(member := tmp_path / "member", ignore_errors=True)
         members = Membership.initial({"m": ["https://127.0.0.1:1"]}, "token")
-        snapshot_command.write_member(member, own_data.new_store(sample(), values, revision), members)
+        snapshot_command.write_member(member, own_data.new_store(own or sample(), values, revision), members)
         (path := tmp_path / "backup.db").unlink(missing_ok=True)
         assert snapshot_command.main(["save", str(path), f"--data-dir={member}"]) == 0
         return path
@@ -153,6 +158,7 @@ def test_joined_machines_and_the_records_of_balsa_are_not_restored(home, backup)
 def test_a_revision_that_cannot_be_raised_is_refused(home, backup):
     with pytest.raises(ClusterError, match="its revision is too high"):
         start(backup({}, revision=2**62), home)
+    start(backup({}, revision=2**62 - 1), home)
 
 
 def test_encrypted_objects_need_their_keys(home, backup):
@@ -241,3 +247,64 @@ def test_restored_members_are_not_forgotten_if_the_start_from_them_fails(home, b
     assert restored_members.as_backup(home, progress) == path
     restored_members.finish(home)
     assert restored_members.as_backup(home, progress) is None
+
+
+def test_events_are_not_restored_and_authentication_stays_off(home, backup):
+    event = Record(b"/registry/events/default/a", stored("Event", "a", namespace="default"), 2, 2, 1, 42)
+    path = backup(cluster(), own=replace(sample(), records=[event], auth=AuthState()))
+    assert backup_file.read(path).values.keys() == cluster().keys()
+    assert "authentication" not in start(path, home)[1]
+
+
+def test_a_key_whose_lease_is_missing_is_not_restored(backup, monkeypatch):
+    machine = snapshot_file.load(path := backup({}))
+    machine.leases = own_data.new_store(own_data.OwnData(), {}, 1).leases
+    monkeypatch.setattr(snapshot_file, "load", lambda _: machine)
+    assert [each.key for each in backup_file.read(path).content.records] == [b"/registry-mirror", b"\xff\x00"]
+
+
+def test_a_pipe_is_not_read_to_see_whether_it_is_a_backup(backup):
+    output, source = os.pipe()
+    with os.fdopen(output, "rb"), os.fdopen(source, "wb", buffering=0) as pipe:
+        pipe.write(backup({}).read_bytes()[:4096])
+        assert not backup_file.is_one(Path(f"/dev/fd/{output}"))
+
+
+def test_a_prefix_is_refused_for_a_backup_without_objects(home, backup):
+    with pytest.raises(ClusterError, match="it has no Kubernetes objects"):
+        start(backup({}), home, etcd_prefix="/a")
+
+
+def test_store_only_restores_all_clusters_of_a_backup(home, backup):
+    start(backup(values := cluster("/a") | cluster("/b")), home, store_only="on")
+    assert values.keys() <= records_of(machine_of(home)).keys()
+
+
+def test_an_ipv4_range_implies_no_second_family(backup):
+    ranges = stored("ServiceCIDR", "kubernetes", "networking.k8s.io/v1", spec={"cidrs": [5, "10.97.0.0/16"]})
+    found = backup_file.read(backup(cluster() | {b"/registry/servicecidrs/kubernetes": ranges}))
+    assert backup_file.implied_settings(found) == {}
+    assert backup_file.service_range(found) == "10.97.0.0/16"
+
+
+def test_paths_stay_unless_a_volume_lay_in_a_state_directory(home, backup):
+    other = {"path": "/old/nodes/node-1/local-volumes/data"}
+    values = {
+        b"/registry/configmaps/default/a": stored("ConfigMap", "a", namespace="default", spec=other),
+        b"/registry/persistentvolumes/a": stored("PersistentVolume", "a", spec={"local": {"path": "/old/a"}}),
+    }
+    start(backup(cluster() | values), home)
+    assert records_of(machine_of(home))[b"/registry/persistentvolumes/a"].value.count(b'"/old/a"') == 1
+
+
+def test_services_get_new_addresses_if_the_same_cluster_has_another_range_now(home, backup):
+    spec, _ = start(backup(cluster()), home, stores=1)
+    pki.ensure(home, spec)
+    authority = {"ca.crt": (home.pki / "ca.crt").read_text()}
+    ranges = stored("ServiceCIDR", "kubernetes", "networking.k8s.io/v1", spec={"cidrs": ["10.97.0.0/16"]})
+    values = {
+        ROOT_CA: stored("ConfigMap", "kube-root-ca.crt", namespace="kube-system", data=authority),
+        b"/registry/servicecidrs/kubernetes": ranges,
+    }
+    replace_store(home, backup(cluster() | values), may_replace=True)
+    assert b"/registry/servicecidrs/kubernetes" not in records_of(machine_of(home))

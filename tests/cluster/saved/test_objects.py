@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from cluster.components import store_for_pods
 from cluster.saved import objects
 from cluster.state import relocation
 from cluster.state.relocation import Place
@@ -30,6 +31,13 @@ def test_nothing_that_opens_the_cluster_is_saved():
     assert saved(b"configmaps/shop/kube-root-ca.crt") is None
     assert saved(b"secrets/a/own", type="Opaque", data={"a": "eA=="})["data"] == {"a": "eA=="}
     assert saved(b"configmaps/shop/kube-root-ca.crt.mine") is not None
+
+
+def test_the_credentials_that_pods_have_for_the_store_are_not_saved():
+    metadata = {"name": "a", "labels": {store_for_pods.LABEL: "true"}}
+    assert saved(b"secrets/shop/a", metadata=metadata) is None
+    assert saved(b"configmaps/shop/a", metadata=metadata) is None
+    assert saved(b"serviceaccounts/shop/a", metadata=metadata) is not None
 
 
 def test_pods_start_again_unless_they_have_ended():

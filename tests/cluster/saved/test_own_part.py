@@ -5,7 +5,7 @@ from __future__ import annotations
 import io
 from dataclasses import replace
 from pathlib import Path
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from msgspec import structs
@@ -146,3 +146,36 @@ def test_a_part_that_unpacks_to_too_much_is_refused(monkeypatch):
     monkeypatch.setattr(own_part, "MAX_BYTES", 10)
     with pytest.raises(file.BadFile, match="more than 10 bytes"):
         own_part.read(file.read(FIXTURE))
+
+
+def test_a_part_of_the_largest_size_is_accepted(monkeypatch):
+    monkeypatch.setattr(own_part, "MAX_BYTES", 10)
+    own_part._check_size(io.BytesIO(bytes(10)))
+
+
+def test_a_key_may_have_as_many_versions_as_revisions(home, saved):
+    start(saved(with_first(version=2), store_only())[1], home)
+    assert records_of(machine_of(home))[b"/registry-mirror"].version == 2
+
+
+def test_own_keys_cannot_become_objects_of_the_copy(home, saved, monkeypatch):
+    monkeypatch.setattr(own_data.OwnData, "fit_beside_kubernetes", lambda _: None)
+    _, path = saved(own_data.OwnData(9, [Record(b"/registry/pods/a/b", b"", 2, 2, 1)]))
+    with pytest.raises(file.BadFile, match="its own keys include /registry/pods/a/b"):
+        start(path, home)
+
+
+def test_a_lone_store_keeps_its_settings_and_needs_neither_objects_nor_images(home, saved, monkeypatch):
+    for module, name in ((save, "with_states"), (save, "_add_images"), (load, "Store")):
+        monkeypatch.setattr(module, name, Mock(side_effect=AssertionError(name)))
+    assert start(saved(sample(), store_only())[1], home).store_names() == ["store-1"]
+
+
+def test_a_cluster_keeps_the_settings_that_a_lone_store_refuses(saved):
+    _, path = saved(sample(), replace(spec_file.create(nodes=1, stores=1), etcd_servers="http://127.0.0.1:1"))
+    assert file.read(path).index.settings.keys() >= {"nodes", "stores"}
+
+
+def test_the_records_of_api_servers_are_left_out_without_a_warning(saved, monkeypatch):
+    monkeypatch.setattr(save, "with_states", lambda *_: State(9, {b"/registry/masterleases/": b""}))
+    assert saved(sample())[0].left_out == []
