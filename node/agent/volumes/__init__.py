@@ -4,6 +4,7 @@ framework      interface, registry, manager, refresher, pod_files (where the dir
 API objects    config_map, secret, downward_api, projected (with trust_bundle); they share api_object, sources,
                payload, atomic_writer and renewal (the faults that renew credentials)
 on the node    empty_dir, image, host_path (with node_paths, path_record and host_mounts), node_start
-claims         persistent_volume_claim, local_path, csi, csi_growth (expansion), usage (statistics)
+claims         persistent_volume_claim, local_path, csi, csi_growth (expansion), usage (statistics),
+               single_pod (ReadWriteOncePod)
 for all types  subpath, nested (mount points inside read-only volumes), ownership (fsGroup), cleanup
 """

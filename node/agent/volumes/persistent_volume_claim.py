@@ -13,7 +13,7 @@ from control_plane.api.support import storage, table
 from node.agent.downward import NodeFacts
 from node.agent.errors import MountError, VolumeError
 from node.agent.pod_spec import name, namespace, uid
-from node.agent.volumes import csi, host_path, local_path, ownership
+from node.agent.volumes import csi, host_path, local_path, ownership, single_pod
 from node.agent.volumes.interface import Request, Services, Volume
 
 IN_USE = "local-path"  # a link in the directory of a pod's volume, to the `local` volume that it has
@@ -68,6 +68,7 @@ async def _mount(request: Request, claim_name: str, read_only: bool, owner: str 
     if bound_to != claim["metadata"].get("uid"):
         raise VolumeError(f"PersistentVolume {volume_name} is not bound to PVC {claim_name}")
     _check(volume, request.services.node())
+    single_pod.reserve(volume, request.directory)
     return replace(await _mount_bound(request, volume, read_only), group=_annotated_group(volume))
 
 
