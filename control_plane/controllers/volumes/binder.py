@@ -25,6 +25,10 @@ from control_plane.controllers.volumes.volume_side import VolumeSide
 
 RESYNC_S = 15.0
 _BOUND_WITHOUT_UID = "Kubernetes would mark this claim as Lost, because the claimRef of its volume has no UID"
+_NOT_SCHEDULED = (
+    "Kubernetes would leave this claim Pending, because it waits for the scheduler and its pod has bypassed the "
+    "scheduler. Replace the pod's nodeName with a nodeSelector for kubernetes.io/hostname."
+)
 BY_CLAIM = "claim"
 _RESERVED_FOR, _FREE_IN_CLASS, _WAITING = "reserved for", "free in class", "waiting in class"
 _NAMES_VOLUME = "names volume"
@@ -125,6 +129,8 @@ class PersistentVolumeBinder(Controller):
         if volume is not None:
             if not _is_reserved(volume):
                 volume = self._keep_choice(claim, volume)
+                if claims.waits_for_consumer(claim, storage_class):
+                    self.record(claim, WARNING, differences.REASON, _NOT_SCHEDULED)
             await self._bind(volume, claim)
             return None
         if claims.waits_for_consumer(claim, storage_class):
@@ -133,6 +139,7 @@ class PersistentVolumeBinder(Controller):
                 self._say_who_is_awaited(claim)
                 await self._write_claim_status(claim, "Pending")
                 return None
+            self.record(claim, WARNING, differences.REASON, _NOT_SCHEDULED)
             claim = claims.annotated(claim, claims.SELECTED_NODE, meta.name_of(consumer))
         if claims.class_of(claim):
             return await self._provision(claim, storage_class)

@@ -12,6 +12,7 @@ import pytest
 from control_plane.api import lost_volumes
 from control_plane.api.meta import Object
 from control_plane.client.gvr import (
+    EVENTS,
     NODES,
     PERSISTENT_VOLUME_CLAIMS,
     PERSISTENT_VOLUMES,
@@ -258,6 +259,26 @@ async def test_dynamic_volume_waits_for_its_consumer_and_goes_with_its_claim() -
         hold(world, "n2", "")
         await world.clock.advance(20)
         assert world.phases() == ()
+
+
+@pytest.mark.parametrize("is_scheduled", [False, True])
+@pytest.mark.parametrize("has_free_volume", [False, True])
+async def test_a_waiting_claim_is_bound_with_a_warning_if_its_pod_bypassed_the_scheduler(
+    is_scheduled: bool, has_free_volume: bool
+) -> None:
+    world, waiting = World(), claim(storageClassName="standard")
+    if is_scheduled:
+        waiting["metadata"]["annotations"] = {"volume.kubernetes.io/selected-node": "n2"}
+    async with loops(world):
+        world.api.create(STORAGE_CLASSES, STANDARD)
+        if has_free_volume:
+            world.api.create(PERSISTENT_VOLUMES, volume("v", storageClassName="standard"))
+        world.api.create(PERSISTENT_VOLUME_CLAIMS, waiting)
+        world.pod("p", "n2", persistentVolumeClaim={"claimName": "c"})
+        await world.clock.advance(2)
+        assert world.claim()["status"]["phase"] == "Bound"
+        reasons = [event["reason"] for event in world.api.list(EVENTS)]
+        assert ("DiffersFromKubernetes" in reasons) != is_scheduled
 
 
 async def test_a_volume_says_that_it_has_data_once_its_own_node_holds_it() -> None:
