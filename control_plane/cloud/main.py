@@ -27,6 +27,7 @@ from control_plane.cloud.route import RouteController
 from control_plane.cloud.service import ServiceController
 from control_plane.cloud.volumes.attacher import VolumeAttachmentController
 from control_plane.cloud.volumes.driver import DriverClient
+from control_plane.cloud.volumes.keeper import DriverKeeper
 from control_plane.cloud.volumes.local_clones import LocalCloneController
 from control_plane.cloud.volumes.provisioner import VolumeController
 from control_plane.controllers.context import Context, Options
@@ -61,12 +62,13 @@ def _enabled_controllers(
 ) -> Sequence[Callable[[Context], Controller]]:
     of = _LocalCloud(args, client, may_mount)
     has_routes = args.configure_cloud_routes and args.cluster_network_namespace
+    of_volumes = [of.volume, of.volume_attachment, of.driver_keeper, of.local_clone]
     made = {
         "cloud-node-controller": [of.node],
         "cloud-node-lifecycle-controller": [of.node_lifecycle],
         "service-lb-controller": [of.service],
         "node-route-controller": [of.route] if has_routes else [],
-        "volume-controller": [of.volume, of.volume_attachment, of.local_clone] if args.disk_directory else [],
+        "volume-controller": of_volumes if args.disk_directory else [],
     }
     return [each for name in CONTROLLERS if name in args.controllers for each in made[name]]
 
@@ -108,7 +110,12 @@ class _LocalCloud:
         return VolumeController(context, self._driver_client(context))
 
     def volume_attachment(self, context: Context) -> Controller:
-        return VolumeAttachmentController(context, self._driver_client(context))
+        attacher = VolumeAttachmentController(context, self._driver_client(context))
+        self._disks.warn = attacher.warn_about_disk
+        return attacher
+
+    def driver_keeper(self, context: Context) -> Controller:
+        return DriverKeeper(context, self._driver_client(context))
 
     def local_clone(self, context: Context) -> Controller:
         nodes = self._args.node_directory or Path()

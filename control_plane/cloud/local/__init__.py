@@ -7,5 +7,6 @@ routes.py          routes between the nodes' pod CIDRs, in the cluster's own net
 disks.py           disks, which are directories
 disk_driver.py     the CSI driver of those disks
 mounts.py          mounts a disk at a pod's volume
+fencing.py         stops a node from writing to a disk that is detached while it is mounted
 tree_copy.py       copies a volume's directory, for clones
 """

@@ -3,12 +3,13 @@
     controller    one socket, for the controllers that provision, attach and resize volumes
     node          one socket for each node, which registers there as any driver does
 
-It is started when the first volume is requested from it.
+It is started when the first volume is requested from it, or when `volumes/keeper.py` finds that it has volumes.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
 from typing import Any
@@ -18,7 +19,7 @@ from control_plane.client.csi_messages import CSI, REGISTRATION
 from control_plane.client.rpc import Fields
 from control_plane.cloud.csi import server
 from control_plane.cloud.csi.server import Method, Refused
-from control_plane.cloud.local import mounts
+from control_plane.cloud.local import fencing, mounts
 from control_plane.cloud.local.disks import Disk, Disks, InUse, NoDisk
 from control_plane.cloud.local.state import VOLUME, Faults
 from control_plane.cloud.provider import CloudError, NotYet
@@ -62,6 +63,8 @@ class DiskDriver:
         """
         self.disks = Disks(directory)
         self.endpoint = directory / "csi.sock"
+        # This reports a warning about a disk: the disk's ID, a reason and a message. CSI has no field for one.
+        self.warn: Callable[[str, str, str], None] = lambda *_: None
         self._nodes = nodes
         self._faults = faults
         self._may_mount = may_mount
@@ -72,6 +75,7 @@ class DiskDriver:
         # The copies in progress, by new disk: the source and the task.
         self._copies: dict[str, tuple[str, asyncio.Task[Disk]]] = {}
         self._deletions: dict[str, asyncio.Task[None]] = {}
+        self._detaching: Counter[str] = Counter()  # the calls in progress, by disk
 
     async def start(self) -> None:
         """Start the CSI identity and controller services, unless they run already. Raises ImportError, OSError."""
@@ -96,7 +100,8 @@ class DiskDriver:
             return
         await _stop(self._of_nodes.pop(name, []))
         endpoint = kubelet / "plugins" / NAME / "csi.sock"
-        services = {"csi.v1.Identity": self._identity(), "csi.v1.Node": _Node(self.disks, name).methods()}
+        node = _Node(self.disks, name, lambda disk: disk in self._detaching)
+        services = {"csi.v1.Identity": self._identity(), "csi.v1.Node": node.methods()}
         registration = {"pluginregistration.Registration": _registration_methods(endpoint)}
         self._of_nodes[name] = [
             await server.serve(endpoint, CSI, services),
@@ -200,8 +205,33 @@ class DiskDriver:
         return {}
 
     async def _detach_disk(self, asked: Fields) -> Fields:
-        self.disks.detach(asked.get("volume_id", ""), _required_field(asked, "node_id"))
+        disk, node = asked.get("volume_id", ""), _required_field(asked, "node_id")
+        if self._is_attached(disk, node):
+            # The record changes last, so that no other node gets the disk before this one has lost it.
+            self._detaching[disk] += 1
+            try:
+                outcome = await asyncio.to_thread(fencing.revoke, self.disks.data(disk), self._nodes / node)
+            finally:
+                self._detaching -= Counter([disk])
+            self._report_fencing(disk, node, outcome)
+        self.disks.detach(disk, node)
         return {}
+
+    def _is_attached(self, disk: str, node: str) -> bool:
+        try:
+            return self.disks.get(disk).node == node
+        except NoDisk:
+            return False
+
+    def _report_fencing(self, disk: str, node: str, outcome: fencing.Outcome) -> None:
+        if outcome.failure:
+            text = f"The disk is detached from {node}, but can still be written: {outcome.failure}"
+            self.warn(disk, "FencingFailed", text)
+        elif outcome.was_mounted:
+            text = f"The disk was detached from {node} while a container had it mounted. It is now read-only there."
+            if outcome.killed:
+                text += f" Processes killed because they had files open for writing: {len(outcome.killed)}."
+            self.warn(disk, "ForcedDetach", text)
 
     async def _expand_disk(self, asked: Fields) -> Fields:
         self._refuse_if_deleting(asked.get("volume_id", ""))
@@ -219,7 +249,8 @@ class DiskDriver:
 class _Node:
     """The driver's node service for one node."""
 
-    def __init__(self, disks: Disks, name: str) -> None:
+    def __init__(self, disks: Disks, name: str, is_detaching: Callable[[str], bool]) -> None:
+        self._is_detaching = is_detaching
         self._disks = disks
         self._name = name
 
@@ -235,7 +266,7 @@ class _Node:
 
     async def _mount_disk(self, asked: Fields) -> Fields:
         disk = self._disks.with_data(asked.get("volume_id", ""))
-        if disk.node != self._name:
+        if disk.node != self._name or self._is_detaching(disk.id):
             raise Refused("FAILED_PRECONDITION", f"disk {disk.id} is not attached to {self._name}")
         target = Path(_required_field(asked, "target_path"))
         mounts.show(self._disks.data(disk.id), target, read_only=bool(asked.get("readonly")))

@@ -12,6 +12,7 @@ import os
 from pathlib import Path
 
 CLONE_NEWNS = 0x00020000
+_CLONE_FS = 0x200
 READ_ONLY, REMOUNT, BIND, RECURSIVE, SLAVE = 0x1, 0x20, 0x1000, 0x4000, 0x80000
 DETACH = 2
 # A remount in a user namespace is refused if it drops these flags. mount(2) has the same values for them.
@@ -39,7 +40,7 @@ def show(data: Path, target: Path, *, read_only: bool) -> None:
     _mount(data, target, BIND)
     if read_only:
         try:
-            _mount(None, target, BIND | REMOUNT | READ_ONLY | (os.statvfs(target).f_flag & _LOCKED_FLAGS))
+            _make_read_only(target)
         except OSError:
             hide(target)  # Otherwise the next attempt would accept the writable mount.
             raise
@@ -47,12 +48,39 @@ def show(data: Path, target: Path, *, read_only: bool) -> None:
 
 def hide(target: Path) -> None:
     """Unmount and remove `target`, if it is there. Raises OSError."""
+    unmount(target)
+    if target.is_dir():
+        target.rmdir()
+
+
+def unmount(target: Path) -> None:
+    """Unmount whatever is mounted at `target`. Raises OSError."""
     while _libc.umount2(os.fsencode(target), DETACH) == 0:
         pass
     if (number := ctypes.get_errno()) not in (errno.EINVAL, errno.ENOENT):
         raise OSError(number, os.strerror(number), str(target))
-    if target.is_dir():
-        target.rmdir()
+
+
+def make_read_only_in(process: Path, target: Path) -> None:
+    """Make a mount read-only in the namespace of another process, which is given by its directory in /proc.
+
+    The calling thread stays in that namespace, so it has to end afterwards. Raises OSError.
+    """
+    with (process / "ns" / "mnt").open() as namespace:
+        root = os.open(process / "root", os.O_PATH)
+        try:
+            if _libc.unshare(_CLONE_FS) != 0 or _libc.setns(namespace.fileno(), CLONE_NEWNS) != 0:
+                number = ctypes.get_errno()
+                raise OSError(number, os.strerror(number), str(process))
+            os.fchdir(root)
+            os.chroot(".")
+        finally:
+            os.close(root)
+    _make_read_only(target)
+
+
+def _make_read_only(target: Path) -> None:
+    _mount(None, target, BIND | REMOUNT | READ_ONLY | (os.statvfs(target).f_flag & _LOCKED_FLAGS))
 
 
 def _is_mounted(target: Path) -> bool:

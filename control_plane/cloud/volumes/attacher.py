@@ -8,16 +8,19 @@ from __future__ import annotations
 
 from control_plane.api import meta
 from control_plane.api.meta import Object
-from control_plane.client.gvr import CSI_NODES, PERSISTENT_VOLUMES, VOLUME_ATTACHMENTS
+from control_plane.client.gvr import (
+    CSI_NODES,
+    PERSISTENT_VOLUME_CLAIMS,
+    PERSISTENT_VOLUMES,
+    VOLUME_ATTACHMENTS,
+)
 from control_plane.client.rpc import CallFailed
 from control_plane.client.workers import RequeueAfter
 from control_plane.cloud.volumes import plan
-from control_plane.cloud.volumes.driver import BUSY_RETRY_S, RETRY_S, DriverClient
-from control_plane.controllers.context import Context
+from control_plane.cloud.volumes.driver import BUSY_RETRY_S, DriverClient
+from control_plane.controllers.context import WARNING, Context
 from control_plane.controllers.controller import Controller, named
 from control_plane.controllers.volumes import claims
-
-_SERVE_NODES = "@nodes"  # No object can have this queue key.
 
 
 class VolumeAttachmentController(Controller):
@@ -29,12 +32,11 @@ class VolumeAttachmentController(Controller):
         self._driver = driver
         self._finalizer = plan.attached(driver.name)
         self.volumes = self.informer(PERSISTENT_VOLUMES)
+        self._claims = self.informer(PERSISTENT_VOLUME_CLAIMS)
         self.attachments = self.informer(VOLUME_ATTACHMENTS)
         self.reconcile_each(self.attachments)
 
     async def reconcile(self, key: str) -> RequeueAfter:
-        if key == _SERVE_NODES:
-            return await self._serve_nodes()
         found = named(self.attachments, key)
         if found is None or found["spec"]["attacher"] != self._driver.name:
             return None
@@ -42,8 +44,6 @@ class VolumeAttachmentController(Controller):
         if is_deleting and self._finalizer not in meta.finalizers(found):
             return None
         if not is_deleting and meta.nested(found, "status", "attached"):
-            await self._driver.start()  # the node will call the driver
-            self.queue.add_after(_SERVE_NODES, BUSY_RETRY_S)
             return None
         try:
             await (self._detach(found) if is_deleting else self._attach(found))
@@ -53,16 +53,14 @@ class VolumeAttachmentController(Controller):
             return BUSY_RETRY_S
         return None
 
-    async def _serve_nodes(self) -> RequeueAfter:
-        """Keep the driver on all nodes while it has attachments.
-
-        An attachment may be seen before its Node, and in a cluster that was opened from a file, before the node's
-        directory exists.
-        """
-        if all(found["spec"]["attacher"] != self._driver.name for found in self.attachments.list()):
-            return None
-        await self._driver.start()
-        return RETRY_S
+    def warn_about_disk(self, handle: str, reason: str, message: str) -> None:
+        """Record a driver's warning as an Event on the disk's PersistentVolume, and on that volume's claim."""
+        for volume in self.volumes.list():
+            source = volume["spec"].get("csi") or {}
+            if (source.get("driver"), source.get("volumeHandle")) == (self._driver.name, handle):
+                self.record(volume, WARNING, reason, message)
+                if claim := named(self._claims, claims.holder_key(volume) or ""):
+                    self.record(claim, WARNING, reason, message)
 
     async def _attach(self, found: Object) -> None:
         node, volume = found["spec"]["nodeName"], self.volumes.get("", plan.volume_of(found))

@@ -31,6 +31,8 @@ from control_plane.controllers.controller import Controller, named
 from control_plane.controllers.volumes import claims, clones
 
 COMING_RETRY_S = 0.2
+# A claim waits at most this long for its node to register the driver, because that node may be dead.
+_REGISTRATION_WAIT_S = 5.0
 DESCRIPTION = "@description"  # a queue key that no object can have
 _BY_VOLUME = "volume"
 # After a CreateVolume call has failed with one of these gRPC codes, the disk may exist or may still appear.
@@ -56,6 +58,7 @@ class VolumeController(Controller):
         self._reported: set[str] = set()  # the UIDs of claims that were reported as slow
         # By volume name, the disks that may exist without a PersistentVolume.
         self._unfinished: dict[str, _Order] = {}
+        self._unregistered_since_s: dict[str, float] = {}  # by the name of a node that a claim has waited for
         self.claims = self.informer(PERSISTENT_VOLUME_CLAIMS)
         self.volumes = self.informer(PERSISTENT_VOLUMES)
         self.attachments = self.informer(VOLUME_ATTACHMENTS)
@@ -186,14 +189,19 @@ class VolumeController(Controller):
         return None
 
     async def _is_coming(self, node: str) -> bool:
-        """Tell whether the CSI driver has yet to register on a node, so that a pod with a new volume would fail.
+        """Tell whether the CSI driver is probably about to register on a node.
 
+        The disk needs no node. The short wait only spares the first pod a warning about a missing driver.
         Raises CallFailed.
         """
         await self._driver.start()
         if not self._driver.serves(node):
             return False
-        return not plan.node_id(await self.client.find(CSI_NODES, node), self._driver.name)
+        if plan.node_id(await self.client.find(CSI_NODES, node), self._driver.name):
+            self._unregistered_since_s.pop(node, None)
+            return False
+        now_s = self.client.clock.monotonic()
+        return now_s - self._unregistered_since_s.setdefault(node, now_s) < _REGISTRATION_WAIT_S
 
     # ---- a claim that asks for more than it has
 

@@ -26,13 +26,14 @@ from control_plane.client.gvr import (
 )
 from control_plane.client.rpc import CallFailed, Connection
 from control_plane.cloud.csi import server
-from control_plane.cloud.local import mounts
+from control_plane.cloud.local import fencing, mounts
 from control_plane.cloud.local.disk_driver import NAME, DiskDriver
 from control_plane.cloud.local.disks import Disks, NoDisk
 from control_plane.cloud.local.state import Fault, Faults, State, StateFile, save
 from control_plane.cloud.volumes import plan
 from control_plane.cloud.volumes.attacher import VolumeAttachmentController
 from control_plane.cloud.volumes.driver import RETRY_S, DriverClient
+from control_plane.cloud.volumes.keeper import DriverKeeper
 from control_plane.cloud.volumes.provisioner import VolumeController
 from control_plane.controllers.volumes import claims
 from tests.support.waiting import stretched
@@ -83,9 +84,15 @@ async def machine(sky: Any, tmp_path: Path) -> AsyncIterator[Machine]:
         registered = {"drivers": [{"name": NAME, "nodeID": name, "topologyKeys": []}]}
         sky.api.create(CSI_NODES, {"metadata": {"name": name}, "spec": registered})
     client = DriverClient(driver, lambda: ["node-1", "node-2"])
+
+    def attacher(context: Any) -> VolumeAttachmentController:
+        made = VolumeAttachmentController(context, client)
+        driver.warn = made.warn_about_disk
+        return made
+
     loops = [
         lambda context: VolumeController(context, client),
-        lambda context: VolumeAttachmentController(context, client),
+        attacher,
     ]
     async with sky.running(*loops):
         yield Machine(sky, driver.disks, driver, state)
@@ -334,13 +341,62 @@ async def test_a_node_that_appears_after_its_attachment_is_served(
         VOLUME_ATTACHMENTS, {"metadata": {"name": "a"}, "spec": spec, "status": {"attached": True}}
     )
     client = DriverClient(driver, lambda: nodes)
-    async with sky.running(lambda context: VolumeAttachmentController(context, client)):
+    async with sky.running(lambda context: DriverKeeper(context, client)):
         await sky.passed(3 * RETRY_S)
         kubelet.mkdir(parents=True, exist_ok=True)
         nodes.add("node-1")
         await sky.passed(2 * RETRY_S)
     await client.close()
     assert kubelet / "plugins" / NAME / "csi.sock" in [call.args[0] for call in serve.call_args_list]
+
+
+@pytest.mark.parametrize("driver_name", [NAME, "other.example"])
+@pytest.mark.parametrize("kind", [PERSISTENT_VOLUMES, NODES], ids=["a volume", "a node that has to unmount"])
+async def test_a_restarted_process_starts_the_driver_for(sky: Any, kind: GVR, driver_name: str) -> None:
+    fields = {
+        "spec": {"csi": {"driver": driver_name}},
+        "status": {"volumesInUse": [f"kubernetes.io/csi/{driver_name}^d"]},
+    }
+    sky.api.create(kind, {"metadata": {"name": "a"}, **fields})
+    client = AsyncMock()
+    client.name = NAME
+    async with sky.running(lambda context: DriverKeeper(context, client)):
+        await sky.passed(1)
+    assert client.start.called == (driver_name == NAME)
+
+
+async def test_a_claim_does_not_wait_for_a_dead_node_to_register_the_driver(machine: Machine) -> None:
+    await machine.sky.api.client().delete(CSI_NODES, "node-1")
+    claim(machine.sky)
+    await machine.until(lambda: machine.find(PERSISTENT_VOLUMES, "pvc-u1"))
+
+
+@pytest.mark.parametrize(
+    ("outcome", "reason", "text"),
+    [
+        (fencing.Outcome(failure="no right"), "FencingFailed", "can still be written: no right"),
+        (fencing.Outcome(was_mounted=True, killed={7, 8}), "ForcedDetach", "open for writing: 2"),
+    ],
+)
+async def test_a_disk_is_fenced_before_it_is_detached(
+    machine: Machine, monkeypatch: pytest.MonkeyPatch, outcome: fencing.Outcome, reason: str, text: str
+) -> None:
+    holders = []
+
+    def revoke(_data: Path, node_directory: Path) -> fencing.Outcome:
+        holders.append((node_directory.name, machine.disks.get("pvc-u1").node))
+        return outcome
+
+    monkeypatch.setattr(fencing, "revoke", revoke)
+    claim(machine.sky)
+    await machine.until(lambda: machine.find(PERSISTENT_VOLUMES, "pvc-u1"))
+    name = machine.attach("node-1")
+    await machine.until(lambda: machine.attached(name))
+    await machine.sky.api.client().delete(VOLUME_ATTACHMENTS, name)
+    await machine.until(lambda: reason in machine.sky.reasons())
+    assert text in machine.sky.message(reason)
+    assert holders == [("node-1", "node-1")]
+    assert machine.disks.get("pvc-u1").node == ""
 
 
 def test_a_disk_with_paths_beyond_the_systems_limit_is_deleted(
