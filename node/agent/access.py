@@ -115,7 +115,7 @@ class Access:
         subject = certificates[0].subject
         names = [str(each.value) for each in subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
         groups = [str(each.value) for each in subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)]
-        return Caller(names[0], (*groups, "system:authenticated")) if names else None
+        return Caller(names[-1], (*groups, "system:authenticated")) if names else None
 
     async def _authenticate_token(self, authorization: str) -> Caller | None:
         scheme, _, token = authorization.partition(" ")

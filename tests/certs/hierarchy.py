@@ -59,6 +59,7 @@ def issue(
     path_length: int | None = None,
     usages: tuple[x509.ObjectIdentifier, ...] = (),
     organization: str = "",
+    more_names: tuple[x509.NameAttribute, ...] = (),
     sans: tuple[x509.GeneralName, ...] = (),
     days: tuple[int, int] | None = None,
     extensions: tuple[tuple[x509.ExtensionType, bool], ...] = (),
@@ -71,7 +72,7 @@ def issue(
     parts = [x509.NameAttribute(NameOID.COMMON_NAME, name)] if name else []
     if organization:
         parts.insert(0, x509.NameAttribute(NameOID.ORGANIZATION_NAME, organization))
-    subject = x509.Name(parts)
+    subject = x509.Name([*parts, *more_names])
     now = datetime.datetime.now(datetime.UTC)
     builder = (
         x509.CertificateBuilder()

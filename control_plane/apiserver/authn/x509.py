@@ -25,6 +25,7 @@ from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.messages import Connection, Request
 
 CREDENTIAL_ID = "authentication.kubernetes.io/credential-id"
+_UID = x509.ObjectIdentifier("1.3.6.1.4.1.57683.2")
 _USER = "authn.x509.user"
 _SHOWN = "authn.shown"
 _MAX_REMEMBERED, _REMEMBERED_S = 64, 10.0  # a controller manager opens a hundred connections when it starts
@@ -117,10 +118,17 @@ def _read(certificates: Sequence[bytes]) -> list[x509.Certificate]:
 
 
 def _peer(certificate: x509.Certificate, not_after_s: float) -> Peer:
+    """Read the identity in a verified certificate. Raises Untrusted if its UID is ambiguous or empty."""
+    common_names = _subject_values(certificate, NameOID.COMMON_NAME)
+    uids = _subject_values(certificate, _UID)
+    if len(uids) > 1:
+        raise Untrusted(f"expected 1 UID, but found multiple: [{' '.join(uids)}]")
+    if "" in uids:
+        raise Untrusted("UID cannot be an empty string")
     return Peer(
-        common_name=_subject_value(certificate, NameOID.COMMON_NAME),
+        common_name=common_names[-1] if common_names else "",  # In Go, the last common name counts.
         organizations=_subject_values(certificate, NameOID.ORGANIZATION_NAME),
-        uid=_subject_value(certificate, x509.ObjectIdentifier("1.3.6.1.4.1.57683.2")),
+        uid=uids[0] if uids else "",
         fingerprint=certificate.fingerprint(hashes.SHA256()).hex(),
         not_after_s=not_after_s,
     )
@@ -128,8 +136,3 @@ def _peer(certificate: x509.Certificate, not_after_s: float) -> Peer:
 
 def _subject_values(certificate: x509.Certificate, oid: x509.ObjectIdentifier) -> tuple[str, ...]:
     return tuple(str(attribute.value) for attribute in certificate.subject.get_attributes_for_oid(oid))
-
-
-def _subject_value(certificate: x509.Certificate, oid: x509.ObjectIdentifier) -> str:
-    values = _subject_values(certificate, oid)
-    return values[0] if values else ""

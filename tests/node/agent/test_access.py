@@ -19,6 +19,7 @@ from control_plane.client.gvr import GVR
 from node.agent import access
 from node.agent.access import Access
 from node.agent.errors import Forbidden, Unauthorized
+from tests.certs.hierarchy import issue
 from tests.control_plane.virtual_clock import VirtualClock
 
 SCRAPER = "system:serviceaccount:monitoring:prometheus"
@@ -145,6 +146,14 @@ async def test_certificates(guarded: Guarded) -> None:
     assert await guarded.ask("/metrics", shown=somebody) == 200
     assert await guarded.ask("/pods", shown=somebody) == 403
     assert [kind for kind, _ in guarded.reviewer.asked] == ["SubjectAccessReview"] * 3
+
+
+async def test_the_last_of_several_common_names_is_the_caller(guarded: Guarded) -> None:
+    root = issue("root", ca=True)
+    guarded.access = Access("node-1", [root.certificate], guarded.reviewer, guarded.clock)
+    for first, last, status in ((access.API_CLIENT, "somebody", 403), ("somebody", access.API_CLIENT, 200)):
+        shown = issue(first, root, more_names=(x509.NameAttribute(NameOID.COMMON_NAME, last),))
+        assert await guarded.ask("/pods", shown=(shown.der,)) == status
 
 
 async def test_a_certificate_of_another_authority_says_nothing(guarded: Guarded) -> None:

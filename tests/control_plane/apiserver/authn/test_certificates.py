@@ -9,6 +9,7 @@ from http.client import HTTPSConnection
 from pathlib import Path
 
 import pytest
+from cryptography import x509
 
 from certs.ca import CertificateAuthority
 from control_plane.apiserver.authn.build import AuthenticationOptions, build_authenticator
@@ -43,6 +44,22 @@ async def test_the_common_name_is_the_user_and_organizations_are_groups() -> Non
     assert user is not None
     assert (user.name, set(user.groups)) == ("ann", {"dev", "ops"})
     assert user.extra["authentication.kubernetes.io/credential-id"][0].startswith("X509SHA256=")
+
+
+async def test_the_last_of_several_common_names_is_the_user() -> None:
+    root = issue("root", ca=True)
+    shown = issue("Users", root, more_names=(x509.NameAttribute(x509.NameOID.COMMON_NAME, "ann"),))
+    user = await X509Authenticator([root.certificate]).authenticate(request((), shown.der))
+    assert user is not None
+    assert user.name == "ann"
+
+
+@pytest.mark.parametrize(("uids", "reason"), [(("1", "2"), "found multiple"), (("",), "empty string")])
+async def test_a_certificate_with_an_unclear_uid_is_refused(uids: tuple[str, ...], reason: str) -> None:
+    root, oid = issue("root", ca=True), x509.ObjectIdentifier("1.3.6.1.4.1.57683.2")
+    shown = issue("ann", root, more_names=tuple(x509.NameAttribute(oid, uid) for uid in uids))
+    with pytest.raises(Unauthenticated, match=reason):
+        await X509Authenticator([root.certificate]).authenticate(request((), shown.der))
 
 
 async def test_another_authority_names_no_user() -> None:
