@@ -38,7 +38,8 @@ _OLDER = {  # by the release from which they are on by default
     36: """DRAConsumableCapacity DRADeviceBindingConditions DRADeviceTaints DRAExtendedResource
         DRAPartitionableDevices InPlacePodLevelResourcesVerticalScaling InPlacePodVerticalScalingInitContainers
         MutablePodResourcesForSuspendedJobs MutableSchedulingDirectivesForSuspendedJobs NodeDeclaredFeatures
-        RelaxedServiceNameValidation ResourceHealthStatus RestartAllContainersOnContainerExits""",
+        RelaxedServiceNameValidation ResourceHealthStatus RestartAllContainersOnContainerExits
+        ConstrainedImpersonation""",
     37: """MaxUnavailableStatefulSet""",
 }
 OLDER = {name: minor for minor, names in _OLDER.items() for name in names.split()}
@@ -52,7 +53,7 @@ APIS = {"ClusterTrustBundle": ("certificates.k8s.io", "v1beta1")}
 MISSING = ("MemoryQoS", "NativeHistograms", "VolumeLimitScaling")  # these are on in Kubernetes
 _RESOURCES = {"clustertrustbundles": "ClusterTrustBundle", "podcertificaterequests": "PodCertificateRequest"}
 _ON = """
-    APIResponseCompression APIServerTracing ConstrainedImpersonation CRDObservedGenerationTracking
+    APIResponseCompression APIServerTracing CRDObservedGenerationTracking
     CRDValidationRatcheting DRAAdminAccess DRADeviceTaintRules DRAPrioritizedList
     ExcludeAdmissionWebhookVirtualResources ExecProbeTimeout JobBackoffLimitPerIndex JobPodReplacementPolicy
     KubeletEnsureSecretPulledImages KubeletFineGrainedAuthz KubeletPSI MatchLabelKeysInPodTopologySpread

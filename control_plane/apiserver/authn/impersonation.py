@@ -16,7 +16,7 @@ from dataclasses import dataclass, field, replace
 
 from msgspec import structs
 
-from control_plane.api import errors, names, service_accounts
+from control_plane.api import errors, feature_gates, names, service_accounts
 from control_plane.apiserver.authn.front_proxy import extra_headers
 from control_plane.apiserver.authn.token_claims import NODE_NAME
 from control_plane.apiserver.authn.user import ALL_AUTHENTICATED, ALL_UNAUTHENTICATED, ANONYMOUS, UserInfo
@@ -135,6 +135,8 @@ def _modes(wanted: Impersonation, requestor: UserInfo) -> Iterator[str]:
 
     Nodes and service accounts have fixed groups, and no mode grants `system:masters`.
     """
+    if not feature_gates.is_switched_on("ConstrainedImpersonation"):
+        return
     is_name_only = wanted == Impersonation(wanted.user)
     if wanted.node:
         if is_name_only and _is_account_on_node(requestor, wanted.node):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from types import SimpleNamespace
 
 import pytest
@@ -181,3 +182,19 @@ async def test_a_node_is_granted_by_its_name_unless_it_is_ones_own(mode, wanted,
         Attributes(AGENT, "list", resource="pods"), wanted, SimpleNamespace(authorize=authorize)
     )
     assert isinstance(await awaited(StatusError, asked), tuple) is is_allowed
+
+
+class AllowsAllButPlainImpersonation:
+    async def authorize(self, a: Attributes) -> tuple[Decision, str]:
+        return (Decision.NO_OPINION if a.verb == "impersonate" else Decision.ALLOW), ""
+
+
+async def test_constrained_verbs_count_from_release_1_36(gates: Callable[..., None]) -> None:
+    action, authorizer = Attributes(ADMIN, "get", resource="pods"), AllowsAllButPlainImpersonation()
+    for flag, minor in (("", 36), ("ConstrainedImpersonation=true", 35)):
+        gates(flag, minor)
+        _, verb = await impersonate_for(action, Impersonation("ann"), authorizer)
+        assert verb == "impersonate:user-info"
+    gates("", 35)
+    with pytest.raises(StatusError, match="cannot impersonate"):
+        await impersonate_for(action, Impersonation("ann"), authorizer)
