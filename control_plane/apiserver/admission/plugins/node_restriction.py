@@ -16,6 +16,7 @@ from control_plane.api.meta import Object
 from control_plane.apiserver.admission.interface import AdmissionRequest, Operation
 from control_plane.apiserver.admission.plugin import Dependencies, Plugin, forbidden
 from control_plane.apiserver.admission.plugins.remote_node_restriction import RemoteNodeRestriction
+from control_plane.apiserver.authz.interface import Attributes, Decision
 from control_plane.apiserver.authz.node import LEASE_NAMESPACE, node_name_of
 
 RESTRICTED_DOMAIN = "node-restriction.kubernetes.io"
@@ -37,6 +38,7 @@ KUBELET_LABELS = frozenset(
 KUBELET_LABEL_DOMAINS = ("kubelet.kubernetes.io", "node.kubernetes.io")
 KUBERNETES_DOMAINS = ("kubernetes.io", "k8s.io")
 UPDATABLE_CLAIM_STATUS = ("capacity", "conditions", "allocatedResources", "allocatedResourceStatuses")
+_REQUEST_AUDIENCE = "request-serviceaccounts-token-audience"
 
 
 class NodeRestriction(Plugin):
@@ -44,12 +46,12 @@ class NodeRestriction(Plugin):
 
     def __init__(self, dependencies: Dependencies) -> None:
         self._reader = dependencies.reader
+        self._authorizer = dependencies.authorizer
         self._remote = RemoteNodeRestriction(dependencies.reader, dependencies.local_nodes)
         self._checks: dict[tuple[str, str], Callable[[str, AdmissionRequest], None]] = {
             ("", "pods"): self._admit_pod_request,
             ("", "nodes"): self._admit_node,
             ("", "persistentvolumeclaims"): _admit_claim_status,
-            ("", "serviceaccounts"): self._admit_token_request,
             ("certificates.k8s.io", "podcertificaterequests"): self._certificate_request,
             ("coordination.k8s.io", "leases"): _admit_lease,
             ("storage.k8s.io", "csinodes"): _admit_csi_node,
@@ -67,6 +69,8 @@ class NodeRestriction(Plugin):
         check = self._checks.get((request.group, request.resource))
         if check is not None:
             check(node, request)
+        elif (request.group, request.resource) == ("", "serviceaccounts"):
+            await self._admit_token_request(node, request)
 
     def _admit_node(self, node: str, request: AdmissionRequest) -> None:
         _check_own_node(node, request)
@@ -188,7 +192,7 @@ class NodeRestriction(Plugin):
             why = f'pod "{meta.key_of(pod)}" does not mount a podCertificate projected volume for signer "{signer}"'
             raise forbidden(request, why)
 
-    def _admit_token_request(self, node: str, request: AdmissionRequest) -> None:
+    async def _admit_token_request(self, node: str, request: AdmissionRequest) -> None:
         if request.operation is not Operation.CREATE or request.subresource != "token":
             return
         spec = (request.object or {}).get("spec") or {}
@@ -212,7 +216,27 @@ class NodeRestriction(Plugin):
         allowed = set(self._audiences(pod))
         for audience in spec.get("audiences") or [""]:
             if audience not in allowed:
-                raise forbidden(request, f'audience "{audience}" not found in pod spec volume')
+                await self._authorize_audience(request, audience)
+
+    async def _authorize_audience(self, request: AdmissionRequest, audience: str) -> None:
+        """Reject a token for an audience that the pod does not use, unless a role grants the node that audience."""
+        resource = audience or "*"  # An empty resource would stand for a request for a path.
+        asked = Attributes(
+            request.user,
+            _REQUEST_AUDIENCE,
+            "",
+            "v1",
+            resource,
+            namespace=request.namespace,
+            name=request.name,
+        )
+        decision, _ = await self._authorizer.authorize(asked)
+        if decision is not Decision.ALLOW:
+            raise forbidden(
+                request,
+                f'audience "{audience}" not found in pod spec volume, {request.user.name} is not authorized to '
+                "request tokens for this audience",
+            )
 
     def _audiences(self, pod: Object) -> Iterable[str]:
         """Yield the audiences of the tokens that a pod's volumes request, and that CSI drivers request on its

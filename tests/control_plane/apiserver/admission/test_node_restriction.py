@@ -10,7 +10,14 @@ from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
 from control_plane.apiserver.admission.plugins.node_restriction import NodeRestriction, forbidden_labels
 from control_plane.apiserver.authn.user import UserInfo
-from tests.control_plane.apiserver.admission.helpers import CREATE, DELETE, UPDATE, dependencies, request
+from tests.control_plane.apiserver.admission.helpers import (
+    CREATE,
+    DELETE,
+    UPDATE,
+    FakeAuthorizer,
+    dependencies,
+    request,
+)
 from tests.control_plane.apiserver.authn.fakes import FakeReader, obj
 from tests.support import builders
 from tests.support.tables import awaited
@@ -199,6 +206,16 @@ async def test_node_restriction(admission: Any, message: str | None) -> None:
         with pytest.raises(StatusError) as caught:
             await plugin().mutate(admission)
         assert message in caught.value.message
+
+
+async def test_a_role_can_grant_an_audience_for_one_service_account() -> None:
+    authorizer = FakeAuthorizer("request-serviceaccounts-token-audience vault robot")
+    restriction = NodeRestriction(dependencies(FakeReader(pods=[pod()]), authorizer=authorizer))
+    made = token(name="mine", uid="uid-of-mine")
+    made["spec"]["audiences"] = ["vault"]
+    await restriction.mutate(asked("serviceaccounts/token", made, name="robot"))
+    with pytest.raises(StatusError, match="is not authorized to request tokens for this audience"):
+        await restriction.mutate(asked("serviceaccounts/token", made, name="other"))
 
 
 async def test_a_token_for_an_audience_that_the_pod_does_not_ask_for() -> None:
