@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 from functools import lru_cache
 
 from control_plane.api import conversion, resources
+from control_plane.api.copying import copied
 from control_plane.api.meta import Object
 
 _PER_VERSION = {"subresources": "subresources", "validation": "schema"}  # in v1beta1 -> in each version of v1
@@ -119,9 +120,60 @@ def _upgrade_slice(obj: Object) -> Object:
     return {**obj, "spec": spec}
 
 
+def _upgrade_budget(obj: Object) -> Object:
+    """Convert a PodDisruptionBudget from v1beta1, where an empty selector selects no pod. In v1 it selects all.
+
+    Each version spells the other's empty selector as a requirement on a label that no pod has.
+    """
+    selector = (obj.get("spec") or {}).get("selector")
+    if selector is None:
+        return obj
+    requirements = selector.get("matchExpressions") or []
+    kept = [each for each in requirements if each.get("key") != _NO_POD_LABEL]
+    if not requirements and not selector.get("matchLabels"):
+        kept = [{"key": _NO_POD_LABEL, "operator": "Exists"}]
+    converted = {key: value for key, value in {**selector, "matchExpressions": kept}.items() if value}
+    return {**obj, "spec": {**obj["spec"], "selector": converted}}
+
+
+def _upgrade_ingress(obj: Object) -> Object:
+    spec = copied(obj.get("spec") or {})
+    if "backend" in spec:
+        spec["defaultBackend"] = _upgrade_backend(spec.pop("backend"))
+    for rule in spec.get("rules") or ():
+        for path in (rule.get("http") or {}).get("paths") or ():
+            path.setdefault("pathType", "ImplementationSpecific")
+            path["backend"] = _upgrade_backend(path.get("backend") or {})
+    return {**obj, "spec": spec}
+
+
+def _upgrade_backend(legacy: Object) -> Object:
+    if not legacy.get("serviceName"):
+        return {"resource": legacy["resource"]} if "resource" in legacy else {}
+    port = legacy.get("servicePort", 0)
+    return {
+        "service": {
+            "name": legacy["serviceName"],
+            "port": {"name" if isinstance(port, str) else "number": port},
+        }
+    }
+
+
+def _upgrade_priority_level(obj: Object) -> Object:
+    spec = copied(obj.get("spec") or {})
+    if "assuredConcurrencyShares" in (limited := spec.get("limited") or {}):
+        limited["nominalConcurrencyShares"] = limited.pop("assuredConcurrencyShares")
+    return {**obj, "spec": spec}
+
+
+_NO_POD_LABEL = "pdb.kubernetes.io/deprecated-v1beta1-empty-selector-match"
 _DEVICES = "resource.k8s.io/v1beta1"
 _CHANGED: Mapping[tuple[str, str], Callable[[Object], Object]] = {
     ("apiextensions.k8s.io/v1beta1", "CustomResourceDefinition"): _definition,
+    ("flowcontrol.apiserver.k8s.io/v1beta1", "PriorityLevelConfiguration"): _upgrade_priority_level,
+    ("flowcontrol.apiserver.k8s.io/v1beta2", "PriorityLevelConfiguration"): _upgrade_priority_level,
+    ("networking.k8s.io/v1beta1", "Ingress"): _upgrade_ingress,
+    ("policy/v1beta1", "PodDisruptionBudget"): _upgrade_budget,
     (_DEVICES, "ResourceClaim"): _upgrade_claim,
     (_DEVICES, "ResourceClaimTemplate"): _upgrade_claim_template,
     (_DEVICES, "ResourceSlice"): _upgrade_slice,

@@ -31,6 +31,14 @@ MAGIC = b"k8s\x00"
 MEDIA_TYPE = "application/vnd.kubernetes.protobuf"
 
 _META = "k8s.io.apimachinery.pkg.apis.meta.v1."
+# The beta versions of these groups have the field numbers of v1, so the table does not repeat their messages.
+_BETA_LIKE_V1 = frozenset(
+    {"apps", "batch", "policy"}
+    | {
+        f"{name}.k8s.io"
+        for name in ("flowcontrol.apiserver", "node", "rbac.authorization", "scheduling", "storage")
+    }
+)
 
 
 class ProtobufError(ApiError):
@@ -43,6 +51,8 @@ def _message_of(api_version: str, kind: str) -> wire.Message | None:
     names = [message_name(definition_name(group, version, kind)), _META + kind]
     if group in _groups():  # the version is not served, but a store may hold it
         names.append(f"k8s.io.api.{group.partition('.')[0]}.{version}.{kind}")
+    if group in _BETA_LIKE_V1 and version.startswith("v1beta"):
+        names.append(message_name(definition_name(group, "v1", kind)))
     for name in names:
         if name in wire.table():
             return wire.message_type(name)

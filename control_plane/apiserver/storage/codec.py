@@ -7,7 +7,7 @@ parsing them:
     {"apiVersion":"v1","kind":"Pod","metadata":{"resourceVersion":"42","name":...
 
 What another apiserver has written in another order, in protobuf or in an earlier version is parsed once, and is
-then like our own.
+then like our own. An object in protobuf also gets the defaults of fields that are newer than its writer.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from functools import lru_cache
 
 import orjson
 
-from control_plane.api import field_order, former_versions, nulls, protobuf
+from control_plane.api import defaults, field_order, former_versions, meta, nulls, protobuf
 from control_plane.api.meta import Object
 from control_plane.api.raw_json import dumps_object
 
@@ -151,4 +151,10 @@ def _parse(stored: bytes) -> Object:
         raise Undecodable("not an object")
     if not isinstance(obj.get("apiVersion"), str) or not isinstance(obj.get("kind"), str):
         raise Undecodable("not an object: no apiVersion or kind")
-    return former_versions.current(obj)
+    try:
+        obj = former_versions.current(obj)
+        if stored.startswith(protobuf.MAGIC):
+            defaults.apply(*meta.group_version(obj["apiVersion"]), obj["kind"], obj)
+    except (AttributeError, LookupError, TypeError, ValueError) as error:
+        raise Undecodable(f"not a well-formed {obj['kind']}: {error!r}") from error
+    return obj

@@ -120,3 +120,44 @@ def test_the_version_that_is_kept(api_version: str, kind: str, kept: str) -> Non
     obj = {"apiVersion": api_version, "kind": kind, "metadata": {"name": "a"}}
     assert former_versions.is_kept(api_version, kind) is (api_version == kept)
     assert former_versions.current(obj)["apiVersion"] == kept
+
+
+_NO_POD = {"key": "pdb.kubernetes.io/deprecated-v1beta1-empty-selector-match"}
+
+
+@pytest.mark.parametrize(
+    ("selector", "converted"),
+    [
+        pytest.param({}, {"matchExpressions": [{**_NO_POD, "operator": "Exists"}]}, id="no pod"),
+        pytest.param({"matchExpressions": [{**_NO_POD, "operator": "DoesNotExist"}]}, {}, id="all pods"),
+        pytest.param({"matchLabels": {"app": "web"}}, {"matchLabels": {"app": "web"}}, id="some pods"),
+        pytest.param(None, None, id="no selector"),
+    ],
+)
+def test_a_beta_budget_selects_the_same_pods(selector: Object | None, converted: Object | None) -> None:
+    budget = {"apiVersion": "policy/v1beta1", "kind": "PodDisruptionBudget", "spec": {"selector": selector}}
+    assert former_versions.current(budget)["spec"]["selector"] == converted
+
+
+def test_a_beta_ingress_keeps_its_backends() -> None:
+    path = {"path": "/a", "backend": {"serviceName": "a", "servicePort": "http"}}
+    spec = {"backend": {"serviceName": "b", "servicePort": 80}, "rules": [{"http": {"paths": [path]}}]}
+    ingress = former_versions.current(
+        {"apiVersion": "networking.k8s.io/v1beta1", "kind": "Ingress", "spec": spec}
+    )
+    backend = {"service": {"name": "a", "port": {"name": "http"}}}
+    assert ingress["spec"] == {
+        "defaultBackend": {"service": {"name": "b", "port": {"number": 80}}},
+        "rules": [
+            {"http": {"paths": [{"path": "/a", "pathType": "ImplementationSpecific", "backend": backend}]}}
+        ],
+    }
+
+
+def test_a_beta_priority_level_keeps_its_shares() -> None:
+    level = {
+        "apiVersion": "flowcontrol.apiserver.k8s.io/v1beta2",
+        "kind": "PriorityLevelConfiguration",
+        "spec": {"limited": {"assuredConcurrencyShares": 7}},
+    }
+    assert former_versions.current(level)["spec"] == {"limited": {"nominalConcurrencyShares": 7}}

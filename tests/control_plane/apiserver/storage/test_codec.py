@@ -139,3 +139,32 @@ def test_an_object_needs_its_version_kind_and_metadata(missing: str) -> None:
     for read in (codec.with_revision, codec.decode_stored):
         with pytest.raises(codec.Undecodable):
             read(stored, 7)
+
+
+@pytest.mark.parametrize(
+    ("group", "kind", "fields"),
+    [
+        ("policy", "PodDisruptionBudget", {"spec": {"minAvailable": 2}}),
+        ("batch", "CronJob", {"spec": {"schedule": "@daily"}}),
+        ("storage.k8s.io", "CSIDriver", {"spec": {"attachRequired": False}}),
+    ],
+)
+def test_protobuf_of_a_removed_beta_version_is_read(group: str, kind: str, fields: dict) -> None:
+    message = protobuf.encode_bare(
+        {"apiVersion": f"{group}/v1", "kind": kind, "metadata": {"name": "a"}, **fields}
+    )
+    read = codec.decode_stored(protobuf.enveloped(f"{group}/v1beta1", kind, message), 3)
+    assert read["apiVersion"] == f"{group}/v1"
+    assert read["spec"].items() >= fields["spec"].items()
+
+
+def test_an_object_of_an_old_kube_apiserver_gets_newer_defaults() -> None:
+    claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "a"}, "spec": {}}
+    cached = codec.decode(codec.with_revision(protobuf.encode(claim), 3))
+    assert cached["spec"]["volumeMode"] == "Filesystem"
+
+
+def test_a_malformed_object_of_a_former_version_is_undecodable() -> None:
+    budget = {"apiVersion": "policy/v1beta1", "kind": "PodDisruptionBudget", "metadata": {}, "spec": [1]}
+    with pytest.raises(codec.Undecodable, match="not a well-formed PodDisruptionBudget"):
+        codec.with_revision(orjson.dumps(budget), 3)
