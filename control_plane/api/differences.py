@@ -1,18 +1,37 @@
-"""Warns where Balsa still does something that an earlier release did, and that Kubernetes does not.
+"""Finds the differences from Kubernetes that show in an object itself. `register` declares them.
 
-A difference that shows in the object itself is listed here, and gets a `Warning` header. For any other, the component
-that meets it records a Warning Event with `REASON`. `balsa why` shows both.
+The API server answers with a `Warning` header. For any other difference, the component that meets it records a
+Warning Event with `REASON`. `balsa why` shows both.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from typing import Any, Self
+from typing import Any
 
 from control_plane.api import feature_gates, meta
 from control_plane.api.meta import Object
 from control_plane.api.pod_templates import TEMPLATES
+from control_plane.api.register.custom_resources import (
+    DEFAULT_WITH_UNTYPED_FORMAT,
+    DELETION_WITHOUT_CONVERSION,
+)
+from control_plane.api.register.difference import DifferenceWarning as DifferenceWarning
+from control_plane.api.register.requests import (
+    EMPTY_CLASS_PARAMETERS,
+    EMPTY_IMMUTABLE_DATA,
+    EMPTY_POD_CLAIMS,
+    IMAGE_VOLUME_WITHOUT_REFERENCE,
+    LOOPBACK_ENDPOINT,
+    MISSPELLED_TYPE_KEY,
+    NODE_WITHOUT_SWAP_CAPACITY,
+    REVIVED_CONTAINER,
+    SHARED_HEALTH_CHECK_PORT,
+    TEMPLATE_GENERATION_NOT_A_NUMBER,
+    TOLERATE_UNREADY_ANNOTATION,
+    ZERO_DELETION_TIMESTAMP,
+)
 from control_plane.api.schema_extensions import INT_OR_STRING
 
 REASON = "DiffersFromKubernetes"
@@ -27,33 +46,15 @@ _CONTAINER_LISTS = (
 )
 
 
-class DifferenceWarning(str):
-    """A warning that Kubernetes would behave differently. The API server repeats only these as Events.
-
-    Those who read Events may not read the object, so a warning that quotes its data needs an `event_message`.
-    """
-
-    event_message: str
-
-    def __new__(cls, text: str, event_message: str = "") -> Self:
-        warning = super().__new__(cls, text)
-        warning.event_message = event_message or text
-        return warning
-
-
 def in_service(service: Object) -> Iterator[DifferenceWarning]:
     publishes = meta.nested(service, "spec", "publishNotReadyAddresses")
     if meta.annotations(service).get(TOLERATE_UNREADY) == "true" and not publishes:
-        yield DifferenceWarning(
-            f"Kubernetes ignores the annotation {TOLERATE_UNREADY}; set spec.publishNotReadyAddresses instead"
-        )
+        yield TOLERATE_UNREADY_ANNOTATION.warning(annotation=TOLERATE_UNREADY)
     health_port = meta.nested(service, "spec", "healthCheckNodePort")
     if health_port and any(
         port.get("nodePort") == health_port for port in service["spec"].get("ports") or ()
     ):
-        yield DifferenceWarning(
-            "Kubernetes refuses a spec.healthCheckNodePort that is also the nodePort of a port"
-        )
+        yield SHARED_HEALTH_CHECK_PORT.warning()
 
 
 def in_endpoint(endpoint: Object) -> Iterator[DifferenceWarning]:
@@ -64,17 +65,13 @@ def in_endpoint(endpoint: Object) -> Iterator[DifferenceWarning]:
     if "targetRef" not in endpoint:
         addresses = endpoint.get("addresses") or [endpoint.get("ip", "")]
         if any(address.startswith("127.") or address == "::1" for address in addresses):
-            yield DifferenceWarning(
-                "Kubernetes refuses an endpoint in the loopback range (127.0.0.0/8, ::1/128)"
-            )
+            yield LOOPBACK_ENDPOINT.warning()
 
 
 def in_node(node: Object) -> Iterator[DifferenceWarning]:
     capacity = meta.nested(node, "status", "nodeInfo", "swap", "capacity")
     if capacity is not None and capacity <= 0:
-        yield DifferenceWarning(
-            "Kubernetes refuses to update a node whose status.nodeInfo.swap.capacity is not positive"
-        )
+        yield NODE_WITHOUT_SWAP_CAPACITY.warning()
 
 
 def in_template(template: Object, old_template: Object) -> Iterator[DifferenceWarning]:
@@ -83,7 +80,7 @@ def in_template(template: Object, old_template: Object) -> Iterator[DifferenceWa
         and not _lacks_image_reference(old_template)
         and feature_gates.is_at_least(37)
     ):
-        yield DifferenceWarning("Kubernetes refuses a pod template whose image volume has no reference")
+        yield IMAGE_VOLUME_WITHOUT_REFERENCE.warning()
 
 
 def _lacks_image_reference(template: Object) -> bool:
@@ -94,37 +91,27 @@ def _lacks_image_reference(template: Object) -> bool:
 def in_body(kind: str, given: Object, is_create: bool) -> Iterator[DifferenceWarning]:
     """Check the parts of a well-typed request body that are dropped or overwritten before validation."""
     if kind == "StorageClass" and not is_create and given.get("parameters") == {}:
-        yield DifferenceWarning(
-            "Kubernetes refuses `parameters: {}` in an update of a StorageClass; leave the field out"
-        )
+        yield EMPTY_CLASS_PARAMETERS.warning()
     elif kind == "DaemonSet":
         generation = meta.nested(given, "metadata", "annotations", _TEMPLATE_GENERATION)
         if generation is not None and not re.fullmatch("[+-]?[0-9]+", generation):
-            yield DifferenceWarning(
-                f"Kubernetes refuses an annotation {_TEMPLATE_GENERATION} that is not a number"
-            )
+            yield TEMPLATE_GENERATION_NOT_A_NUMBER.warning(annotation=_TEMPLATE_GENERATION)
 
 
 def in_main_body(group_resource: str, given: Object, is_create: bool) -> Iterator[DifferenceWarning]:
     """Check the dropped parts of a well-typed body that matter only if the request names no subresource."""
     path = _POD_RESOURCES.get(group_resource)
     if path and meta.nested(given, *path, "claims") == [] and feature_gates.is_at_least(34):
-        yield DifferenceWarning(
-            "Kubernetes refuses `claims: []` in the resources of a whole pod; leave the field out"
-        )
+        yield EMPTY_POD_CLAIMS.warning()
     if not is_create and (given.get("metadata") or {}).get("deletionTimestamp") == "0001-01-01T00:00:00Z":
-        yield DifferenceWarning(
-            "Kubernetes refuses an update that adds a deletionTimestamp, even the zero time"
-        )
+        yield ZERO_DELETION_TIMESTAMP.warning()
 
 
 def in_immutable(group_resource: str, given: Object, old: Object) -> Iterator[DifferenceWarning]:
     """Check an update of an immutable ConfigMap or Secret, before decoding drops its empty maps."""
     key = _IMMUTABLE_MAPS.get(group_resource)
     if key and given.get(key) == {} and not old.get(key):
-        yield DifferenceWarning(
-            f"Kubernetes refuses `{key}: {{}}` in an update of an immutable object; leave the field out"
-        )
+        yield EMPTY_IMMUTABLE_DATA.warning(key=key)
 
 
 def in_type_keys(given: Object, decoded: Object) -> Iterator[DifferenceWarning]:
@@ -133,7 +120,7 @@ def in_type_keys(given: Object, decoded: Object) -> Iterator[DifferenceWarning]:
     for field in ("apiVersion", "kind"):
         key = spellings.get(field.lower(), field)
         if key != field and given[key] not in (None, "", decoded[field]):
-            yield DifferenceWarning(f"Kubernetes reads the key {key} as {field}, and refuses its value")
+            yield MISSPELLED_TYPE_KEY.warning(key=key, field=field)
 
 
 def in_pod_status(pod: Object, old: Object) -> Iterator[DifferenceWarning]:
@@ -149,9 +136,7 @@ def in_pod_status(pod: Object, old: Object) -> Iterator[DifferenceWarning]:
                 for after in meta.nested(pod, "status", status_key) or ()
             )
             if is_revived and not may_restart(old["spec"], spec_key, name, ended.get("exitCode", 0)):
-                yield DifferenceWarning(
-                    f"Kubernetes refuses a status in which the container {name} is no longer terminated"
-                )
+                yield REVIVED_CONTAINER.warning(name=name)
 
 
 def may_restart(spec: Object, spec_key: str, name: str, exit_code: int) -> bool:
@@ -178,9 +163,7 @@ def may_restart(spec: Object, spec_key: str, name: str, exit_code: int) -> bool:
 def in_defaults(schema: Object) -> Iterator[DifferenceWarning]:
     """Check the defaults in a schema of a CustomResourceDefinition."""
     if _fails_untyped_format(schema.get("default"), schema):
-        yield DifferenceWarning(
-            "Kubernetes refuses a default that is checked against a format inside allOf, anyOf or oneOf"
-        )
+        yield DEFAULT_WITH_UNTYPED_FORMAT.warning()
     for child in (schema.get("items"), *(schema.get("properties") or {}).values()):
         if isinstance(child, dict):
             yield from in_defaults(child)
@@ -208,6 +191,4 @@ def _fails_untyped_format(value: Any, schema: Object) -> bool:
 def in_deleted_definition(definition: Object) -> Iterator[DifferenceWarning]:
     has_webhook = meta.nested(definition, "spec", "conversion", "strategy") == "Webhook"
     if has_webhook and len(meta.nested(definition, "status", "storedVersions") or ()) > 1:
-        yield DifferenceWarning(
-            "Kubernetes needs the conversion webhook to delete objects that are stored in an earlier version"
-        )
+        yield DELETION_WITHOUT_CONVERSION.warning()

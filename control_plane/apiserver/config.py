@@ -81,6 +81,7 @@ class Config:
     store_login: Login | None = field(default=None, kw_only=True)
     has_add_ons: bool = field(default=True, kw_only=True)
     creates_defaults: bool = field(default=True, kw_only=True)
+    is_strict: bool = field(default=False, kw_only=True)
     local_nodes: LocalNodes = field(default_factory=LocalNodes)
 
 
@@ -238,6 +239,14 @@ def parser() -> Parser:
         True,
         "restore the default roles and the add-ons' objects at the start; false beside running servers",
     )
+    flags.add_argument(
+        "--strict",
+        nargs="?",
+        choices=("on", "off"),
+        const="on",
+        default="off",
+        help="refuse the requests that Kubernetes refuses, instead of accepting them with a warning",
+    )
     audit_options.add_flags(flags)
     journal_options.add_flags(flags)
     feature_gates.add_flag(flags)
@@ -309,6 +318,7 @@ def config(args: argparse.Namespace) -> Config:
         profiling=args.profiling,
         has_add_ons=args.enable_add_ons,
         creates_defaults=args.create_defaults,
+        is_strict=args.strict == "on",
         emulated_minor=releases.MINORS.get(args.emulated_version, releases.NEWEST),
         runtime_config=_optional_apis(args),
         tracing_config_file=args.tracing_config_file,

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from control_plane.api.meta import Object
+from control_plane.api.register import difference
 from control_plane.api.registry import Registry, Resource
 from control_plane.apiserver.admission.interface import AdmissionRequest
 from control_plane.apiserver.authn.interface import TokenAuthenticator
@@ -89,6 +90,7 @@ class Core:
     aggregator: Aggregation | None = None
     founding: Founding | None = None  # set while the post-start hooks fill an empty store
     is_retiring: bool = False  # it takes no new connections, and stops when the last one has ended
+    is_strict: bool = False  # it refuses the registered requests that Kubernetes refuses
 
     def cache(self, resource: Resource) -> ResourceCache:
         return self.feed.cache(resource.storage_group, resource.resource)
@@ -124,5 +126,5 @@ class Context:
         return self.core.cache(self.resource)
 
     def warn(self, text: str) -> None:
-        if text not in self.warnings:
-            self.warnings.append(text)
+        """Add a warning to the response. Raises StatusError if the strict setting refuses the request instead."""
+        difference.report(self.warnings, text, self.core.is_strict)

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import lru_cache
 
 from control_plane.api import schema
-from control_plane.api.differences import DifferenceWarning
+from control_plane.api.register.patches import MERGE_INTO_FREE_FORM_FIELD
 from control_plane.api.registry import Resource
 from control_plane.api.schema import Node
 from control_plane.api.schema_types import Type
@@ -25,11 +25,7 @@ class NodeSchema:
     def field(self, name: str) -> FieldMeta | None:
         # A merge asks only about a map or list that both sides have. Kubernetes can answer that only for a struct.
         if self._node.type is not Type.STRUCT and self._warn:
-            self._warn(
-                DifferenceWarning(
-                    f"Kubernetes refuses a strategic merge into the free-form field {name}; use a merge patch"
-                )
-            )
+            self._warn(MERGE_INTO_FREE_FORM_FIELD.warning(name=name))
         child = self._node.child(name)
         if child is None:
             return None

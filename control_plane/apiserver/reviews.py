@@ -9,8 +9,8 @@ from dataclasses import replace
 from typing import Any
 
 from control_plane.api import errors, feature_gates, field_order, meta
-from control_plane.api.differences import DifferenceWarning
 from control_plane.api.meta import Object
+from control_plane.api.register.requests import BLANK_TOKEN
 from control_plane.api.registry import Resource
 from control_plane.api.validation import reviews
 from control_plane.apiserver import tables
@@ -131,11 +131,7 @@ async def token_review(ctx: Context) -> Response:
     if not token:
         raise errors.bad_request("token is required for TokenReview in authentication")
     if token.isspace():
-        ctx.warn(
-            DifferenceWarning(
-                "Kubernetes authenticates a token of blanks as system:anonymous if anonymous requests are allowed"
-            )
-        )
+        ctx.warn(BLANK_TOKEN.warning())
     audiences = tuple(spec.get("audiences") or ())
     # Fields that are not set here stay as they were sent.
     status: Object = {"user": {}} | (review.get("status") or {})

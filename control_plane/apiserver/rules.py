@@ -114,7 +114,8 @@ def check(ctx: Context, problems: Sequence[FieldError], name: str) -> None:
 
 def _as_warning(error: FieldError) -> str:
     if isinstance(error.detail, differences.DifferenceWarning):
-        return differences.DifferenceWarning(str(error), f"{error.field}: {error.detail.event_message}")
+        event_message = f"{error.field}: {error.detail.event_message}"
+        return differences.DifferenceWarning(str(error), event_message, error.detail.difference)
     return str(error)
 
 

@@ -159,6 +159,7 @@ def build(config: Config) -> Server:
         new_uid=new_uid,
         stopping=stopping,
         watch_grace_s=config.watch_grace_s,
+        is_strict=config.is_strict,
     )
     egress = Egress(ServiceResolver(reader), config.egress_network_namespace)
     core.proxy = Proxy(egress)

@@ -20,6 +20,7 @@ from component_base.program.timeouts import AdaptiveTimeout
 from control_plane.api import differences, meta, skipped_time
 from control_plane.api.errors import StatusError, is_conflict, is_not_found
 from control_plane.api.meta import Object
+from control_plane.api.register.components import PODS_OF_SILENT_NODE
 from control_plane.client.errors import ConnectionFailed
 from control_plane.client.gvr import LEASES, NODES, PODS
 from control_plane.client.workers import RequeueAfter
@@ -48,7 +49,6 @@ _STARTUP_GRACE_FACTOR = 1.2
 ASKING_TIMEOUT_S, LONGEST_ASKING_S = 5.0, 30.0
 SILENT = ("NodeStatusUnknown", "Kubelet stopped posting node status.")
 NEVER_SPOKE = ("NodeStatusNeverUpdated", "Kubelet never posted node status.")
-_PODS_STAY_READY = "Kubernetes leaves the pods ready if their node was not ready before it fell silent"
 
 
 @dataclass(slots=True)
@@ -282,7 +282,7 @@ class NodeLifecycleController(Controller):
             )
         was_not_ready = (meta.condition(node, "Ready") or {}).get("status") == "False"
         if was_not_ready and any(map(pods.is_ready, self.pods.by_index(pods.BY_NODE, meta.name_of(node)))):
-            self.record(node, WARNING, differences.REASON, _PODS_STAY_READY)
+            self.record(node, WARNING, differences.REASON, PODS_OF_SILENT_NODE.text)
         status: dict[str, Any] = {**(node.get("status") or {}), "conditions": conditions}
         return await self.client.update(NODES, {**node, "status": status}, "status")
 

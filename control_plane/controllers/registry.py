@@ -4,6 +4,7 @@ Kubernetes has it too."""
 from __future__ import annotations
 
 from component_base.program import logs
+from control_plane.api.register.components import CONTROLLER_NAMED_TWICE
 from control_plane.controllers import kubernetes_names
 from control_plane.controllers.bootstrap_tokens import BootstrapSigner, TokenCleaner
 from control_plane.controllers.certificates import (
@@ -129,7 +130,7 @@ def enabled(selection: str) -> list[type[Controller]]:
         _log.warning("this controller of Kubernetes does not run here", controller=name)
     for position, word in enumerate(words):
         if f"-{word}" in words[position:] and f"-{word}" not in words[:position]:
-            _log.warning("this controller is off; Kubernetes would follow its first mention", controller=word)
+            _log.warning(CONTROLLER_NAMED_TWICE.text, controller=word)
     added = set(own) if "*" in words else {ours.get(each) for each in words}
     removed = {ours.get(each[1:]) for each in words if each.startswith("-")}
     return [each for each in CONTROLLERS if each.name in added and each.name not in removed]

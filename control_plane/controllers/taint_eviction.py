@@ -15,6 +15,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from control_plane.api import differences, meta, placement, skipped_time
 from control_plane.api.meta import Object
 from control_plane.api.placement import NO_EXECUTE
+from control_plane.api.register.components import CHANGED_TOLERATION
 from control_plane.client.gvr import NODES, PODS
 from control_plane.client.workers import RequeueAfter
 from control_plane.controllers import pods
@@ -178,8 +179,7 @@ class TaintEvictionController(Controller):
             return
         now = self.context.now()
         if self._wait_s(new, node, now) not in (None, self._wait_s(old, node, now)):
-            text = "Kubernetes would keep the time of this pod's eviction, although its tolerationSeconds changed"
-            self.record(new, WARNING, differences.REASON, text)
+            self.record(new, WARNING, differences.REASON, CHANGED_TOLERATION.text)
 
     def _node_changed(self, old: Object, new: Object) -> None:
         if standing(old) != standing(new):

@@ -18,6 +18,7 @@ from urllib.parse import urlsplit
 from component_base.encodings import durations
 from control_plane.api.errors import quote
 from control_plane.api.meta import Object
+from control_plane.api.register.nodes import CHILDREN_OF_TIMED_OUT_PROBE, OPEN_OUTPUT_OF_PROBE
 from control_plane.api.version import RELEASE
 from node.agent import grpc_health, http_get
 from node.network.interface import Network
@@ -31,14 +32,7 @@ _HOOK_USER_AGENT = f"kube-lifecycle/{RELEASE}"
 _BODY_TIMEOUT_MESSAGE = (
     "context deadline exceeded (Client.Timeout or context cancellation while reading body)"
 )
-_KILLED_CHILDREN = (
-    "Kubernetes with containerd would leave the command's child processes running after the timeout, "
-    "and may wait for them; give them a timeout of their own"
-)
-_OPEN_OUTPUT = (
-    "Kubernetes with containerd would wait beyond the timeout for the command's background processes; "
-    "redirect their output"
-)
+
 _PLAIN_HTTP_MESSAGE = "http: server gave HTTP response to HTTPS client"
 _PLAIN_HTTP_REASONS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")  # by OpenSSL's version
 
@@ -78,7 +72,7 @@ class Handlers:
             return Result(
                 False,
                 f"command timed out: {command} timed out after {durations.written_s(timeout_s)}",
-                difference=_KILLED_CHILDREN if has_children else "",
+                difference=CHILDREN_OF_TIMED_OUT_PROBE.text if has_children else "",
             )
         except NotFound as error:
             return Result(False, f"container not running: {error}", is_error=True)
@@ -106,7 +100,9 @@ class Handlers:
             stderr = done.stderr[:MAX_OUTPUT_BYTES].decode(errors="replace")
             why = f"command '{' '.join(command)}' exited with {done.exit_code}: {stderr}"
             return Result(False, f"{why}, message: {quote(output)}")
-        return Result(done.exit_code == 0, output, difference=_OPEN_OUTPUT if done.is_output_open else "")
+        return Result(
+            done.exit_code == 0, output, difference=OPEN_OUTPUT_OF_PROBE.text if done.is_output_open else ""
+        )
 
     async def _run_http_get(self, action: Object, target: Target, timeout_s: float) -> Result:
         url = _url(action, target)

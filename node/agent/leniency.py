@@ -11,6 +11,18 @@ from pathlib import Path
 
 from control_plane.api.differences import REASON
 from control_plane.api.meta import Object
+from control_plane.api.register.nodes import (
+    ENDED_CONTAINER_IN_NEW_SANDBOX,
+    GROUP_OF_IMAGE_USER,
+    INIT_CONTAINER_OUT_OF_MEMORY,
+    KEPT_LOG,
+    MEMORY_VOLUME_ON_DISK,
+    MODE_OF_VOLUME_ROOT,
+    POD_IP_DURING_POST_START,
+    PRE_STOP_WITHOUT_GRACE_PERIOD,
+    SHORTENED_GRACE_PERIOD,
+    STOP_DURING_POST_START,
+)
 from node.agent import hooks
 from node.agent.outcome import DEADLINE_MESSAGE
 from node.agent.parts import Parts
@@ -35,9 +47,7 @@ def pod_stops(parts: Parts, view: View) -> None:
     for _, container in containers_by_role(view.pod):
         name = container["name"]
         if name in view.starting and is_running(view.latest(name)) and _has_active_post_start(container):
-            text = (
-                f"Kubernetes would not stop this pod until the postStart hook of container {name} has ended"
-            )
+            text = STOP_DURING_POST_START.warning(name=name)
             parts.warn(view.pod, REASON, text, name)
 
 
@@ -54,7 +64,7 @@ def pod_ends(parts: Parts, view: View, outcome: Outcome) -> None:
     for _, container in containers_by_role(view.pod):
         name = container["name"]
         if hooks.of(container, "preStop") and is_running(view.latest(name)):
-            text = f"Kubernetes would skip the preStop hook of container {name}, as the grace period is 0"
+            text = PRE_STOP_WITHOUT_GRACE_PERIOD.warning(name=name)
             parts.warn(view.pod, REASON, text, name)
 
 
@@ -64,10 +74,7 @@ def first_post_start_ended(parts: Parts, pod: Object, container: Object, took_s:
         return
     if container in (init_containers(pod)[:1] or main_containers(pod)):
         name = container["name"]
-        text = (
-            f"Kubernetes would not report status.podIP until the postStart hook of container {name} has ended, "
-            "so the hook must not wait for anything that needs that field"
-        )
+        text = POD_IP_DURING_POST_START.warning(name=name)
         parts.warn(pod, REASON, text, name)
 
 
@@ -78,7 +85,7 @@ def _has_active_post_start(container: Object) -> bool:
 
 def stop_shortened(parts: Parts, pod: Object, name: str) -> None:
     if QUICK_STOP_ANNOTATION not in (pod["metadata"].get("annotations") or {}):
-        text = f"Kubernetes would let container {name} use the longer grace period with which its stop began"
+        text = SHORTENED_GRACE_PERIOD.warning(name=name)
         parts.warn(pod, REASON, text, name)
 
 
@@ -89,15 +96,13 @@ def sandbox_begins(parts: Parts, view: View) -> None:
     for container in main_containers(view.pod):
         name = container["name"]
         if container.get("restartPolicy") == "Never" and has_exited(view.latest(name)):
-            text = (
-                f"Kubernetes would run container {name} again in a new sandbox, despite restartPolicy: Never"
-            )
+            text = ENDED_CONTAINER_IN_NEW_SANDBOX.warning(name=name)
             parts.warn(view.pod, REASON, text, name)
 
 
 def check_image_group(parts: Parts, pod: Object, config: ContainerConfig, image: ImageStatus) -> None:
     if image.changes_group and config.security.run_as_user is None and config.security.run_as_group is None:
-        text = f"Kubernetes would ignore the group in the image's USER for container {config.name}; set runAsGroup"
+        text = GROUP_OF_IMAGE_USER.warning(name=config.name)
         parts.warn(pod, REASON, text, config.name)
 
 
@@ -107,10 +112,7 @@ def check_ssh_directory(parts: Parts, pod: Object, config: ContainerConfig) -> N
         if Path(mount.container_path).name == ".ssh" and os.path.lexists(
             f"{mount.host_path}/..data/authorized_keys"
         ):
-            text = (
-                f"Kubernetes would make {mount.container_path} world-writable, so sshd with StrictModes would "
-                "refuse authorized_keys; mount that file with subPath"
-            )
+            text = MODE_OF_VOLUME_ROOT.warning(path=mount.container_path)
             parts.warn(pod, REASON, text, config.name)
 
 
@@ -120,9 +122,7 @@ def check_memory_volumes(parts: Parts, pod: Object, container: Object, sandbox: 
     on_disk = {mount["name"] for mount in container.get("volumeMounts") or ()} - in_memory
     for volume in pod["spec"].get("volumes") or ():
         if volume["name"] in on_disk and (volume.get("emptyDir") or {}).get("medium") == "Memory":
-            text = (
-                f"Kubernetes would keep volume {volume['name']} in memory, and refuse writes beyond its size"
-            )
+            text = MEMORY_VOLUME_ON_DISK.warning(volume=volume["name"])
             parts.warn(pod, REASON, text, container["name"])
 
 
@@ -134,9 +134,7 @@ def container_ended(parts: Parts, pod: Object, ended: ContainerStatus) -> None:
         and ended.exit_code == 0
         and any(container["name"] == name and not is_sidecar(container) for container in init_containers(pod))
     ):
-        text = (
-            f"Kubernetes would count init container {name} as failed, since a process in it ran out of memory"
-        )
+        text = INIT_CONTAINER_OUT_OF_MEMORY.warning(name=name)
         parts.warn(pod, REASON, text, name)
 
 
@@ -154,6 +152,4 @@ def log_is_read(
     else:
         is_removed = is_superseded and any(container["name"] == name for container in init_containers(pod))
     if is_removed:
-        parts.warn(
-            pod, REASON, f"A log of container {name} was read that Kubernetes would have removed", name
-        )
+        parts.warn(pod, REASON, KEPT_LOG.warning(name=name), name)

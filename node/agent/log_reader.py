@@ -12,6 +12,7 @@ from functools import lru_cache
 from io import BufferedReader
 from pathlib import Path
 
+from control_plane.api.register.nodes import DAMAGED_LOG_RECORD, SLOW_LOG_FOLLOWER
 from node.agent import cri_log, times
 from node.agent.cri_log import Record
 from node.agent.log_request import LogOptions
@@ -52,7 +53,7 @@ async def _read_chunks(
         tail = options.tail_lines
         file.seek(0 if tail is None else cri_log.offset_of_tail(file, tail, asked_end))
         if _is_at_damaged_record(file):
-            warn("Kubernetes would fail to read this log, because its first record is damaged")
+            warn(DAMAGED_LOG_RECORD.text)
         if not options.follow:
             while (chunk := _some(file, view, asked_end)) is not None:
                 yield chunk
@@ -67,7 +68,7 @@ async def _read_chunks(
             if is_rotated:
                 finished, file = file, _next_file(path, file)
                 if file is not finished and file.name != str(path):
-                    warn("Kubernetes would skip rotated files of this log, because its follower is too slow")
+                    warn(SLOW_LOG_FOLLOWER.text)
                 await asyncio.sleep(0)
             elif running or _was_rotated(path, file):
                 await asyncio.sleep(POLL_S)

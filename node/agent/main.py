@@ -25,6 +25,7 @@ from component_base.program import logs, process
 from component_base.program.process import FatalError, Lifecycle
 from control_plane.api import releases, shared_volumes
 from control_plane.api.quantity import ZERO, Quantity, QuantityError, parse
+from control_plane.api.register.nodes import ZERO_EVICTION_THRESHOLD
 from control_plane.client import failover
 from control_plane.client.client import Client
 from node.agent import dns, image_flags, node_size, unsupported
@@ -220,7 +221,7 @@ def _eviction_thresholds(args: argparse.Namespace) -> tuple[Threshold, ...]:
         raise FatalError(f"--eviction-…: {error}") from error
     for threshold in thresholds:
         if not threshold.amount.units and threshold.amount.fraction is None:
-            log.warning("a kubelet refuses an eviction threshold of 0; write 0%", signal=threshold.signal)
+            log.warning(ZERO_EVICTION_THRESHOLD.text, signal=threshold.signal)
     return thresholds
 
 

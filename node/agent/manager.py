@@ -14,6 +14,7 @@ from pathlib import Path
 from component_base.program import logs
 from control_plane.api import differences
 from control_plane.api.meta import Object
+from control_plane.api.register.nodes import READMITTED_POD
 from node.agent import admission, container_config, path_names, resize, sysctls, unsupported
 from node.agent.errors import Rejected, VolumeError
 from node.agent.parts import Parts
@@ -211,7 +212,7 @@ class PodManager:
         try:
             self._check_fit(pod)
         except Rejected as rejected:
-            text = f"Kubernetes would have failed this pod when its kubelet restarted: {rejected}"
+            text = READMITTED_POD.warning(reason=rejected)
             self._parts.warn(pod, differences.REASON, text)
 
     def _admit_or_reject(self, worker: PodWorker) -> None:

@@ -10,6 +10,7 @@ from dataclasses import replace
 from functools import partial
 from urllib.parse import quote
 
+from control_plane.api.register.nodes import ADDED_CONTENT_LENGTH
 from node.ingress import cors
 from node.ingress.proxy.exchange import Forward
 from node.ingress.proxy.interface import Answer, Entrance, ListenerKey, PlainPlan
@@ -30,9 +31,7 @@ from node.proxy.balancer import Balancer
 
 ANSWER_TIMEOUT_S = 300.0
 WELL_KNOWN = {"http": 80, "https": 443}
-_ADDED_LENGTH = (
-    '299 - "ingress-nginx would not add Content-Length: 0 to this request, and some servers need it"'
-)
+_ADDED_LENGTH = f'299 - "{ADDED_CONTENT_LENGTH.text}"'
 _ACME = "/.well-known/acme-challenge/"  # this path is requested before there is a certificate
 
 

@@ -5,14 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from control_plane.api import errors, meta
-from control_plane.api.differences import DifferenceWarning
 from control_plane.api.meta import Object
 from control_plane.api.selectors import LabelSelector
 from control_plane.apiserver.admission.interface import AdmissionRequest, Operation, Reader
-
-_SCALE_HAS_NO_LABELS = DifferenceWarning(
-    "in Kubernetes a Scale has no labels, so the objectSelector of a webhook or policy gives another result"
-)
 
 
 async def namespace_matches(selector: LabelSelector, request: AdmissionRequest, reader: Reader) -> bool:
@@ -50,18 +45,15 @@ async def namespace_of(request: AdmissionRequest, reader: Reader) -> Object | No
 def object_matches(selector: LabelSelector, request: AdmissionRequest) -> bool:
     """Tell whether an object selector matches the new or the old object.
 
-    One that cannot have labels matches only an empty selector. A Scale is matched by its parent's labels, and the
-    request gets a warning if that changes the result.
+    One that cannot have labels matches only an empty selector. As in Kubernetes, a Scale has no labels.
     """
     if selector.empty:
         return True
-    matches = any(
+    if request.subresource == "scale":
+        return selector.matches({})
+    return any(
         isinstance(each, dict)
         and isinstance(each.get("metadata"), dict)
         and selector.matches(meta.labels(each))
         for each in (request.object, request.old_object)
     )
-    differs = request.subresource == "scale" and matches != selector.matches({})
-    if differs and _SCALE_HAS_NO_LABELS not in request.warnings:
-        request.warnings.append(_SCALE_HAS_NO_LABELS)
-    return matches

@@ -15,6 +15,7 @@ from control_plane.api.decode import Decoded
 from control_plane.api.differences import DifferenceWarning
 from control_plane.api.errors import FieldError, FieldErrorType
 from control_plane.api.meta import Object
+from control_plane.api.register.custom_resources import CUSTOM_VALUE
 from control_plane.api.schema import Node
 from control_plane.apiserver.crd import (
     defaulting,
@@ -110,7 +111,9 @@ class CustomVersion:
         if not (schema := self._parsed.with_tolerated):
             return []
         return [
-            DifferenceWarning(f"{error}; {tolerated.WARNING}", f"{error.field}: {tolerated.WARNING}")
+            DifferenceWarning(
+                f"{error}; {tolerated.WARNING}", f"{error.field}: {tolerated.WARNING}", CUSTOM_VALUE
+            )
             for error in islice(tolerated.find(obj, schema), _MAX_WARNINGS)
         ]
 

@@ -12,6 +12,7 @@ from control_plane import cel
 from control_plane.api import errors
 from control_plane.api.differences import DifferenceWarning
 from control_plane.api.errors import FieldError
+from control_plane.api.register.custom_resources import CEL_RULE_VALUE
 from control_plane.apiserver.crd import field_paths, tolerated
 from control_plane.apiserver.crd.correlation import NEW
 from control_plane.apiserver.crd.costs import Sizes
@@ -157,12 +158,9 @@ class Rule:
             finding = self.evaluate(case.strict, budget)
             if finding is None or finding.stops:
                 return None
-        why = (
-            f"{tolerated.WARNING}, since its rules count null fields, "
-            "tell an undeclared 1.0 from 1, and cannot read base64 with + or /"
-        )
+        why = CEL_RULE_VALUE.text
         detail = " ".join(f"failed rule: {self._message_or_text()}; {why}".split())
-        return replace(case.invalid(DifferenceWarning(detail, event_message=why)), may_stay=True)
+        return replace(case.invalid(DifferenceWarning(detail, why, CEL_RULE_VALUE)), may_stay=True)
 
     def _evaluate(self, program: cel.Program, case: Case, budget: cel.Budget) -> Any:
         limit = min(cel.PER_CALL_LIMIT, budget.left)

@@ -11,12 +11,13 @@ from typing import Any
 
 from control_plane.api import errors
 from control_plane.api.errors import FieldError
+from control_plane.api.register.custom_resources import CUSTOM_VALUE
 from control_plane.api.schema_extensions import EMBEDDED, PRESERVE
 from control_plane.apiserver.crd import number_rules, objectmeta, validate
 
 Schema = Mapping[str, Any]
 
-WARNING = "Balsa accepts this, but Kubernetes refuses it"
+WARNING = CUSTOM_VALUE.text
 _NULL_COUNT = "null fields"  # No CEL expression can name a field that has a space.
 
 

@@ -12,9 +12,9 @@ from control_plane.api import empty_values, errors, meta
 from control_plane.api.body import BodyError, parse_json, parse_yaml
 from control_plane.api.copying import copied_unchecked
 from control_plane.api.decode import DecodeError, decode_error
-from control_plane.api.differences import DifferenceWarning
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
+from control_plane.api.register.patches import LONG_APPLIED_KEY
 from control_plane.api.schema import Node
 from control_plane.api.strategy import strategy_for
 from control_plane.apiserver import conversion, patch_schema
@@ -40,11 +40,7 @@ async def applied(ctx: Context, patch_body: bytes, live: Object | None, options:
     config, has_duplicates = _read(patch_body, ctx.resource.gvk)
     check_manager(options)
     if tolerated.has_long_key(patch_body):
-        ctx.warn(
-            DifferenceWarning(
-                "Kubernetes refuses a server-side apply with a key of more than 1,022 characters"
-            )
-        )
+        ctx.warn(LONG_APPLIED_KEY.warning())
     node = patch_schema.node_of(ctx.resource)
     _check_declared(ctx, config, node)
     if ctx.resource.custom:

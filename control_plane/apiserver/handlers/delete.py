@@ -14,9 +14,10 @@ from dataclasses import replace
 from component_base.program.tasks import gather_all
 from control_plane.api import differences, errors, meta, namespace_precondition
 from control_plane.api.copying import copied
-from control_plane.api.differences import DifferenceWarning
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
+from control_plane.api.register.custom_resources import DELETION_WITH_UNREADABLE_OBJECTS
+from control_plane.api.register.requests import EMPTY_PRECONDITION
 from control_plane.apiserver import hooks, rules
 from control_plane.apiserver.admission.interface import Operation
 from control_plane.apiserver.core import Context
@@ -71,21 +72,25 @@ async def delete(ctx: Context) -> Response:
     _require_namespace(ctx)
     if ctx.resource.group_resource == "jobs.batch" and not options.propagation:
         ctx.warn(_PODS_STAY)
-    outcome = await delete_object(ctx, options)
     if ctx.resource.group_resource == rules.DEFINITIONS:
-        ctx.warnings.extend(differences.in_deleted_definition(outcome.object))
-        plural, _, group = ctx.info.name.partition(".")
-        if ctx.core.feed.cache(group, plural).unreadable:
-            ctx.warn(
-                DifferenceWarning(
-                    "some stored objects cannot be read, so Kubernetes would not finish this deletion"
-                )
-            )
+        _warn_of_stored_objects(ctx)
+    outcome = await delete_object(ctx, options)
     if not outcome.removed:
         return respond.stored_object(ctx, outcome.object, 202 if options.explicitly_cascading else 200)
     if ctx.resource.group_resource in _RETURNED:
         return respond.stored_object(ctx, outcome.object)
     return respond.plain_object(ctx, _success_status(ctx, outcome.object))
+
+
+def _warn_of_stored_objects(ctx: Context) -> None:
+    """Warn if the objects of the definition that is to be deleted would hold up Kubernetes."""
+    if (definition := ctx.cache.object(ctx.info.name)) is None:
+        return
+    for warning in differences.in_deleted_definition(definition):
+        ctx.warn(warning)
+    plural, _, group = ctx.info.name.partition(".")
+    if ctx.core.feed.cache(group, plural).unreadable:
+        ctx.warn(DELETION_WITH_UNREADABLE_OBJECTS.warning())
 
 
 async def read_options(ctx: Context) -> DeleteOptions:
@@ -96,11 +101,7 @@ async def read_options(ctx: Context) -> DeleteOptions:
     fields = body.parse_delete_options(ctx, raw)
     for name, value in (fields.get("preconditions") or {}).items():
         if value == "":
-            ctx.warn(
-                DifferenceWarning(
-                    f"preconditions.{name} is empty: Balsa ignores it, but Kubernetes refuses the deletion"
-                )
-            )
+            ctx.warn(EMPTY_PRECONDITION.warning(name=name))
     return delete_options(ctx.request, fields)
 
 

@@ -13,9 +13,9 @@ import orjson
 from control_plane.api import errors
 from control_plane.api.body import parse_json
 from control_plane.api.decode import DecodeError
-from control_plane.api.differences import DifferenceWarning
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
+from control_plane.api.register.patches import PATCH_REMOVES_API_VERSION
 from control_plane.apiserver import conversion, patch_schema, rules
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers import apply as server_side
@@ -70,7 +70,7 @@ async def patched(ctx: Context, patch_body: bytes, stored: Object, options: Writ
         content_type = ctx.request.content_type()
         result = apply_patch(content_type, patch_body, served, patch_schema.of_resource(resource, ctx.warn))
         if not result.get("apiVersion") and content_type != STRATEGIC_MERGE_PATCH:
-            ctx.warn(DifferenceWarning("Kubernetes refuses a patch that removes apiVersion"))
+            ctx.warn(PATCH_REMOVES_API_VERSION.warning())
         _check_kind(result, resource.gvk)
         update.warn_if_immutable(ctx, result, served)
         result = checked(ctx, result, resource.gvk, _untouched(ctx, result, served), patch_body, options)

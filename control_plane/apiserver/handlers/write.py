@@ -125,6 +125,7 @@ def admission_request(
         dry_run=dry_run,
         options=options or {},
         warnings=ctx.warnings,
+        is_strict=ctx.core.is_strict,
         annotations=ctx.request.audit_annotations,
     )
 

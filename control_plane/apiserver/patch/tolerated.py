@@ -8,7 +8,11 @@ from typing import Any
 
 import orjson
 
-from control_plane.api.differences import DifferenceWarning
+from control_plane.api.register.patches import (
+    DIRECTIVE_AFTER_ORDERED_ITEMS,
+    ORDER_OF_DELETED_LIST,
+    UNESCAPED_PATCH_TEST,
+)
 from control_plane.apiserver.patch.dispatch import JSON_PATCH, STRATEGIC_MERGE_PATCH
 from control_plane.apiserver.patch.strategic import DELETE, DIRECTIVE, SET_ELEMENT_ORDER_PREFIX
 
@@ -36,9 +40,7 @@ def warnings(content_type: str, body: bytes, patch: Any) -> Iterator[str]:
     elif content_type == JSON_PATCH and (unescaped := [char for char in b"<>&" if char in body]):
         tested = orjson.dumps([operation.get("value") for operation in patch if operation["op"] == "test"])
         if any(char in tested for char in unescaped):
-            yield DifferenceWarning(
-                "Kubernetes fails a test in a JSON patch unless <, > and & are written as Unicode escapes"
-            )
+            yield UNESCAPED_PATCH_TEST.warning()
 
 
 def _order_warnings(patch: dict[str, Any]) -> Iterator[str]:
@@ -47,13 +49,9 @@ def _order_warnings(patch: dict[str, Any]) -> Iterator[str]:
             continue
         if (order := patch.get(f"{SET_ELEMENT_ORDER_PREFIX}/{key}")) is not None:
             if value is None:
-                yield DifferenceWarning(
-                    f"Kubernetes refuses a patch that both deletes and orders the list {key}"
-                )
+                yield ORDER_OF_DELETED_LIST.warning(key=key)
             elif _has_directive_after(order, value):
-                yield DifferenceWarning(
-                    f"Kubernetes refuses a $patch directive after the last ordered item of the list {key}"
-                )
+                yield DIRECTIVE_AFTER_ORDERED_ITEMS.warning(key=key)
         for item in value if isinstance(value, list) else [value]:
             if isinstance(item, dict):
                 yield from _order_warnings(item)

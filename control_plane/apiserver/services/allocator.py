@@ -14,9 +14,9 @@ from contextlib import suppress
 from random import Random
 
 from control_plane.api import errors, meta
-from control_plane.api.differences import DifferenceWarning
 from control_plane.api.errors import FieldError
 from control_plane.api.meta import Object
+from control_plane.api.register.requests import NODE_PORT_OUTSIDE_RANGE, RESERVED_CLUSTER_IP
 from control_plane.apiserver.services import families
 from control_plane.apiserver.services.fields import (
     HEADLESS,
@@ -94,15 +94,11 @@ class ServiceAllocator:
                     network for network in self._ranges(f"IPv{address.version}") if address in network
                 ]
                 if networks and all(address in _reserved_addresses(network) for network in networks):
-                    yield DifferenceWarning(
-                        f"Kubernetes refuses the cluster IP {text}, the network or broadcast address of its range"
-                    )
+                    yield RESERVED_CLUSTER_IP.warning(address=text)
         if spec.get("allocateLoadBalancerNodePorts") is False:
             for port in _held_ports(service):
                 if port not in self.ports and port not in _held_ports(old or {}):
-                    yield DifferenceWarning(
-                        f"Kubernetes refuses the node port {port}, which is outside the range {self.ports}"
-                    )
+                    yield NODE_PORT_OUTSIDE_RANGE.warning(port=port, ports=self.ports)
 
     def held(self, service: Object) -> set[str]:
         """Return a service's addresses and node ports, by the names of their allocation records."""

@@ -7,8 +7,8 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from control_plane.api import errors, meta
-from control_plane.api.differences import DifferenceWarning
 from control_plane.api.meta import Object
+from control_plane.api.register.requests import LOG_STREAM_OPTION, NO_CONTAINER_NAMED
 from control_plane.apiserver import kubelet, websocket
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers.get import read_raw
@@ -28,11 +28,7 @@ async def get(ctx: Context) -> Response:
     pod = codec.decode(await read_raw(ctx))
     container = chosen_container(pod, ctx.request.first("container"), ctx.warn)
     if "stream" in query:
-        ctx.warn(
-            DifferenceWarning(
-                "Kubernetes refuses the option `stream`, unless the alpha gate PodLogsQuerySplitStreams is on"
-            )
-        )
+        ctx.warn(LOG_STREAM_OPTION.warning())
     node_name = (pod.get("spec") or {}).get("nodeName")
     if not node_name:
         return Response(200, b"", "text/plain", warnings=ctx.warnings)
@@ -122,7 +118,7 @@ def chosen_container(pod: Object, name: str, warn: Callable[[str], None] = lambd
     annotations = pod["metadata"].get("annotations") or {}
     default = annotations.get("kubectl.kubernetes.io/default-container")
     if default in known["containers"]:
-        warn(DifferenceWarning("Kubernetes refuses a request that names no container if the pod has several"))
+        warn(NO_CONTAINER_NAMED.warning())
         return str(default)
     choices = " ".join(each for names in known.values() for each in names)
     raise errors.bad_request(

@@ -17,8 +17,8 @@ from dataclasses import replace
 from urllib.parse import quote, unquote, urlsplit
 
 from control_plane.api import errors
-from control_plane.api.differences import DifferenceWarning
 from control_plane.api.meta import Object
+from control_plane.api.register.requests import ENCODED_SLASH_IN_PROXY
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.egress import preferred_endpoints
 from control_plane.apiserver.handlers.get import read_raw
@@ -53,11 +53,10 @@ async def connect(ctx: Context) -> Response:
     if resource == "nodes":
         return await _to_node(ctx, found, scheme, port, path + query, prefix)
     where = _of_pod(found, scheme, port) if resource == "pods" else _of_service(ctx, found, scheme, port)
-    response = await _pass(ctx, Target(where, (path or "/") + query, prefix))
     if "%2f" in path.lower():
-        response.warnings.append(
-            DifferenceWarning("Kubernetes decodes %2F to a slash in a path that it proxies")
-        )
+        ctx.warn(ENCODED_SLASH_IN_PROXY.warning())
+    response = await _pass(ctx, Target(where, (path or "/") + query, prefix))
+    response.warnings += ctx.warnings
     return response
 
 

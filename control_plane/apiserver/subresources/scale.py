@@ -7,8 +7,12 @@ from copy import deepcopy
 
 from control_plane.api import errors, meta, schema, strategy
 from control_plane.api.decode import DecodeError
-from control_plane.api.differences import DifferenceWarning
 from control_plane.api.meta import Object
+from control_plane.api.register.patches import (
+    APPLIED_CUSTOM_SCALE,
+    APPLIED_SCALE_WITH_UNKNOWN_FIELDS,
+    RENAMED_SCALE,
+)
 from control_plane.api.registry import Resource
 from control_plane.apiserver import patch_schema
 from control_plane.apiserver.core import Context
@@ -71,7 +75,7 @@ async def patch(ctx: Context) -> Response:
         body.fill_kind(given, SCALE_GVK)
         given = patching.checked(ctx, given, SCALE_GVK, {}, patch_body, options)
         if meta.name_of(given) != ctx.info.name:
-            ctx.warn(DifferenceWarning("Kubernetes refuses a patch that changes the name of a Scale"))
+            ctx.warn(RENAMED_SCALE.warning())
         return await _plan_rescale(ctx, given, current, options)
 
     outcome = await write.guaranteed_update(ctx, change, options.dry_run)
@@ -88,7 +92,7 @@ async def _apply_scale(ctx: Context, patch_body: bytes, options: WriteOptions) -
         _, unknown = body.converted(ctx, config, SCALE_GVK)
     config = body.checked(ctx, config, SCALE_GVK, options.field_validation, [])
     if unknown:
-        ctx.warn(DifferenceWarning("Kubernetes refuses a server-side apply of a Scale with unknown fields"))
+        ctx.warn(APPLIED_SCALE_WITH_UNKNOWN_FIELDS.warning())
     if sent_spec and sent_spec.get("replicas") == 0:
         config["spec"] = {"replicas": 0}  # Decoding has dropped it as an empty value.
 
@@ -110,11 +114,7 @@ async def _apply_scale(ctx: Context, patch_body: bytes, options: WriteOptions) -
         if ctx.resource.custom and (
             applied.get("spec") != live["spec"] or not live["metadata"]["managedFields"]
         ):
-            ctx.warn(
-                DifferenceWarning(
-                    "Kubernetes answers 500 to this apply of a custom object's Scale; use a merge patch"
-                )
-            )
+            ctx.warn(APPLIED_CUSTOM_SCALE.warning())
         owners = applied["metadata"].get("managedFields") or []
         managed = scaling.carried_over(entries, owners, replicas, obj["apiVersion"])
         return await _plan_rescale(ctx, applied, current, options, managed)

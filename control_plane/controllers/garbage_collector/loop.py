@@ -20,6 +20,7 @@ from component_base.program.ticks import until_tick
 from control_plane.api import differences, meta
 from control_plane.api.errors import StatusError, is_conflict, is_not_found
 from control_plane.api.meta import Object
+from control_plane.api.register.components import OWNER_IN_UNSERVED_VERSION
 from control_plane.client.errors import ConnectionFailed
 from control_plane.client.gvr import CUSTOM_RESOURCE_DEFINITIONS, GVR
 from control_plane.client.informer import Informer, InformerFactory
@@ -294,7 +295,7 @@ class GarbageCollector(Controller):
                 if is_not_found(error):
                     metadata = {"name": identity.name, "namespace": identity.namespace, "uid": identity.uid}
                     about = {"apiVersion": identity.api_version, "kind": identity.kind, "metadata": metadata}
-                    text = f"Kubernetes would keep this object, because its owner's version {version} is not served"
+                    text = OWNER_IN_UNSERVED_VERSION.warning(version=version)
                     self.record(about, WARNING, differences.REASON, text)
 
     async def _check_owned(self, node: Node) -> RequeueAfter:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from control_plane.api import differences, meta
 from control_plane.api.meta import Object
+from control_plane.api.register.components import CLAIM_OF_UNSCHEDULED_POD, CLAIM_REFERENCE_WITHOUT_UID
 from control_plane.client.gvr import (
     NODES,
     PERSISTENT_VOLUME_CLAIMS,
@@ -24,11 +25,7 @@ from control_plane.controllers.volumes import claims, local_path
 from control_plane.controllers.volumes.volume_side import VolumeSide
 
 RESYNC_S = 15.0
-_BOUND_WITHOUT_UID = "Kubernetes would mark this claim as Lost, because the claimRef of its volume has no UID"
-_NOT_SCHEDULED = (
-    "Kubernetes would leave this claim Pending, because it waits for the scheduler and its pod has bypassed the "
-    "scheduler. Replace the pod's nodeName with a nodeSelector for kubernetes.io/hostname."
-)
+
 BY_CLAIM = "claim"
 _RESERVED_FOR, _FREE_IN_CLASS, _WAITING = "reserved for", "free in class", "waiting in class"
 _NAMES_VOLUME = "names volume"
@@ -130,7 +127,7 @@ class PersistentVolumeBinder(Controller):
             if not _is_reserved(volume):
                 volume = self._keep_choice(claim, volume)
                 if claims.waits_for_consumer(claim, storage_class):
-                    self.record(claim, WARNING, differences.REASON, _NOT_SCHEDULED)
+                    self.record(claim, WARNING, differences.REASON, CLAIM_OF_UNSCHEDULED_POD.text)
             await self._bind(volume, claim)
             return None
         if claims.waits_for_consumer(claim, storage_class):
@@ -139,7 +136,7 @@ class PersistentVolumeBinder(Controller):
                 self._say_who_is_awaited(claim)
                 await self._write_claim_status(claim, "Pending")
                 return None
-            self.record(claim, WARNING, differences.REASON, _NOT_SCHEDULED)
+            self.record(claim, WARNING, differences.REASON, CLAIM_OF_UNSCHEDULED_POD.text)
             claim = claims.annotated(claim, claims.SELECTED_NODE, meta.name_of(consumer))
         if claims.class_of(claim):
             return await self._provision(claim, storage_class)
@@ -243,7 +240,7 @@ class PersistentVolumeBinder(Controller):
                 or claims.refers_to(volume, claim)
             ):
                 if reference is not None and not reference.get("uid"):
-                    self.record(claim, WARNING, differences.REASON, _BOUND_WITHOUT_UID)
+                    self.record(claim, WARNING, differences.REASON, CLAIM_REFERENCE_WITHOUT_UID.text)
                 await self._bind(volume, claim)
                 return
             why, text = (

@@ -14,6 +14,7 @@ from pathlib import Path
 from component_base.program import logs
 from component_base.program.ticks import until_tick
 from control_plane.api import differences
+from control_plane.api.register.nodes import UNSTARTED_POD_UNDER_PRESSURE
 from node.agent import metrics, pod_spec
 from node.agent.eviction import ranking, usage
 from node.agent.eviction.pressure import Observations, Pressure, Verdict, is_met
@@ -138,7 +139,7 @@ class EvictionManager:
     def _warn_spared_pods(self, resource: str) -> None:
         for worker in self._workers():
             if worker.occupies and not _has_run(worker) and not ranking.is_critical(worker.pod):
-                text = f"The node is low on {resource}, and Kubernetes would also evict pods that have not started"
+                text = UNSTARTED_POD_UNDER_PRESSURE.warning(resource=resource)
                 self._parts.warn(worker.pod, differences.REASON, text)
 
     async def _is_relieved_without_pods(self, threshold: Threshold) -> bool:

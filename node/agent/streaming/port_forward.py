@@ -19,6 +19,7 @@ from dataclasses import dataclass, field
 
 from aiohttp import WSCloseCode, web
 
+from control_plane.api.register.nodes import HALF_CLOSED_FORWARD
 from control_plane.client.streams import handshake
 from control_plane.client.streams.duplex import Duplex
 from control_plane.client.streams.errors import StreamReset
@@ -277,9 +278,7 @@ class _ChannelConnection:
         self._waiting_since_s = None
         if data and self._warn_after_s is not None and asyncio.get_running_loop().time() > self._warn_after_s:
             self._warn_after_s = None
-            self._warn(
-                "Kubernetes would close a forwarded connection a second after the pod has ended its side"
-            )
+            self._warn(HALF_CLOSED_FORWARD.text)
         return data
 
     async def write(self, data: bytes) -> None:

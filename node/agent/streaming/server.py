@@ -22,6 +22,7 @@ from aiohttp import web
 from component_base.transport import tls_layer
 from control_plane.api import differences
 from control_plane.api.meta import Object
+from control_plane.api.register.nodes import EARLIER_OUTPUT_ON_ATTACH, EXEC_WITHOUT_CLIENT
 from control_plane.client.streams import handshake
 from control_plane.client.streams.errors import NotAnUpgrade
 from control_plane.client.streams.takeover import Taken
@@ -117,17 +118,14 @@ class StreamingServer:
                 return await self._runtime.exec(container_id, options.command, streams)
             except asyncio.CancelledError:
                 if self._runtime.name == "process":  # Other runtimes send no signal.
-                    text = (
-                        "Kubernetes would let the command of an exec go on without its client; it got SIGHUP"
-                    )
-                    self._warn(pod, differences.REASON, text)
+                    self._warn(pod, differences.REASON, EXEC_WITHOUT_CLIENT.text)
                 raise
 
         return await _upgrade_and_run(request, options, run, "error executing command in container")
 
     async def _serve_attach(self, request: web.Request) -> web.StreamResponse:
         options = Options.parse(request.query, ())
-        text = "Kubernetes would not send an attached client what the container wrote earlier; read its log"
+        text = EARLIER_OUTPUT_ON_ATTACH.text
         on_replay = partial(self._warn, self._find_pod(request), differences.REASON, text)
         container_id = await self._container(request)
         if not container_id:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from control_plane.api import differences
 from control_plane.api.errors import StatusError
+from control_plane.api.register.nodes import OWNER_OF_RENEWED_TOKEN
 from control_plane.client.errors import ClientError
 from node.agent.errors import VolumeError
 from node.agent.pod_spec import ephemeral_containers
@@ -90,10 +91,7 @@ def _warn_if_unreadable_on_kubelet(request: Request, mode: int) -> None:
     default = (pod["spec"].get("securityContext") or {}).get("runAsUser")
     contexts = (container.get("securityContext") or {} for container in ephemeral_containers(pod))
     if any(context.get("runAsUser", default) != user for context in contexts):
-        text = (
-            f"Kubernetes would give the next token in volume {request.volume['name']} to root, "
-            "because an ephemeral container has another user"
-        )
+        text = OWNER_OF_RENEWED_TOKEN.warning(volume=request.volume["name"])
         request.services.warn(pod, differences.REASON, text)
 
 

@@ -28,6 +28,7 @@ from component_base.transport.http_syntax import (
     split_response,
 )
 from control_plane.api import native
+from control_plane.api.register.nodes import REQUEST_SENT_IN_CHUNKS, STREAMED_REQUEST
 from node.ingress.proxy.message import MAX_HEAD_BYTES, Request, Response, read_response
 from node.ingress.proxy.server_side import Pool, ServerConnection
 from node.proxy.balancer import Balancer
@@ -41,12 +42,8 @@ _MAX_BUFFERED_BYTES = 32 * 1024 * 1024
 _MAX_SHARED_BYTES = 128 * 1024 * 1024  # The limit for the sum of `_large_buffers`.
 # 0.6.0 streamed large requests and those with `Expect`. Their clients may wait for the backend before they finish.
 _MAX_HOLD_S = 1.0
-_EARLY_ANSWER = (
-    b'Warning: 299 - "ingress-nginx would wait for the whole request; set proxy-request-buffering to off"'
-)
-_SENT_IN_CHUNKS = (
-    b'Warning: 299 - "ingress-nginx would send this request with a Content-Length, and Balsa sent chunks"'
-)
+_EARLY_ANSWER = f'Warning: 299 - "{STREAMED_REQUEST.text}"'.encode()
+_SENT_IN_CHUNKS = f'Warning: 299 - "{REQUEST_SENT_IN_CHUNKS.text}"'.encode()
 _large_buffers: WeakKeyDictionary[Exchange, int] = WeakKeyDictionary()
 _EXPECT = re.compile(rb"\r\nexpect:[ \t]*100-continue[ \t]*(?=\r\n)", re.IGNORECASE)
 REPEATABLE = frozenset((b"GET", b"HEAD", b"OPTIONS", b"TRACE"))

@@ -30,7 +30,7 @@ class AppArmorProfiles(Plugin):
         for container in (each for kind in _KINDS for each in spec.get(kind) or ()):
             key = APPARMOR_PREFIX + container.get("name", "")
             if key in annotations and _take(container, annotations[key], of_pod):
-                request.warnings.append(
+                request.warn(
                     f'metadata.annotations[{key}]: deprecated since v1.30; use the "appArmorProfile" field instead'
                 )
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from control_plane.api import meta, pod_resources
-from control_plane.api.differences import DifferenceWarning
 from control_plane.api.meta import Object
 from control_plane.api.pod_resources import Resources
 from control_plane.api.quantity import Quantity
+from control_plane.api.register.requests import OVERHEAD_MEETS_LIMIT_RANGE
 from control_plane.apiserver.admission.interface import AdmissionRequest, Operation
 from control_plane.apiserver.admission.plugin import CLAIMS, PODS, Dependencies, Plugin, forbidden
 
@@ -42,9 +42,7 @@ class LimitRanger(Plugin):
         # Release 0.6.0 counted the overhead, so a pod that meets all bounds with it is still accepted.
         if _first_refusal(request.resource, obj, limit_ranges):
             raise forbidden(request, violation)
-        warning = DifferenceWarning(f"Kubernetes does not count overhead, and refuses this pod: {violation}")
-        if warning not in request.warnings:  # A resize is admitted again after a conflict.
-            request.warnings.append(warning)
+        request.warn(OVERHEAD_MEETS_LIMIT_RANGE.warning(violation=violation))
 
 
 def _first_refusal(resource: str, obj: Object, limit_ranges: Iterable[Object]) -> str:

@@ -11,8 +11,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from control_plane.api import errors, feature_gates, meta, profiles, releases
-from control_plane.api.differences import DifferenceWarning
 from control_plane.api.meta import Object
+from control_plane.api.register.requests import UNCONFINED_SECCOMP_ANNOTATION
 from control_plane.apiserver.admission.interface import AdmissionRequest, Operation
 from control_plane.apiserver.admission.plugin import PODS, Dependencies, Plugin, forbidden
 from control_plane.apiserver.admission.pod_security_standards import levels, wording
@@ -89,14 +89,15 @@ class PodSecurity(Plugin):
             found = policy.findings(pod)
             if found:
                 raise forbidden(request, f'violates PodSecurity "{policy}": {levels.describe(found)}')
-            request.warnings.extend(_seccomp_annotation_warnings(policy, *pod))
+            for warning in _seccomp_annotation_warnings(policy, *pod):
+                request.warn(warning)
         for mode in ("audit", "warn"):
             found = policies[mode].findings(pod)
             if not found:
                 continue
             text = f'would violate PodSecurity "{policies[mode]}": {levels.describe(found)}'
             if mode == "warn":
-                request.warnings.append(text)
+                request.warn(text)
             else:
                 request.annotations[PREFIX + "audit-violations"] = text
 
@@ -109,7 +110,8 @@ class PodSecurity(Plugin):
         enforce = new["enforce"]
         if request.operation is not Operation.UPDATE or not _is_stricter(enforce, old["enforce"]):
             return
-        request.warnings.extend(self._existing_pod_warnings(meta.name_of(namespace), enforce))
+        for warning in self._existing_pod_warnings(meta.name_of(namespace), enforce):
+            request.warn(warning)
 
     def _existing_pod_warnings(self, namespace: str, policy: Policy) -> list[str]:
         pods = self._reader.list("", "pods", namespace)
@@ -174,9 +176,7 @@ def _seccomp_annotation_warnings(policy: Policy, metadata: Object, spec: Object)
     keys = [profiles.SECCOMP_PREFIX + container.get("name", "") for container in wording.containers(spec)]
     for key in (profiles.SECCOMP_POD, *keys):
         if annotations.get(key) == "unconfined":
-            yield DifferenceWarning(
-                f'Kubernetes refuses the annotation {key}=unconfined under PodSecurity "{policy}"'
-            )
+            yield UNCONFINED_SECCOMP_ANNOTATION.warning(key=key, policy=policy)
 
 
 def _is_stricter(new: Policy, old: Policy) -> bool:

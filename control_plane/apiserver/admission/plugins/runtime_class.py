@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from control_plane.api import quantity
-from control_plane.api.differences import DifferenceWarning
 from control_plane.api.meta import Object
+from control_plane.api.register.requests import OVERHEAD_DIFFERS_FROM_CLASS
 from control_plane.apiserver.admission.interface import AdmissionRequest, Operation
 from control_plane.apiserver.admission.plugin import PODS, Dependencies, Plugin, forbidden, is_resource
 
@@ -39,11 +39,7 @@ class RuntimeClass(Plugin):
         found = await self._get_runtime_class(request, spec)
         defined = ((found or {}).get("overhead") or {}).get("podFixed")
         if defined and not _same_quantities(spec.get("overhead") or {}, defined):
-            request.warnings.append(
-                DifferenceWarning(
-                    "Kubernetes refuses a pod whose overhead differs from that of its RuntimeClass"
-                )
-            )
+            request.warn(OVERHEAD_DIFFERS_FROM_CLASS.warning())
         if spec.get("overhead") is not None and not defined:
             raise forbidden(
                 request, "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead"

@@ -8,9 +8,9 @@ from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from control_plane.api.differences import DifferenceWarning
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
+from control_plane.api.register.requests import UNKNOWN_PARAM_KIND
 from control_plane.apiserver.admission import resource_rules, scoping
 from control_plane.apiserver.admission.interface import AdmissionRequest, Reader
 from control_plane.apiserver.admission.policies import params
@@ -71,11 +71,7 @@ class Matcher:
     def _warn_of_unknown_kind(self, policy: Policy[Any], request: AdmissionRequest) -> None:
         kind, registry = policy.param_kind, self._versions.registry
         if kind and registry.by_api_version(kind.get("apiVersion", ""), kind.get("kind", "")) is None:
-            warning = DifferenceWarning(
-                f"Kubernetes refuses this request: the paramKind of policy '{policy.name}' is unknown"
-            )
-            if warning not in request.warnings:
-                request.warnings.append(warning)
+            request.warn(UNKNOWN_PARAM_KIND.warning(policy=policy.name))
 
     async def _view(self, match: Match, request: AdmissionRequest) -> View | None:
         """Return the API version in which a policy sees the request's object, or None if the policy does not match.

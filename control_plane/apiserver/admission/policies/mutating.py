@@ -12,9 +12,9 @@ from typing import Any
 from control_plane import cel
 from control_plane.api import errors
 from control_plane.api.decode import DecodeError, decode
-from control_plane.api.differences import DifferenceWarning
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
+from control_plane.api.register.requests import POLICY_CHANGES_TYPE
 from control_plane.api.schema import lookup
 from control_plane.apiserver import patch_schema
 from control_plane.apiserver.admission import resource_rules
@@ -182,9 +182,7 @@ def _restore_type(changed: Object, original: Object, request: AdmissionRequest) 
     for key in ("apiVersion", "kind"):
         if changed.get(key) and key in original and changed[key] != original[key]:
             changed[key] = original[key]
-            warning = DifferenceWarning(f"Kubernetes does not let a policy change the {key} of an object")
-            if warning not in request.warnings:
-                request.warnings.append(warning)
+            request.warn(POLICY_CHANGES_TYPE.warning(key=key))
 
 
 def _refuse_unknown_fields(obj: Object, view: View) -> None:

@@ -252,8 +252,7 @@ def _apply_actions(
                     f"Validation failed for ValidatingAdmissionPolicy '{policy.name}' with binding "
                     f"'{binding.name}': {decision.message}"
                 )
-                if warning not in request.warnings:
-                    request.warnings.append(warning)
+                request.warn(warning)
     for error in findings.annotation_errors:
         outcome.denials.append((_denial_message(policy, binding, error), ""))
     for key, value in findings.annotations:

@@ -66,5 +66,4 @@ def _record(webhook: str, answer: review.Answer, request: AdmissionRequest) -> N
     for key, value in answer.annotations.items():
         request.annotations[f"{webhook}/{key}"] = value
     for warning in answer.warnings:
-        if warning not in request.warnings:
-            request.warnings.append(warning)
+        request.warn(warning)

@@ -14,8 +14,12 @@ from typing import Any, NamedTuple
 
 from control_plane.api import errors, meta, nulls
 from control_plane.api.copying import copied_unchecked
-from control_plane.api.differences import DifferenceWarning
 from control_plane.api.meta import Object
+from control_plane.api.register.patches import (
+    APPLIED_SET_OF_MAPS,
+    LAST_APPLIED_OF_OTHER_VERSION,
+    SHARED_EMPTY_LIST,
+)
 from control_plane.api.schema import Node
 from control_plane.apiserver.patch.apply import fields, last_applied
 from control_plane.apiserver.patch.apply.fields import NOTHING, Path, Paths
@@ -91,11 +95,7 @@ async def apply(
             # A free-form map of a custom object is owned itself, so that replacing it by a value is a conflict.
             wanted |= _paths_outside(unowned, fields.undeclared_maps(config, node))
             if any(path[-1].startswith(("v:{", "v:[")) for path in wanted):
-                warn(
-                    DifferenceWarning(
-                        "Kubernetes refuses a server-side apply of a set whose items are maps or lists"
-                    )
-                )
+                warn(APPLIED_SET_OF_MAPS.warning())
         return await _apply_and_prune(
             live or {}, config, wanted, node, manager, force, now, managers, versions, schema_changes, warn
         )
@@ -134,20 +134,10 @@ async def _apply_and_prune(
                 real = await _conflicts_as_stored(present, pruned, manager, managers, versions)
                 if any(paths & real.get(other, NOTHING) for other, paths in refused.items()):
                     raise _conflict_error(refused)
-                warn(
-                    DifferenceWarning(
-                        "an empty list has another field manager: Balsa shares it, "
-                        "but Kubernetes stores it as null and reports a conflict"
-                    )
-                )
+                warn(SHARED_EMPTY_LIST.warning())
                 conflicts = {other: paths & allowed for other, paths in conflicts.items()}
             elif last_applied.is_of_other_version(present):
-                warn(
-                    DifferenceWarning(
-                        "Kubernetes reports a conflict, "
-                        "since it ignores a last-applied annotation of another version"
-                    )
-                )
+                warn(LAST_APPLIED_OF_OTHER_VERSION.warning())
         for other, paths in conflicts.items():
             managers.give_up(other, paths)
         _forget_missing(managers, differences)

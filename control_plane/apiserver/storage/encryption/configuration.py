@@ -15,6 +15,7 @@ from component_base.encodings import yaml_text
 from component_base.program import logs
 from component_base.program.flags import parse_duration
 from control_plane.api.meta import Object
+from control_plane.api.register.components import MASKED_ENCRYPTION_RULE
 from control_plane.apiserver.storage.encryption.errors import BadConfiguration
 from control_plane.apiserver.storage.encryption.kms import KmsProvider
 from control_plane.apiserver.storage.encryption.providers import (
@@ -72,7 +73,7 @@ def _build_transformers(document: Object, known: Sequence[KmsProvider]) -> Trans
     for earlier, later in combinations(providers, 2):
         if _wildcard_covers(Scope.parse(earlier), Scope.parse(later)):
             _log.warning(
-                "an encryption rule is masked by an earlier one and has no effect; Kubernetes refuses this",
+                MASKED_ENCRYPTION_RULE.text,
                 rule=later,
                 earlier=earlier,
             )

@@ -583,7 +583,7 @@ def test_an_unknown_param_kind_without_a_reference_gets_a_warning(
     assert any("paramKind" in warning for warning in answer.warnings) is is_warned
 
 
-def test_scaling_warns_if_only_the_labels_of_the_parent_exempt_it(api, namespace, enforce):
+def test_the_labels_of_the_parent_do_not_exempt_its_scale(api, namespace, enforce):
     path = f"/apis/apps/v1/namespaces/{namespace}/deployments"
     api.create(path, builders.deployment() | {"metadata": {"name": "web", "labels": {"skip": "1"}}})
     constraints = {
@@ -594,8 +594,7 @@ def test_scaling_warns_if_only_the_labels_of_the_parent_exempt_it(api, namespace
 
     answer = api.request("PUT", f"{path}/web/scale", {"metadata": {"name": "web"}, "spec": {"replicas": 9}})
 
-    assert answer.status == 200
-    assert any("a Scale has no labels" in warning for warning in answer.warnings)
+    assert answer.status == 422
 
 
 def test_a_policy_sees_the_field_validation_that_the_client_names(api, namespace, enforce):

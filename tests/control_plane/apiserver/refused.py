@@ -1,0 +1,317 @@
+"""One request for each registered difference that Kubernetes refuses, by the ID of the difference.
+
+A case gets an API server and a new namespace, sets up what it needs, and returns the request.
+`test_strict.py` sends the requests to Balsa, and `tests/peers/api/test_refusals.py` to kube-apiserver.
+"""
+
+import itertools
+import json
+from typing import Any, NamedTuple
+
+from tests.control_plane.apiserver import tolerated
+from tests.support.waiting import until
+
+APPLY, MERGE = "application/apply-patch+yaml", "application/merge-patch+json"
+ADMISSION = "/apis/admissionregistration.k8s.io/v1"
+DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+CONTAINER = {"name": "c", "image": "i"}
+LABELS = {"app": "web"}
+TEMPLATE = {"metadata": {"labels": LABELS}, "spec": {"containers": [CONTAINER]}}
+SCALE = {"apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": {"name": "a"}}
+CASES = {}
+_numbers = itertools.count()
+
+
+class Request(NamedTuple):
+    method: str
+    path: str
+    body: Any = None
+    content_type: str = "application/json"
+
+    def send(self, api):
+        return api.request(self.method, self.path, self.body, {"Content-Type": self.content_type})
+
+
+class Site:
+    """A new namespace of an API server."""
+
+    def __init__(self, api):
+        self.api, self.name = api, f"refused-{next(_numbers)}"
+        self.core, self.apps = (f"{root}/namespaces/{self.name}" for root in ("/api/v1", "/apis/apps/v1"))
+        api.create("/api/v1/namespaces", {"metadata": {"name": self.name}})
+        self.create(f"{self.core}/serviceaccounts", name="default")
+
+    def create(self, collection, name="a", metadata=(), **fields):
+        """Create an object, and return its path."""
+        self.api.create(collection, {"metadata": {"name": name, **dict(metadata)}, **fields})
+        return f"{collection}/{name}"
+
+    def until(self, request, status):
+        until(lambda: request.send(self.api).status == status, f"the status {status}")
+
+    def definition(self, properties, **version):
+        schema = {"openAPIV3Schema": {"type": "object", "properties": properties}}
+        versions = [{"name": "v1", "served": True, "storage": True, "schema": schema, **version}]
+        group, names = f"{self.name}.example.com", {"kind": "Thing", "plural": "things"}
+        spec = {"group": group, "scope": "Cluster", "names": names, "versions": versions}
+        return {"metadata": {"name": f"things.{group}"}, "spec": spec}
+
+    def define(self, properties, **version):
+        """Create a custom resource. Return the path of its collection, and an empty object."""
+        self.api.create(DEFINITIONS, definition := self.definition(properties, **version))
+        api_version = f"{definition['spec']['group']}/v1"
+        self.until(Request("GET", f"/apis/{api_version}/things"), 200)
+        return f"/apis/{api_version}/things", {
+            "apiVersion": api_version,
+            "kind": "Thing",
+            "metadata": {"name": "a"},
+        }
+
+    def deployment(self):
+        spec = {"selector": {"matchLabels": LABELS}, "template": TEMPLATE}
+        return self.create(f"{self.apps}/deployments", spec=spec)
+
+    def pod(self, metadata=(), **spec):
+        return {"metadata": {"name": "a", **dict(metadata)}, "spec": {"containers": [CONTAINER], **spec}}
+
+
+def case(function):
+    CASES[function.__name__.replace("_", "-")] = function
+    return function
+
+
+def _patch_case(words):
+    def prepare(site):
+        collection, obj, patch_type, patch = tolerated.CASES[words]
+        path = site.create(collection.replace("/default/", f"/{site.name}/"), site.name, **obj)
+        return Request("PATCH", path, patch, f"application/{patch_type}-patch+json")
+
+    return prepare
+
+
+CASES |= {
+    "patch-removes-api-version": _patch_case("removes apiVersion"),
+    "unescaped-patch-test": _patch_case("Unicode escapes"),
+    "merge-into-free-form-field": _patch_case("free-form field"),
+    "order-of-deleted-list": _patch_case("deletes and orders"),
+    "directive-after-ordered-items": _patch_case("last ordered item"),
+    "loopback-endpoint": _patch_case("an endpoint"),
+    "empty-class-parameters": _patch_case("parameters"),
+    "empty-immutable-data": _patch_case("`data: {}`"),
+    "zero-deletion-timestamp": _patch_case("zero time"),
+    "empty-pod-claims": _patch_case("whole pod"),
+    "node-port-outside-range": _patch_case("outside the range"),
+}
+
+
+@case
+def template_generation_not_a_number(site):
+    metadata = {"name": "a", "annotations": {"deprecated.daemonset.template.generation": "x"}}
+    spec = {"selector": {"matchLabels": LABELS}, "template": TEMPLATE}
+    return Request("POST", f"{site.apps}/daemonsets", {"metadata": metadata, "spec": spec})
+
+
+@case
+def shared_health_check_port(site):
+    port = 31000 + next(_numbers)
+    spec = {"type": "LoadBalancer", "externalTrafficPolicy": "Local", "healthCheckNodePort": port}
+    spec["ports"] = [{"port": 1, "nodePort": port}]
+    return Request("POST", f"{site.core}/services", {"metadata": {"name": "a"}, "spec": spec})
+
+
+@case
+def reserved_cluster_ip(site):
+    (cidr, *_) = site.api.get("/apis/networking.k8s.io/v1/servicecidrs/kubernetes")["spec"]["cidrs"]
+    spec = {"clusterIP": cidr.partition("/")[0], "ports": [{"port": 1}]}
+    return Request("POST", f"{site.core}/services", {"metadata": {"name": "a"}, "spec": spec})
+
+
+@case
+def node_without_swap_capacity(site):
+    path = site.create("/api/v1/nodes", site.name)
+    Request("PATCH", f"{path}/status", {"status": {"nodeInfo": {"swap": {"capacity": 0}}}}, MERGE).send(
+        site.api
+    )
+    return Request("PATCH", path, {"spec": {"unschedulable": True}}, MERGE)
+
+
+@case
+def image_volume_without_reference(site):
+    template = {"spec": {"containers": [CONTAINER], "volumes": [{"name": "v", "image": {}}]}}
+    return Request("POST", f"{site.core}/podtemplates", {"metadata": {"name": "a"}, "template": template})
+
+
+@case
+def misspelled_type_key(site):
+    return Request("POST", f"{site.core}/secrets", {"metadata": {"name": "a"}, "Apiversion": "v9"})
+
+
+@case
+def revived_container(site):
+    site.api.create(f"{site.core}/pods", site.pod(restartPolicy="Never"))
+
+    def report(state):
+        patch = {"status": {"containerStatuses": [{"name": "c", "state": state}]}}
+        return Request("PATCH", f"{site.core}/pods/a/status", patch, MERGE)
+
+    report({"terminated": {"exitCode": 1}}).send(site.api)
+    return report({"running": {}})
+
+
+@case
+def replica_sets_by_replicas(site):
+    return Request("GET", f"{site.apps}/replicasets?fieldSelector=status.replicas=0")
+
+
+@case
+def empty_precondition(site):
+    return Request("DELETE", site.create(f"{site.core}/configmaps"), {"preconditions": {"uid": ""}})
+
+
+@case
+def no_container_named(site):
+    metadata = {"annotations": {"kubectl.kubernetes.io/default-container": "c"}}
+    site.api.create(
+        f"{site.core}/pods", site.pod(metadata, containers=[CONTAINER, CONTAINER | {"name": "d"}])
+    )
+    return Request("GET", f"{site.core}/pods/a/log")
+
+
+@case
+def log_stream_option(site):
+    site.api.create(f"{site.core}/pods", site.pod())
+    return Request("GET", f"{site.core}/pods/a/log?stream=Stdout")
+
+
+def _runtime_class(site):
+    overhead = {"podFixed": {"cpu": "1"}}
+    site.create("/apis/node.k8s.io/v1/runtimeclasses", site.name, handler="h", overhead=overhead)
+
+
+@case
+def overhead_meets_limit_range(site):
+    _runtime_class(site)
+    site.create(f"{site.core}/limitranges", spec={"limits": [{"type": "Pod", "min": {"cpu": "1"}}]})
+
+    def create(cpu, query="", **spec):
+        container = CONTAINER | {"resources": {"requests": {"cpu": cpu}}}
+        return Request("POST", f"{site.core}/pods{query}", site.pod(containers=[container], **spec))
+
+    site.until(create("500m", "?dryRun=All"), 403)
+    site.until(create("1", "?dryRun=All", runtimeClassName=site.name), 201)
+    return create("500m", runtimeClassName=site.name)
+
+
+@case
+def unconfined_seccomp_annotation(site):
+    prefix = "pod-security.kubernetes.io/enforce"
+    patch = {"metadata": {"labels": {prefix: "baseline", f"{prefix}-version": "v1.18"}}}
+    Request("PATCH", site.core, patch, MERGE).send(site.api)
+    site.until(Request("POST", f"{site.core}/pods?dryRun=All", site.pod(hostPID=True)), 403)
+    metadata = {"annotations": {"seccomp.security.alpha.kubernetes.io/pod": "unconfined"}}
+    return Request("POST", f"{site.core}/pods", site.pod(metadata))
+
+
+@case
+def unknown_param_kind(site):
+    def enforce(name, resource, expression, **spec):
+        rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": [resource]}
+        namespaces = {"matchLabels": {"kubernetes.io/metadata.name": site.name}}
+        spec["matchConstraints"] = {"resourceRules": [rule], "namespaceSelector": namespaces}
+        site.create(
+            f"{ADMISSION}/validatingadmissionpolicies",
+            name,
+            spec=spec | {"validations": [{"expression": expression}]},
+        )
+        binding = {"policyName": name, "validationActions": ["Deny"]}
+        site.create(f"{ADMISSION}/validatingadmissionpolicybindings", name, spec=binding)
+
+    enforce(site.name, "configmaps", "true", paramKind={"apiVersion": "v1", "kind": "Nothing"})
+    enforce(f"{site.name}-later", "secrets", "false")  # Once this policy applies, the first one does too.
+    site.until(Request("POST", f"{site.core}/secrets?dryRun=All", {"metadata": {"name": "a"}}), 422)
+    return Request("POST", f"{site.core}/configmaps", {"metadata": {"name": "a"}})
+
+
+@case
+def long_applied_key(site):
+    config = {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": site.name}}
+    config |= {"provisioner": "a.io/b", "parameters": {"k" * 1023: "v"}}
+    return Request(
+        "PATCH", f"/apis/storage.k8s.io/v1/storageclasses/{site.name}?fieldManager=m", config, APPLY
+    )
+
+
+@case
+def shared_empty_list(site):
+    role = {
+        "apiVersion": "rbac.authorization.k8s.io/v1",
+        "kind": "Role",
+        "metadata": {"name": "a"},
+        "rules": [],
+    }
+    path = f"/apis/rbac.authorization.k8s.io/v1/namespaces/{site.name}/roles/a?fieldManager="
+    Request("PATCH", f"{path}first", role, APPLY).send(site.api)
+    return Request("PATCH", f"{path}second", role, APPLY)
+
+
+@case
+def last_applied_of_other_version(site):
+    config = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}, "data": {"a": "1"}}
+    annotations = {
+        "kubectl.kubernetes.io/last-applied-configuration": json.dumps(config | {"apiVersion": "v2"})
+    }
+    path = site.create(f"{site.core}/configmaps", metadata={"annotations": annotations}, data={"a": "1"})
+    return Request("PATCH", f"{path}?fieldManager=kubectl", config | {"data": {"a": "2"}}, APPLY)
+
+
+@case
+def applied_set_of_maps(site):
+    item = {"type": "object", "x-kubernetes-map-type": "atomic", "properties": {"a": {"type": "string"}}}
+    collection, empty = site.define(
+        {"set": {"type": "array", "x-kubernetes-list-type": "set", "items": item}}
+    )
+    return Request("PATCH", f"{collection}/a?fieldManager=m", empty | {"set": [{"a": "1"}]}, APPLY)
+
+
+@case
+def renamed_scale(site):
+    return Request(
+        "PATCH", f"{site.deployment()}/scale", {"metadata": {"name": "b"}, "spec": {"replicas": 2}}, MERGE
+    )
+
+
+@case
+def applied_scale_with_unknown_fields(site):
+    scale = SCALE | {"spec": {"replicas": 2, "unknown": 1}}
+    return Request("PATCH", f"{site.deployment()}/scale?fieldManager=m&force=true", scale, APPLY)
+
+
+@case
+def applied_custom_scale(site):
+    paths = {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
+    spec = {"type": "object", "properties": {"replicas": {"type": "integer"}}}
+    collection, empty = site.define({"spec": spec}, subresources={"scale": paths})
+    site.api.create(collection, empty | {"spec": {"replicas": 1}})
+    path = f"{collection}/a/scale?fieldManager=m&force=true"
+    return Request("PATCH", path, SCALE | {"spec": {"replicas": 2}}, APPLY)
+
+
+@case
+def default_with_untyped_format(site):
+    count = {"type": "integer", "default": 1, "allOf": [{"format": "int32"}]}
+    return Request("POST", DEFINITIONS, site.definition({"count": count}))
+
+
+@case
+def custom_value(site):
+    collection, empty = site.define({"price": {"type": "number", "multipleOf": 0.01}})
+    return Request("POST", collection, empty | {"price": 0.29})
+
+
+@case
+def cel_rule_value(site):
+    rules = [{"rule": "size(self) > 0"}]
+    collection, empty = site.define(
+        {"key": {"type": "string", "format": "byte", "x-kubernetes-validations": rules}}
+    )
+    return Request("POST", collection, empty | {"key": "c2Vj+mV0"})
