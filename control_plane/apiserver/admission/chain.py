@@ -20,6 +20,7 @@ from control_plane.apiserver.admission.plugins.certificates import (
     CertificateSubjectRestriction,
     ClusterTrustBundleAttest,
 )
+from control_plane.apiserver.admission.plugins.claim_status_access import ClaimStatusAccess
 from control_plane.apiserver.admission.plugins.default_classes import DefaultIngressClass, DefaultStorageClass
 from control_plane.apiserver.admission.plugins.default_toleration_seconds import DefaultTolerationSeconds
 from control_plane.apiserver.admission.plugins.device_admin_access import DeviceAdminAccess
@@ -87,6 +88,7 @@ PLUGINS: tuple[tuple[Factory, str], ...] = (
     (PodResizeValidator, ON),
     (RBACEscalation, ALWAYS),
     (DeviceAdminAccess, ALWAYS),
+    (ClaimStatusAccess, ALWAYS),
     (PolicyParameterAccess, ALWAYS),
     (MutatingPolicies, ON),
     (MutatingAdmissionWebhook, ON),

@@ -8,5 +8,5 @@ nodes         node_restriction, remote_node_restriction, taint_nodes_by_conditio
 storage       default_classes (also of Ingresses), persistent_volume_claim_resize, storage_object_in_use_protection
 limits        limit_ranger, resource_quota, event_rate_limit
 permissions   rbac_escalation, certificates, device_admin_access, owner_references_permission_enforcement,
-              policy_parameter_access
+              policy_parameter_access, claim_status_access
 """
