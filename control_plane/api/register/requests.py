@@ -185,3 +185,10 @@ UNKNOWN_PARAM_KIND = Difference(
     refusal=HTTPStatus.UNPROCESSABLE_ENTITY,
     condition="if a binding matches",
 )
+ESCALATE_BY_NAME_ON_CREATE = Difference(
+    "escalate-by-name-on-create",
+    kubernetes="refuses a POST of a role that needs `escalate`, if that verb is limited by `resourceNames`",
+    balsa="accepts it if the role has one of those names",
+    text="Kubernetes refuses to create this role: the verb escalate with resourceNames does not apply to a POST",
+    refusal=HTTPStatus.FORBIDDEN,
+)

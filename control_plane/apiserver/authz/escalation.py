@@ -52,6 +52,14 @@ class EscalationCheck:
         else:
             await self._check_binding(user, resource, namespace, obj)
 
+    async def relies_on_name(self, user: UserInfo, resource: str, namespace: str, role: Object) -> bool:
+        """Tell whether a new role passes `check` only because the user may `escalate` roles of that name."""
+        try:
+            await self.check(user, resource, namespace, {**role, "metadata": {}}, None)
+        except errors.StatusError:
+            return True
+        return False
+
     async def _check_role(
         self, user: UserInfo, resource: str, namespace: str, role: Object, old: Object | None
     ) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from control_plane.api.errors import StatusError
+from control_plane.apiserver.admission.plugins.rbac_escalation import RBACEscalation
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.authz import rules
 from control_plane.apiserver.authz.bootstrap.policy import rule
@@ -13,6 +14,7 @@ from control_plane.apiserver.authz.escalation import EscalationCheck
 from control_plane.apiserver.authz.forbidden import forbidden_error
 from control_plane.apiserver.authz.interface import Attributes, Decision
 from control_plane.apiserver.authz.rbac import GROUP, RBACAuthorizer, aggregate, build_policy
+from tests.control_plane.apiserver.admission.helpers import dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader, obj
 from tests.support.tables import awaited, parsed
 
@@ -78,6 +80,25 @@ async def test_who_may_write_a_role_or_a_binding(held, resource: str, new: dict,
     found = await awaited(StatusError, escalation.check(ANN, resource, "ns", new, old))
     assert found is None if refusal is None else refusal in found
     await escalation.check(UserInfo("admin", groups=("system:masters",)), resource, "ns", new, old)
+
+
+@pytest.mark.parametrize(
+    ("held", "verb", "is_warned"),
+    [
+        ([f"escalate | {GROUP} | roles | r"], "create", True),
+        ([f"escalate | {GROUP} | roles | r"], "patch", False),
+        ([f"escalate | {GROUP} | roles | r", SECRETS], "create", False),
+        ([f"escalate | {GROUP} | roles"], "create", False),
+    ],
+)
+async def test_escalating_by_name_in_a_post_gets_a_warning(
+    held: list[str], verb: str, is_warned: bool
+) -> None:
+    plugin = RBACEscalation(dependencies(escalation=build_authorizer(["RBAC"], cluster(*held)).escalation))
+    asked = request(f"roles.{GROUP}", role("r", SECRETS), user=ANN)
+    asked.verb = verb
+    await plugin.validate(asked)
+    assert any("does not apply to a POST" in each for each in asked.warnings) is is_warned
 
 
 async def test_a_refusal_lists_what_is_missing() -> None:
