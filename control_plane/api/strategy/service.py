@@ -11,10 +11,15 @@ _WITH_NODE_PORTS = ("NodePort", "LoadBalancer")
 
 
 def prepare(service: Object) -> None:
-    """Fill in a service's `clusterIPs` from `clusterIP`, which is the same value as their first."""
+    """Fill in a service's `clusterIPs` from `clusterIP`, which is the same value as their first.
+
+    An ExternalName service loses a valid `internalTrafficPolicy`, which means nothing for that type.
+    """
     spec = service.setdefault("spec", {})
     if spec.get("clusterIP") and not spec.get("clusterIPs"):
         spec["clusterIPs"] = [spec["clusterIP"]]
+    if spec.get("type") == "ExternalName" and spec.get("internalTrafficPolicy") in ("Cluster", "Local"):
+        del spec["internalTrafficPolicy"]
 
 
 def prepare_update(new: Object, old: Object) -> None:

@@ -74,6 +74,9 @@ class AdmissionRequest:
     # For a CREATE, the namespace that admitted it. The object is stored only if that still passes its check.
     namespace_parent: Parent | None = None
     is_strict: bool = False
+    verb: str = (
+        ""  # This is the verb that was authorized. For example, it is `patch` if an apply creates the object.
+    )
 
     def warn(self, text: str) -> None:
         """Add a warning to the response. Raises StatusError if the strict setting refuses the request instead."""

@@ -152,7 +152,7 @@ class Follower:
 def serves(definition: Object) -> str:
     """Return a hash of the fields that decide how a CRD is served: its UID, spec and accepted names."""
     status = definition.get("status") or {}
-    decides = [definition["metadata"]["uid"], definition["spec"], status.get("acceptedNames")]
+    decides = [meta.uid_of(definition), definition["spec"], status.get("acceptedNames")]
     return hashlib.sha256(orjson.dumps(decides)).hexdigest()
 
 

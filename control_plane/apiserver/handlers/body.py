@@ -26,6 +26,7 @@ from control_plane.apiserver.messages import MAX_BODY_SIZE_BYTES, BodyTooLarge
 
 SUMMARY_CHARS = 30
 _MISSPELLED_TYPE_KEYS = ('unknown field "apiversion"', 'unknown field "kind"')
+_BETA_EVICTION = ("policy/v1beta1", "Eviction")  # client-go's Evict sends this, which has the fields of v1.
 
 GVK = tuple[str, str, str]
 
@@ -186,7 +187,7 @@ def _check_kind(obj: Object, gvk: GVK) -> None:
     api_version, given = obj.get("apiVersion"), obj.get("kind")
     api_version = expected if api_version in (None, "", "/") else api_version
     given = kind if given in (None, "") else given
-    if api_version != expected:
+    if api_version != expected and (api_version, kind) != _BETA_EVICTION:
         raise errors.bad_request(
             f"the API version in the data ({api_version}) does not match the expected API version ({expected})"
         )

@@ -21,6 +21,7 @@ from control_plane.apiserver.handlers.options import WriteOptions, write_options
 from control_plane.apiserver.messages import Response
 from control_plane.apiserver.storage.objects import Also, AlsoFailed, Changed, with_parents
 from control_plane.apiserver.storage.parents import Parent
+from store.client.errors import InvalidArgument
 
 MAX_NAME_ATTEMPTS = 8
 MAX_ALSO_ATTEMPTS = 16
@@ -150,7 +151,8 @@ async def _insert(
 ) -> Object:
     """Write a new object to the store, and return it with its resourceVersion.
 
-    Retry with another allocated address if the first is taken.
+    Retry with another allocated address if the first is taken. Retry without managedFields if the object is too
+    large.
     """
     core, metadata = ctx.core, obj["metadata"]
     for failures in range(MAX_ALSO_ATTEMPTS):
@@ -162,6 +164,9 @@ async def _insert(
                 return attempt
             stored = await conversion.storable(ctx.resource, attempt)
             revision = await core.objects.create(ctx.resource, ctx.namespace, metadata["name"], stored, also)
+        except InvalidArgument as error:
+            if not managers.drop_if_too_large(ctx, error, attempt, obj):
+                raise
         except Changed as error:
             resource, name = ctx.resource, metadata["name"]
             if base:

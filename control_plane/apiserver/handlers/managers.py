@@ -14,8 +14,10 @@ from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers.options import WriteOptions
 from control_plane.apiserver.patch import apply as server_side
 from control_plane.apiserver.patch.dispatch import APPLY_YAML
+from store.client.errors import TOO_LARGE, InvalidArgument
 
 MAX_MANAGER_CHARS = 128
+_TOO_LARGE_TO_STORE = ("etcdserver: request is too large", TOO_LARGE)
 
 
 def is_apply(ctx: Context) -> bool:
@@ -59,6 +61,17 @@ async def record(ctx: Context, new: Object, old: Object, options: WriteOptions) 
     except StatusError:  # a conversion webhook gave no usable answer
         after["metadata"].pop("managedFields", None)
     _copy_managed_fields(after["metadata"], new["metadata"])
+
+
+def drop_if_too_large(ctx: Context, refusal: InvalidArgument, *copies: Object) -> bool:
+    """Remove the managedFields of an object that is too large for the store, and return whether to try again.
+
+    A server-side apply depends on its managedFields, so it is not tried again.
+    """
+    if is_apply(ctx) or not str(refusal).startswith(_TOO_LARGE_TO_STORE):
+        return False
+    dropped = [each["metadata"].pop("managedFields", None) for each in copies]
+    return any(dropped)
 
 
 def _owned_part(ctx: Context, obj: Object) -> Object:

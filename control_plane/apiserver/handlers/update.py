@@ -113,7 +113,13 @@ async def plan(
     if not is_whole:  # only the strategy knows what a subresource lets through
         await managers.record(ctx, new, old, options)
     field_order.put_in_order(new)
-    refusals.check(ctx, request, await _problems(ctx, new, old, other_uid))
+    problems = await _problems(ctx, new, old, other_uid)
+    if problems and not ctx.info.subresource and not resource.custom:
+        # The stored object may lack the default of a newer field. Only a refusal pays for this second look.
+        rules.default(ctx.stored_resource, defaulted := copied(old))
+        if defaulted != old:
+            problems = await _problems(ctx, new, defaulted, other_uid)
+    refusals.check(ctx, request, problems)
     for warning in rules.warnings(ctx, new, old):
         ctx.warn(warning)
     settle = hooks.on_update(resource)

@@ -19,8 +19,10 @@ from control_plane.api.meta import Object
 from control_plane.apiserver import conversion
 from control_plane.apiserver.admission.interface import AdmissionRequest, Operation
 from control_plane.apiserver.core import Context
+from control_plane.apiserver.handlers import managers
 from control_plane.apiserver.storage import codec, keys
 from control_plane.apiserver.storage.objects import Also, AlsoFailed, Changed, Stored, with_parents
+from store.client.errors import InvalidArgument
 
 MAX_RETRIES = 30  # This limits the attempts that fail on a condition other than the object's revision.
 # Of N concurrent writers of one object, the last needs N attempts. So this is more than a server admits at once.
@@ -126,6 +128,7 @@ def admission_request(
         options=options or {},
         warnings=ctx.warnings,
         is_strict=ctx.core.is_strict,
+        verb=ctx.info.verb,
         annotations=ctx.request.audit_annotations,
     )
 
@@ -205,7 +208,12 @@ async def _commit_plan(ctx: Context, name: str, plan: Plan, expected_revision: i
     if plan.remove:
         return await objects.remove(ctx.resource, ctx.namespace, name, expected_revision, also)
     stored = await conversion.storable(ctx.resource, plan.new)
-    return await objects.swap(ctx.resource, ctx.namespace, name, expected_revision, stored, also)
+    try:
+        return await objects.swap(ctx.resource, ctx.namespace, name, expected_revision, stored, also)
+    except InvalidArgument as error:
+        if not managers.drop_if_too_large(ctx, error, stored, plan.new):
+            raise
+        return await objects.swap(ctx.resource, ctx.namespace, name, expected_revision, stored, also)
 
 
 def _without_idle_times(new: Object, current: Stored) -> Object:

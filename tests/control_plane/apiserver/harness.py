@@ -151,6 +151,11 @@ class Harness:
         found = self._ask_store("range", {"key": b64encode(f"/registry/{key}".encode()).decode()})
         return b64decode(found["kvs"][0]["value"])
 
+    def put_in_store(self, key: str, obj: Object) -> None:
+        """Write an object below /registry without the API server."""
+        pair = {"key": f"/registry/{key}", "value": json.dumps(obj, separators=(",", ":"))}
+        self._ask_store("put", {name: b64encode(text.encode()).decode() for name, text in pair.items()})
+
     def _ask_store(self, call: str, request: Object) -> Object:
         pki = self.directory / "pki"
         context = tls.client_context(pki / "store-ca.crt", pki / "store-client.crt", pki / "store-client.key")

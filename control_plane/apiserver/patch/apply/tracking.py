@@ -66,7 +66,7 @@ def track_create(
         owned = _fields_of_new({key: value for key, value in new.items() if key != reset}, node)
     except (MalformedPatch, RecursionError):
         return  # a list that breaks its own rules is for validation to refuse
-    entries = _disowned(sent, owned, {}) if _is_list_of_entries(sent) else []
+    entries = _disowned(_distinct(sent), owned, {}) if _is_list_of_entries(sent) else []
     if owned:
         creator = (manager, UPDATE, new["apiVersion"], subresource)
         for entry in [entry for entry in entries if _identity(entry) == creator]:
@@ -118,7 +118,7 @@ async def track(
     sent = metadata.pop("managedFields", None)
     entries = meta.metadata(live).get("managedFields") or []
     if not subresource and sent not in (None, entries) and (_is_reset(sent) or _is_list_of_entries(sent)):
-        entries = [] if _is_reset(sent) else sent
+        entries = [] if _is_reset(sent) else _distinct(sent)
     if not entries:
         return
     try:
@@ -248,6 +248,15 @@ def _is_list_of_entries(sent: Any) -> bool:
         )
     except RecursionError:
         return False
+
+
+def _distinct(entries: list[Object]) -> list[Object]:
+    """Keep only the last entry of each manager. An applier is the same manager in every API version."""
+    by_manager = {}
+    for entry in entries:
+        manager, operation, api_version, subresource = _identity(entry)
+        by_manager[manager, operation, "" if operation == APPLY else api_version, subresource] = entry
+    return list(by_manager.values())
 
 
 def _identity(entry: Object) -> Identity:
