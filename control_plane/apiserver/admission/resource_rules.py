@@ -13,24 +13,28 @@ from control_plane.api.registry import Registry, Resource
 from control_plane.apiserver.admission.interface import AdmissionRequest
 
 GROUP = "admissionregistration.k8s.io"
-# No webhook or policy applies to the configuration of admission itself, or a bad one could not be removed.
-_EXEMPT = frozenset(
+# No webhook or policy applies to policies, and no webhook to webhooks. Otherwise a bad one could not be removed.
+_POLICY_RESOURCES = frozenset(
     {
-        "validatingwebhookconfigurations",
-        "mutatingwebhookconfigurations",
         "validatingadmissionpolicies",
         "validatingadmissionpolicybindings",
         "mutatingadmissionpolicies",
         "mutatingadmissionpolicybindings",
     }
 )
+_EXEMPT = _POLICY_RESOURCES | {"validatingwebhookconfigurations", "mutatingwebhookconfigurations"}
 
 Rule = Mapping[str, Any]
 GVR = tuple[str, str, str]
 
 
 def is_exempt(request: AdmissionRequest) -> bool:
+    """Tell whether a request is about the configuration of admission, for which no webhook is called."""
     return request.group == GROUP and request.resource in _EXEMPT
+
+
+def is_exempt_from_policies(request: AdmissionRequest) -> bool:
+    return request.group == GROUP and request.resource in _POLICY_RESOURCES
 
 
 def matching_resource(

@@ -59,7 +59,7 @@ class MutatingAdmissionPolicy(Plugin):
 
     async def mutate(self, request: AdmissionRequest) -> None:
         policies = self._policies.current()
-        if not policies or resource_rules.is_exempt(request):
+        if not policies or resource_rules.is_exempt_from_policies(request):
             return
         calls = request.reinvocation.memo.setdefault(self.name, Calls())
         if request.reinvocation.running and calls.output != request.snapshot():

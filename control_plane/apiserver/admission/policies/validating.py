@@ -190,7 +190,8 @@ class ValidatingAdmissionPolicy(Plugin):
         if resource_rules.is_exempt(request):
             if request.operation in (Operation.CREATE, Operation.UPDATE) and not request.subresource:
                 checking.check(request)
-            return
+            if resource_rules.is_exempt_from_policies(request):
+                return
         policies = self._policies.current()
         if not policies:
             return

@@ -608,3 +608,22 @@ def test_a_policy_sees_the_field_validation_that_the_client_names(api, namespace
     assert api.request("POST", path, config_map).status == 422
     assert api.request("POST", f"{path}?fieldValidation=Warn", config_map).status == 201
     assert api.request("PUT", f"{path}/a?fieldValidation=Strict", config_map).status == 200
+
+
+def test_policies_apply_to_webhook_configurations(api: Harness, namespace: str, apply: Any) -> None:
+    guarded = rule("*", group="admissionregistration.k8s.io", operations=("CREATE",))
+    constraints = {"resourceRules": [guarded], "objectSelector": {"matchLabels": {"test": namespace}}}
+    patch = 'Object{metadata: Object.metadata{annotations: {"seen": "yes"}}}'
+    mutation = {"patchType": "ApplyConfiguration", "applyConfiguration": {"expression": patch}}
+    apply(
+        "mutating", {"matchConstraints": constraints, "reinvocationPolicy": "Never", "mutations": [mutation]}
+    )
+    is_unchanged = {"expression": "!has(object.metadata.annotations)", "message": "it was mutated"}
+    apply("validating", {"matchConstraints": constraints, "validations": [is_unchanged]})
+    metadata = {"name": "probe", "labels": {"test": namespace}}
+    for kind in ("validating", "mutating"):
+        path = f"{BASE}/{kind}webhookconfigurations?dryRun=All"
+        answer = until(lambda path=path: api.request("POST", path, {"metadata": metadata}), wanted=refused)
+        assert "it was mutated" in answer.body["message"]
+    binding = {"metadata": metadata, "spec": {"policyName": "none", "validationActions": ["Deny"]}}
+    api.create(f"{BASE}/validatingadmissionpolicybindings?dryRun=All", binding)
