@@ -247,3 +247,9 @@ def _format_utilization(current: Mapping[str, Any], target: Mapping[str, Any]) -
     now = f"{current['averageUtilization']}%" if "averageUtilization" in current else UNKNOWN
     wanted = f"{target['averageUtilization']}%" if "averageUtilization" in target else "<auto>"
     return f"{now}/{wanted}"
+
+
+@table("autoscaling/v1", "scale", "Name, Desired:integer, Available:integer, Age")
+def _scale(obj: Object, now_s: float) -> Cells:
+    desired, available = (meta.nested(obj, part, "replicas", default=0) for part in ("spec", "status"))
+    return [meta.name_of(obj), desired, available, age_of(obj, now_s)]

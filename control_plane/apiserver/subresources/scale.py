@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from copy import deepcopy
+from dataclasses import replace
 
 from control_plane.api import errors, meta, schema, strategy
 from control_plane.api.decode import DecodeError
@@ -32,6 +33,7 @@ from control_plane.apiserver.storage import codec
 from control_plane.apiserver.storage.objects import Stored
 
 SCALE_GVK = ("autoscaling", "v1", "Scale")
+_SCALES = Resource("autoscaling", "v1", "scale", "Scale", singular="scale", namespaced=True, verbs=())
 _UNSET = -(1 << 31)  # stands for the replicas that a custom object lacks, while a patch is applied
 
 
@@ -48,7 +50,12 @@ def from_scale(resource: Resource, obj: Object, scale: Object) -> Object:
 
 
 async def get(ctx: Context) -> Response:
-    return respond.plain_object(ctx, to_scale(ctx.resource, codec.decode(await read_raw(ctx))))
+    return _respond(ctx, codec.decode(await read_raw(ctx)))
+
+
+def _respond(ctx: Context, obj: Object) -> Response:
+    """Answer with an object's Scale. If the client asks for a Table, it has the Scale's own columns."""
+    return respond.served_object(replace(ctx, resource=_SCALES), to_scale(ctx.resource, obj))
 
 
 async def update(ctx: Context) -> Response:
@@ -60,7 +67,7 @@ async def update(ctx: Context) -> Response:
         return await _plan_rescale(ctx, given, current, options)
 
     outcome = await write.guaranteed_update(ctx, change, options.dry_run)
-    return respond.plain_object(ctx, to_scale(ctx.resource, outcome.object))
+    return _respond(ctx, outcome.object)
 
 
 async def patch(ctx: Context) -> Response:
@@ -79,7 +86,7 @@ async def patch(ctx: Context) -> Response:
         return await _plan_rescale(ctx, given, current, options)
 
     outcome = await write.guaranteed_update(ctx, change, options.dry_run)
-    return respond.plain_object(ctx, to_scale(ctx.resource, outcome.object))
+    return _respond(ctx, outcome.object)
 
 
 async def _apply_scale(ctx: Context, patch_body: bytes, options: WriteOptions) -> Response:
@@ -120,7 +127,7 @@ async def _apply_scale(ctx: Context, patch_body: bytes, options: WriteOptions) -
         return await _plan_rescale(ctx, applied, current, options, managed)
 
     outcome = await write.guaranteed_update(ctx, change, options.dry_run)
-    return respond.plain_object(ctx, to_scale(ctx.resource, outcome.object))
+    return _respond(ctx, outcome.object)
 
 
 def _with_replicas(resource: Resource, obj: Object) -> Object:

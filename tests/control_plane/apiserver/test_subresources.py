@@ -35,6 +35,15 @@ def make_pod(api: Harness, pods: str, name: str, labels: Object | None = None, *
 # --- scale
 
 
+def test_a_scale_as_a_table(api: Harness, namespace: str) -> None:
+    path = f"/api/v1/namespaces/{namespace}/replicationcontrollers"
+    template = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": CONTAINERS}}
+    api.create(path, {"metadata": {"name": "web"}, "spec": {"replicas": 2, "template": template}})
+    table = api.get(f"{path}/web/scale", headers={"Accept": "application/json;as=Table;g=meta.k8s.io;v=v1"})
+    assert [each["name"] for each in table["columnDefinitions"]] == ["Name", "Desired", "Available", "Age"]
+    assert table["rows"][0]["cells"][:3] == ["web", 2, 0]
+
+
 def test_scale(api: Harness, namespace: str) -> None:
     path = f"/apis/apps/v1/namespaces/{namespace}/deployments"
     labels = {"a": "b"}
