@@ -24,6 +24,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from certs.errors import BadRequest, Unreadable
 from certs.files import PUBLIC_MODE, write_atomic
+from certs.verification import is_request_signed
 from component_base.program import durability
 
 CA_LIFETIME = datetime.timedelta(days=3650)
@@ -232,7 +233,7 @@ def _load_csr(request_pem: bytes) -> x509.CertificateSigningRequest:
         request = x509.load_pem_x509_csr(request_pem)
     except ValueError as error:
         raise BadRequest(f"not a PEM certificate request: {error}") from error
-    if not request.is_signature_valid:
+    if not is_request_signed(request):
         raise BadRequest("the request's signature does not match its key")
     return request
 

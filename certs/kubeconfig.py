@@ -108,7 +108,7 @@ def _from_document(document: dict[str, Any], path: Path, chosen: str) -> KubeCon
     cluster = next(each["cluster"] for each in document["clusters"] if each["name"] == context["cluster"])
     user: dict[str, Any] = {}
     if name := context.get("user"):
-        user = next(each["user"] for each in document["users"] if each["name"] == name) or {}
+        user = next(each.get("user") for each in document["users"] if each["name"] == name) or {}
     return KubeConfig(
         server=cluster["server"],
         ca_data=_inline_or_file_data(cluster, "certificate-authority", base),

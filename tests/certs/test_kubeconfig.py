@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 import pytest
@@ -69,3 +70,9 @@ def test_only_what_is_set_is_written(config: KubeConfig, user: dict, context: di
     document = config.document("c", "u")
     assert document["users"] == [{"name": "u", "user": user}]
     assert document["contexts"][0]["context"] == {"cluster": "c", "user": "u", **context}
+
+
+def test_a_user_may_have_only_a_name(tmp_path: Path) -> None:
+    document = KubeConfig(SERVER, b"").document("hook", "caller") | {"users": [{"name": "caller"}]}
+    (tmp_path / "config").write_text(json.dumps(document))
+    assert KubeConfig.load(tmp_path / "config") == KubeConfig(SERVER, b"")

@@ -7,13 +7,13 @@ import time
 
 import pytest
 from cryptography import x509
-from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from cryptography.x509.oid import NameOID
 
 from certs.errors import Untrusted
 from certs.name_constraints import permits
-from certs.verification import MAX_SIGNATURES, ClientAuthorities
+from certs.verification import MAX_SIGNATURES, ClientAuthorities, is_request_signed
 from tests.certs.hierarchy import CLIENT, SERVER, Issued, issue
 
 URI = x509.UniformResourceIdentifier
@@ -224,3 +224,15 @@ def test_an_empty_subject_is_no_name() -> None:
 def test_a_final_dot_does_not_escape_an_excluded_name(name, is_permitted):
     excluding = x509.NameConstraints(None, [x509.DNSName("corp.example")])
     assert permits(excluding, issue("ann", sans=(name,)).certificate) is is_permitted
+
+
+@pytest.mark.parametrize("is_genuine", [True, False])
+def test_a_request_may_be_signed_with_sha_1(is_genuine: bool) -> None:
+    key = rsa.generate_private_key(65537, 1024)
+    request = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([])).sign(key, hashes.SHA256())
+    # The library no longer signs requests with SHA-1, so the algorithm and the signature are replaced.
+    signed = request.tbs_certrequest_bytes if is_genuine else b"something else"
+    der = request.public_bytes(serialization.Encoding.DER)
+    der = der.replace(bytes.fromhex("2a864886f70d01010b"), bytes.fromhex("2a864886f70d010105"))
+    der = der.replace(request.signature, key.sign(signed, padding.PKCS1v15(), hashes.SHA1()))
+    assert is_request_signed(x509.load_der_x509_csr(der)) is is_genuine

@@ -14,6 +14,7 @@ from typing import Any
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 
+from certs.verification import is_request_signed
 from control_plane.api import errors, names, pem
 from control_plane.api.meta import Object
 from control_plane.api.validation.registry import (
@@ -91,7 +92,7 @@ def _request_problem(encoded: str) -> str:
         return f"PEM block type must be {_REQUEST}"
     try:
         parsed = x509.load_der_x509_csr(first.data)
-        return "" if parsed.is_signature_valid else "x509: signature is not valid"
+        return "" if is_request_signed(parsed) else "x509: signature is not valid"
     except (ValueError, InvalidSignature, UnsupportedAlgorithm) as error:
         return f"x509: {error}"
 

@@ -13,6 +13,7 @@ from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
+from certs.verification import is_request_signed
 from control_plane.api import errors, meta, names, pem
 from control_plane.api.meta import Object
 from control_plane.api.validation import metadata
@@ -135,7 +136,7 @@ def _stub(der: bytes) -> Errors:
 def _stub_request_problem(der: bytes) -> str:
     try:
         request = x509.load_der_x509_csr(der)
-        key, is_signed = request.public_key(), request.is_signature_valid
+        key, is_signed = request.public_key(), is_request_signed(request)
     except _UNREADABLE:
         return "must be a valid PKCS#10 CSR"
     if isinstance(key, ec.EllipticCurvePublicKey):
