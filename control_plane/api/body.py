@@ -20,6 +20,11 @@ from component_base.encodings.yaml_text import Loader
 from control_plane.api import json_errors, native
 from control_plane.api.errors import ApiError, quote
 
+_YAML_DUPLICATE = "line "
+_JSON_PATCH_PROBLEM = re.compile(
+    r'unknown field "\[\d+\]\.(?!(op|path|from|value)")[^.\[]*"|duplicate field "\[\d+\]\.(op|path|from|value)[".\[]'
+)
+
 
 class BodyError(ApiError):
     """The body is no JSON or YAML. The apiserver answers BadRequest with this message."""
@@ -88,6 +93,41 @@ def _yaml_reason(error: Exception) -> str:
     mark = getattr(error, "problem_mark", None)
     problem = getattr(error, "problem", None) or str(error)
     return f"line {mark.line + 1}: {problem}" if mark is not None else problem
+
+
+def strict_problems(raw: bytes, duplicates: list[str], unknown: list[str], is_custom: bool) -> list[str]:
+    """Combine the messages about a body's duplicate and unknown fields, in the order of kube-apiserver.
+
+    Go decodes a built-in kind in one pass, which skips what is in an unknown field. YAML becomes JSON with sorted keys
+    first. A custom object is pruned only after it has been decoded.
+    """
+    if is_custom or not unknown:
+        return [*duplicates, *unknown]
+    if raw.lstrip()[:1] != b"{" or (duplicates and duplicates[0].startswith(_YAML_DUPLICATE)):
+        return [*duplicates, *sorted(unknown, key=_sortable_path)]
+    if not duplicates:
+        return unknown
+    paths = (problem.removeprefix("unknown field ").removesuffix('"') for problem in unknown)
+    skipped = tuple(f"duplicate field {path}{end}" for path in paths for end in '".[')
+    return in_order(raw, [*(each for each in duplicates if not each.startswith(skipped)), *unknown])
+
+
+def _sortable_path(problem: str) -> list[str]:
+    return [step.zfill(9) if step.isdigit() else step for step in re.split(r'[.\[\]"]+', problem)]
+
+
+def as_strict_errors(problems: list[str]) -> list[str]:
+    """Join the messages about duplicate keys in YAML into the one error that Go's YAML parser returns."""
+    lines = "".join(f"\n  {each}" for each in problems if each.startswith(_YAML_DUPLICATE))
+    others = [each for each in problems if not each.startswith(_YAML_DUPLICATE)]
+    return [f"yaml: unmarshal errors:{lines}", *others] if lines else others
+
+
+def json_patch_problems(raw: bytes) -> list[str]:
+    """Return a message for each unknown or duplicate field in the operations of a JSON patch."""
+    found: list[str] = []
+    _collect(json.loads(readable(raw), object_pairs_hook=_Pairs), "", found)
+    return [f"json patch {each}" for each in found if _JSON_PATCH_PROBLEM.match(each)]
 
 
 def in_order(raw: bytes, problems: list[str]) -> list[str]:

@@ -143,7 +143,7 @@ def _check_duplicates(ctx: Context, patch_body: bytes, options: WriteOptions) ->
     )
     if options.field_validation == STRICT:
         raise errors.bad_request(f"error strict decoding YAML: {why}")
-    ctx.warn(why)
+    body.warn_of(ctx, duplicates, options.field_validation)
 
 
 def read(patch_body: bytes, gvk: GVK) -> Object:

@@ -13,7 +13,7 @@ from typing import Any
 import orjson
 
 from control_plane.api import differences, empty_values, errors, nested_schemas
-from control_plane.api.body import BodyError, in_order, load_json
+from control_plane.api.body import BodyError, as_strict_errors, load_json, strict_problems
 from control_plane.api.decode import DecodeError, WrongType, decode, decode_error, json_type, strict_error
 from control_plane.api.meta import Object
 from control_plane.api.schema import Node, definition, lookup
@@ -72,10 +72,12 @@ def checked(
         raise errors.bad_request(decode_error(gvk[1], gvk[2], str(error))) from error
     if unknown and any(problem.lower() in _MISSPELLED_TYPE_KEYS for problem in unknown):
         _warn_of_type_keys(ctx, body, obj)
-    both = bool(problems and unknown) and body.lstrip()[:1] == b"{"
-    problems = in_order(body, [*problems, *unknown]) if both else [*unknown, *problems]
+    if unknown:
+        problems = (
+            strict_problems(body, problems, unknown, ctx.resource.custom) if body else [*problems, *unknown]
+        )
     if problems and field_validation == STRICT:
-        raise errors.bad_request(strict_error(gvk[1], gvk[2], problems))
+        raise errors.bad_request(strict_error(gvk[1], gvk[2], as_strict_errors(problems)))
     warn_of(ctx, problems, field_validation)
     return obj
 
@@ -185,7 +187,7 @@ def _check_kind(obj: Object, gvk: GVK) -> None:
             why = f"json: cannot unmarshal {json_type(obj[key])} into Go struct field .{key} of type string"
             raise errors.bad_request(f"couldn't get version/kind; json parse error: {why}")
     api_version, given = obj.get("apiVersion"), obj.get("kind")
-    api_version = expected if api_version in (None, "", "/") else api_version
+    api_version = expected if api_version in (None, "", "/", f"{group}/{version}") else api_version
     given = kind if given in (None, "") else given
     if api_version != expected and (api_version, kind) != _BETA_EVICTION:
         raise errors.bad_request(

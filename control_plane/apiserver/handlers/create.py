@@ -102,7 +102,11 @@ async def create_object(ctx: Context, obj: Object, options: WriteOptions) -> Obj
     await ctx.core.admission.mutate(request)
     write.check_admitted_namespace(ctx, obj)
     field_order.put_in_order(obj)
-    has_version = metadata.get("resourceVersion") not in (None, "", "0") and ctx.info.verb == "create"
+    has_version = (
+        "resourceVersion" in metadata
+        and _is_revision(metadata["resourceVersion"])
+        and ctx.info.verb == "create"
+    )
     lifecycle.begin(obj, ctx.core.new_uid(), ctx.core.clock())
     base = metadata.get("generateName", "") if not metadata.get("name") else ""
     if base:
@@ -128,6 +132,11 @@ async def create_object(ctx: Context, obj: Object, options: WriteOptions) -> Obj
     if ctx.resource.custom and ctx.core.custom is not None:
         parents.append(ctx.core.custom.parent_of(ctx.resource))
     return await _insert(ctx, obj, base, options.dry_run, parents, allocated)
+
+
+def _is_revision(text: object) -> bool:
+    """Tell whether a resourceVersion is a positive number. Kubernetes ignores any other in a new object."""
+    return isinstance(text, str) and text.isascii() and text.isdigit() and bool(text.lstrip("0"))
 
 
 async def _allocate(ctx: Context, obj: Object) -> tuple[Object, Also | None]:

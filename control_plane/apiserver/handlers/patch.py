@@ -11,7 +11,7 @@ import re
 import orjson
 
 from control_plane.api import errors
-from control_plane.api.body import parse_json
+from control_plane.api.body import json_patch_problems, parse_json
 from control_plane.api.decode import DecodeError
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
@@ -28,6 +28,8 @@ from control_plane.apiserver.messages import Response
 from control_plane.apiserver.patch import strategic_errors, tolerated
 from control_plane.apiserver.patch.dispatch import STRATEGIC_MERGE_PATCH, apply_patch
 from control_plane.apiserver.storage.objects import Stored
+
+_OPERATION_FIELDS = frozenset({"op", "path", "from", "value"})  # These are the fields in a JSON patch.
 
 
 async def patch(ctx: Context) -> Response:
@@ -87,6 +89,8 @@ def checked(
     Raises StatusError Invalid, worded as Kubernetes words it for patches.
     """
     sent, problems = parse_json(patch_body)  # parsed again to find duplicate fields
+    if isinstance(sent, list) and (problems or not all(_OPERATION_FIELDS.issuperset(each) for each in sent)):
+        problems = json_patch_problems(patch_body)
     for warning in tolerated.warnings(ctx.request.content_type(), patch_body, sent):
         ctx.warn(warning)
     is_strategic = ctx.request.content_type() == STRATEGIC_MERGE_PATCH

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from control_plane.api.meta import Object
 from tests.control_plane.apiserver.harness import Harness
 from tests.support.waiting import until
@@ -90,3 +92,13 @@ def test_a_stored_definition_without_a_uid_is_served(api: Harness) -> None:
     assert (
         api.request("DELETE", f"/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{name}").status == 200
     )
+
+
+@pytest.mark.parametrize(
+    ("api_version", "resource_version", "status"), [("/v1", "", 201), ("v1", "none", 201), ("v1", "7", 400)]
+)
+def test_sloppy_versions_in_a_new_object(
+    api: Harness, namespace: str, api_version: str, resource_version: str, status: int
+) -> None:
+    obj = {"apiVersion": api_version, "metadata": {"name": "a", "resourceVersion": resource_version}}
+    assert api.request("POST", f"/api/v1/namespaces/{namespace}/configmaps", obj).status == status
