@@ -14,11 +14,11 @@ import tempfile
 import threading
 from collections.abc import Iterator
 from contextlib import closing
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
 
-from balsa_cluster import yaml_documents
+from balsa_cluster import server_warnings, yaml_documents
 from balsa_cluster._library import connection, waiting
 from balsa_cluster.errors import BalsaError, Refused
 
@@ -29,7 +29,13 @@ COME_BACK = (429, 500, 502, 503, 504)
 # This 500 of server-side apply is permanent, so it is not retried.
 NO_SCHEMA_FITS = "failed to create typed patch object"
 # So are these, which also report a mistake in the request.
-_PERMANENT = (NO_SCHEMA_FITS, "failed to convert new object", "declared merge key", "unknown patch type")
+_PERMANENT = (
+    NO_SCHEMA_FITS,
+    "failed to convert new object",
+    "declared merge key",
+    "unknown patch type",
+    "strict setting",
+)
 FAILURES = connection.FAILURES
 
 Object = dict[str, Any]
@@ -96,7 +102,15 @@ class Api:
             (server, context), headers = self._access, {"Content-Type": "application/json", **headers}
             # A stretched timeout would wait for a paused API server, although another one could answer.
             status, answer = connection.request(
-                method, server + path, context, data, headers, REQUEST_TIMEOUT_S, self._kept, stretch=False
+                method,
+                server + path,
+                context,
+                data,
+                headers,
+                REQUEST_TIMEOUT_S,
+                self._kept,
+                stretch=False,
+                warn=None if method == "GET" else partial(server_warnings.report, path),
             )
         return status, answer.decode()
 

@@ -10,8 +10,10 @@ def test_it(balsa_store): ...              a store without Kubernetes; what the 
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
-from typing import TYPE_CHECKING
+import sys
+from collections.abc import Generator, Iterator
+from contextlib import ExitStack
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -30,6 +32,7 @@ OPERATOR_MARKER = (
     "balsa_operator(command, **flags): repeat the test with one fault at each of this operator's writes, "
     'as `balsa test-operator` does, with its flags, such as setup="crd.yaml"'
 )
+_WARNINGS = "balsa_warnings"  # an attribute of a test's report
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -48,6 +51,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         action="store_true",
         help="one cluster for all workers of pytest-xdist; what tests change in it stays",
     )
+    strict = "refuse the requests that Kubernetes refuses, instead of accepting them with a warning"
+    group.addoption("--balsa-strict", action="store_true", help=strict)
+    parser.addini("balsa_strict", strict, type="bool", default=False)
     group.addoption("--balsa-no-restore", action="store_true", help="keep what tests change in the cluster")
     artifacts = "directory for logs, objects and the journal of tests that failed (default: one below /tmp)"
     group.addoption("--balsa-artifacts", metavar="DIR", help=artifacts)
@@ -67,6 +73,25 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
             assert item.parent is not None
             items[at] = Swept.from_parent(item.parent, name=item.name, test=item, marker=marker)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_logreport(report: pytest.TestReport) -> None:
+    """Attach the API server's new warnings to the report, which pytest-xdist then sends to its controller."""
+    server_warnings = sys.modules.get("balsa_cluster.server_warnings")  # loaded only if a test uses the kit
+    if server_warnings and (found := server_warnings.take()):
+        vars(report)[_WARNINGS] = found
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    """List the API server's warnings. They are not Python warnings, because a filter could make those fail a
+    test."""
+    reports = (report for group in terminalreporter.stats.values() for report in group)
+    lines = [f"{report.nodeid}: {text}" for report in reports for text in getattr(report, _WARNINGS, ())]
+    if lines:
+        terminalreporter.section("warnings from the Kubernetes API", yellow=True)
+        for line in dict.fromkeys(lines):
+            terminalreporter.line(line)
 
 
 @pytest.hookimpl(optionalhook=True)
@@ -98,14 +123,27 @@ def balsa_namespace(request: pytest.FixtureRequest, balsa_cluster: Cluster) -> I
 
 
 @pytest.fixture(scope="session")
-def balsa_store_cluster(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Cluster]:
+def balsa_store_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """The cluster of three members behind `balsa_store`, whose methods kill, pause and cut them off."""
-    from balsa_cluster.pytest_store import _managing_tests, running
+    from balsa_cluster.pytest_store import running
 
-    with running(tmp_path_factory.mktemp("balsa-store")) as cluster, _managing_tests(request, cluster):
+    with running(tmp_path_factory.mktemp("balsa-store")) as cluster:
         yield cluster
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_fixture_setup(
+    fixturedef: pytest.FixtureDef[object], request: pytest.FixtureRequest
+) -> Generator[None, Any, None]:
+    """Manage the tests of the store for as long as this plugin's `balsa_store_cluster` lives."""
+    outcome = yield
+    is_ours = fixturedef.argname == "balsa_store_cluster" and fixturedef.func.__module__ == __name__
+    if is_ours and outcome.excinfo is None:
+        from balsa_cluster.pytest_store import _managing_tests
+
+        managing = ExitStack()
+        request.addfinalizer(managing.close)
+        managing.enter_context(_managing_tests(request, outcome.get_result()))
 
 
 @pytest.fixture

@@ -73,6 +73,8 @@ def _restores_between_tests(config: pytest.Config) -> bool:
 def _cluster_from_options(config: pytest.Config, home: Path) -> Cluster:
     flags = config.getoption("--balsa-up")
     words = shlex.split(config.getini("balsa_up") if flags is None else flags)
+    if config.getoption("--balsa-strict") or config.getini("balsa_strict"):
+        words.append("--strict=on")
     version = config.getoption("--balsa-api-version") or config.getini("balsa_api_version")
     return Cluster(
         *words,

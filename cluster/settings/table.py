@@ -184,6 +184,17 @@ STORE_ONLY = _StoreOnly(
     default=OFF,
     help="start only the store, for use in place of etcd",
 )
+STRICT = ComponentFlag(
+    name="strict",
+    is_saved=True,
+    is_shared=True,
+    reach=stays_inside,
+    components=("apiserver",),
+    choices=(ON, OFF),
+    bare=ON,
+    default=OFF,
+    help="refuse the requests that Kubernetes refuses, instead of accepting them with a warning",
+)
 KUBERNETES_VERSION = KubernetesVersion(
     name="kubernetes-version",
     is_saved=True,
@@ -429,6 +440,7 @@ SETTINGS: list[Setting] = [
         "Balsa, and all includes them",
     ),
     KUBERNETES_VERSION,
+    STRICT,
     FeatureGates(
         name="feature-gates",
         is_saved=True,

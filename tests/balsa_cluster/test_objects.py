@@ -58,6 +58,9 @@ class Server:
     def getresponse(self) -> Server:
         return self
 
+    def getheader(self, name: str, default: str) -> str:
+        return default
+
     def read(self) -> bytes:
         return json.dumps(self._lines.pop(0)).encode() if self._lines else b""
 

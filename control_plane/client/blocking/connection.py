@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import http.client
+import re
 import ssl
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from urllib.parse import urlsplit
 
@@ -12,6 +13,7 @@ from component_base.program.overload import stretched
 
 REQUEST_TIMEOUT_S = 5.0
 FAILURES = (OSError, http.client.HTTPException)
+_WARNING = re.compile(r'299 \S+ "((?:[^"\\]|\\.)*)"')
 
 Kept = dict[str, http.client.HTTPConnection]  # open connections by host and port
 
@@ -25,9 +27,11 @@ def request(
     timeout_s: float = REQUEST_TIMEOUT_S,
     kept: Kept | None = None,
     stretch: bool = True,
+    warn: Callable[[str], object] | None = None,
 ) -> tuple[int, bytes]:
     """Send one HTTP request, and return the status and the body. A connection of `kept` is reused, and put back
-    unless it has failed. With `stretch`, the timeout grows while the machine is overloaded. Raises `FAILURES`."""
+    unless it has failed. With `stretch`, the timeout grows while the machine is overloaded. `warn` gets the
+    text of each of the server's warnings. Raises `FAILURES`."""
     parts = urlsplit(url)
     connection = (kept or {}).pop(parts.netloc, None)
     if connection is None:
@@ -37,6 +41,9 @@ def request(
         connection.request(method, f"{parts.path}?{parts.query}".removesuffix("?"), body, headers or {})
         answer = connection.getresponse()
         found = answer.status, answer.read()
+        if warn is not None:
+            for text in _WARNING.findall(answer.getheader("Warning", "")):
+                warn(re.sub(r"\\(.)", r"\1", text.encode("latin-1").decode(errors="replace")))
         if kept is not None:
             kept[parts.netloc] = connection
             closing.pop_all()
