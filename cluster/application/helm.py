@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
@@ -114,13 +114,20 @@ def plan(home: Home, chart: Chart) -> Release:
     return _parse_release(tools.install(home, chart, [flag]), name_of(chart))
 
 
-def upgrade(home: Home, chart: Chart, last: Release | None, description: str, lock: int) -> None:
-    """Install or upgrade a Helm release, overwriting the fields that others have changed. Raises
-    ClusterError."""
+def upgrade(
+    home: Home,
+    chart: Chart,
+    last: Release | None,
+    description: str,
+    lock: int,
+    warn: Callable[[str], None] | None = None,
+) -> None:
+    """Install or upgrade a Helm release, overwriting the fields that others have changed. `warn` gets the API
+    server's warnings. Raises ClusterError."""
     flags = [f"--description={description}"]
     if _helm_version() >= _SERVER_SIDE_SINCE and (last is None or last.is_server_side):
         flags.append("--force-conflicts")
-    tools.install(home, chart, flags, [lock])
+    tools.install(home, chart, flags, [lock], warn)
 
 
 def uninstall(home: Home, name: str, lock: int) -> None:

@@ -80,7 +80,7 @@ def install(
     run.inventory.save()
     with run.progress.during(str(chart)):
         try:
-            helm.upgrade(run.home, chart, last, description, run.inventory.lock)
+            helm.upgrade(run.home, chart, last, description, run.inventory.lock, run.progress.warn)
         finally:
             made = helm.status(run.home, name)
             if made and entry.generated is not None:

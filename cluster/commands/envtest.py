@@ -29,10 +29,16 @@ def arguments(parser: ArgumentParser) -> None:
         metavar="N",
         help="add N simulated nodes, whose pods become ready",
     )
+    parser.add_argument(
+        "--strict",
+        action="store_true",
+        help="refuse the requests that Kubernetes refuses, instead of accepting them with a warning",
+    )
 
 
 def run(args: Namespace) -> int:
-    print(assets.ensure(Extras(args.controllers, args.scheduler, args.nodes)))
+    is_strict = getattr(args, "strict", False)  # a calling program may omit it
+    print(assets.ensure(Extras(args.controllers, args.scheduler, args.nodes), is_strict=is_strict))
     return 0
 
 

@@ -316,7 +316,9 @@ def deploy(
         newer = {name for name, each in ids.items() if known.images.get(name, each) != each}
         outdated = newer | (rebuilt or set())
         doubted = doubts.find(known, described, contents.outlines, contents.manifests)
-        run = applying.Run(home, Objects(client, progress.waiting), known, progress, agrees, doubted)
+        run = applying.Run(
+            home, Objects(client, progress.waiting, progress.warn), known, progress, agrees, doubted
+        )
         contents.objects = converge.converge(
             run, contents.charts, contents.manifests, outdated, vet, works, wait if wait_s else None
         )

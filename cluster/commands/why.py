@@ -36,6 +36,7 @@ from cluster.why import (
     render,
     store,
     target,
+    unsupported,
     urls,
 )
 from cluster.why.cause import Cause
@@ -140,7 +141,7 @@ def _explain_whole_cluster(state: Source) -> tuple[Cause, World]:
         causes.append(whole.refusal)
     missing, remarks = _explain_processes(state.home, spec, whole, servers) if spec else ([], [])
     cause = namespaces.explain_all(fetch.by_namespace(whole), [*causes, *missing])
-    cause = replace(cause, facts=(*cause.facts, *remarks))
+    cause = replace(cause, facts=(*cause.facts, *remarks, *unsupported.recent_differences(whole)))
     return _with_resize(state.home, cause) if spec else cause, whole
 
 

@@ -27,10 +27,10 @@ esac
 COMPONENTS = {"etcd": "store", "kube-apiserver": "apiserver"}
 
 
-def ensure(extras: Extras) -> Path:
+def ensure(extras: Extras, *, is_strict: bool = False) -> Path:
     """Write the directory for KUBEBUILDER_ASSETS, with scripts that run Balsa as envtest's `etcd` and
     `kube-apiserver`, and return its path. Raises OSError."""
-    scripts = {program: _launcher_script(program, extras) for program in COMPONENTS}
+    scripts = {program: _launcher_script(program, extras, is_strict) for program in COMPONENTS}
     digest = hashlib.sha256(b"".join(scripts.values())).hexdigest()[:12]
     directory = user_directories.cache() / "envtest" / digest
     directory.mkdir(parents=True, exist_ok=True)
@@ -40,8 +40,10 @@ def ensure(extras: Extras) -> Path:
     return directory
 
 
-def _launcher_script(program: str, extras: Extras) -> bytes:
+def _launcher_script(program: str, extras: Extras, is_strict: bool) -> bytes:
     words = [*children.interpreter(BOOT), program, *extras.words()]
+    if is_strict and program == "kube-apiserver":
+        words.append("--strict=on")
     return SCRIPT.format(program=program, component=COMPONENTS[program], command=shlex.join(words)).encode()
 
 

@@ -28,7 +28,9 @@ WAIT_S, POLL_S = 30.0, 0.1
 PASSING = (404, 429, 500, 503, 504)
 HOPELESS = 400  # this status replaces a 404 that waiting cannot cure
 # Server-side apply answers a mistake in a manifest with 500, which waiting cannot cure either.
-_BAD_MANIFEST = re.compile("failed to (create typed patch|convert new) object")
+_BAD_MANIFEST = re.compile(
+    "failed to (create typed patch|convert new) object|refused by Balsa's strict setting"
+)
 BUILT_IN_GROUPS = frozenset(group for group, _ in TABLE)
 _CREATED, _NOT_FOUND, _CONFLICT, _INVALID, _UNAVAILABLE = 201, 404, 409, 422, 503
 _GONE_TIMEOUT_S = 300.0  # pods take their grace period
@@ -84,8 +86,12 @@ class Objects:
     """A client for objects of any kind. Every method retries temporary failures, and then raises
     ClusterError."""
 
-    def __init__(self, api: ClusterClient, waiting: Callable[[str], None]) -> None:
-        self._api, self._waiting = api, waiting
+    def __init__(
+        self, api: ClusterClient, waiting: Callable[[str], None], warn: Callable[[str], None] | None = None
+    ) -> None:
+        """Create the client. `warn` gets the API server's warnings about the applied objects, once each."""
+        self._api, self._waiting, self._warn = api, waiting, warn
+        self._warned: set[str] = set()  # bounded by the manifests of one command
         self._resources: dict[str, dict[str, discovery.Kind]] = {}  # by version and kind
 
     def find(self, obj: Object) -> Object | None:
@@ -107,9 +113,14 @@ class Objects:
         """Apply an object by server-side apply. Return the resulting object, and whether it was newly
         created."""
         query = QUERY.replace(MANAGER, manager) + ("&dryRun=All" if dry_run else "")
+        warnings: list[str] = []
         status, made = self._retry_transient_refusals(
-            obj, lambda: self._send_request("PATCH", f"{self._api_path(obj)}?{query}", obj)
+            obj, lambda: self._send_request("PATCH", f"{self._api_path(obj)}?{query}", obj, warnings.append)
         )
+        for line in (brief(f"{Key.of(obj)}: {text}") for text in warnings):
+            if self._warn is not None and not dry_run and line not in self._warned:
+                self._warned.add(line)
+                self._warn(line)
         return made, status == _CREATED
 
     def update(self, changed: Object) -> None:
@@ -212,11 +223,13 @@ class Objects:
                 raise
             return None
 
-    def _send_request(self, method: str, path: str, body: Object | None = None) -> tuple[int, Object]:
+    def _send_request(
+        self, method: str, path: str, body: Object | None = None, warn: Callable[[str], None] | None = None
+    ) -> tuple[int, Object]:
         headers = {"Content-Type": _APPLY if method == "PATCH" else "application/json"}
         url, data = f"{self._api.spec.server()}{path}", orjson.dumps(body) if body else None
         try:
-            status, raw = client.request(method, url, self._api.api_context, data, headers)
+            status, raw = client.request(method, url, self._api.api_context, data, headers, warn=warn)
             answer = {} if status == _NOT_FOUND and not raw.startswith(b"{") else orjson.loads(raw)
         except (*client.FAILURES, orjson.JSONDecodeError) as error:
             raise Refusal(_UNAVAILABLE, f"no answer ({error})") from error

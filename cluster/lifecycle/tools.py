@@ -10,7 +10,7 @@ import shutil
 import subprocess
 import tarfile
 import tempfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from functools import cache
 from pathlib import Path
@@ -27,6 +27,8 @@ from component_base.encodings import yaml_text
 from component_base.program.redaction import redacted, secret_values
 
 KUSTOMIZATIONS = ("kustomization.yaml", "kustomization.yml", "Kustomization")
+# client-go logs a warning as `warnings.go:70] TEXT`, and its later releases as `warnings.go:110] "Warning: TEXT"`.
+_API_WARNING = re.compile(r'warnings\.go:\d+\] (?:"Warning: )?(.*?)"?$', re.MULTILINE)
 _TIMEOUT_S = 600.0
 _MAX_ERROR_CHARS = 2000
 _MAX_SUBCHART_DEPTH = 8
@@ -63,9 +65,15 @@ def templated(chart: Chart) -> bytes:
         return _OF_THE_REGISTRY.sub(b"", _run_helm(chart, "template", "--skip-tests", *arguments))
 
 
-def install(home: Home, chart: Chart, flags: Iterable[str] = (), inherited: Iterable[int] = ()) -> bytes:
+def install(
+    home: Home,
+    chart: Chart,
+    flags: Iterable[str] = (),
+    inherited: Iterable[int] = (),
+    warn: Callable[[str], None] | None = None,
+) -> bytes:
     """Install or upgrade a Helm release with only the values that `chart` has now, and return Helm's JSON
-    description of the release. Raises ClusterError."""
+    description of the release. `warn` gets the API server's warnings. Raises ClusterError."""
     usual = (
         "--install",
         "--create-namespace",
@@ -74,11 +82,13 @@ def install(home: Home, chart: Chart, flags: Iterable[str] = (), inherited: Iter
         f"--kubeconfig={home.admin}",
     )
     with _chart_arguments(chart) as arguments:
-        return _run_helm(chart, "upgrade", *usual, *flags, *arguments, inherited=inherited)
+        return _run_helm(chart, "upgrade", *usual, *flags, *arguments, inherited=inherited, warn=warn)
 
 
-def _run_helm(chart: Chart, *arguments: str, inherited: Iterable[int] = ()) -> bytes:
-    return run(str(chart), "helm", *arguments, inherited=inherited, hidden=_passwords(chart))
+def _run_helm(
+    chart: Chart, *arguments: str, inherited: Iterable[int] = (), warn: Callable[[str], None] | None = None
+) -> bytes:
+    return run(str(chart), "helm", *arguments, inherited=inherited, hidden=_passwords(chart), warn=warn)
 
 
 def _passwords(chart: Chart) -> Iterator[str]:
@@ -200,10 +210,12 @@ def run(
     merged: bool = False,
     stdin: IO[bytes] | None = None,
     stdout: IO[bytes] | None = None,
+    warn: Callable[[str], None] | None = None,
 ) -> bytes:
     """Run one of the user's programs, such as helm or docker, and return its standard output. It inherits the
     descriptors `inherited`, and `what` names the task in error messages, which mask the `hidden` values. With
-    `merged` they quote both streams. Raises ClusterError."""
+    `merged` they quote both streams. `warn` gets the API server's warnings that the program has logged. Raises
+    ClusterError."""
     _require_program(what, program)
     # These would send helm to another server or context than its kubeconfig has.
     environment = {name: value for name, value in os.environ.items() if not name.startswith("HELM_KUBE")}
@@ -219,6 +231,10 @@ def run(
         output = done.stdout if merged else done.stderr
         why = brief(redacted(output.decode(errors="replace").strip(), hidden))[-_MAX_ERROR_CHARS:]
         raise ClusterError(f"{program} fails for {what}: {why}")
+    if warn is not None:
+        logged = redacted((done.stderr or b"").decode(errors="replace"), hidden)
+        for text in dict.fromkeys(_API_WARNING.findall(logged)):
+            warn(brief(f"{what}: {text}"))
     return done.stdout or b""
 
 

@@ -38,9 +38,8 @@ class Project:
         self.api, self.directory, self.home = api, directory, Home(directory)
         self.namespace, self.agrees, self.asked = f"n{next(_NUMBERS)}", False, []
         self.intercept, self.is_killed = lambda *_: None, False
-        self.objects = Objects(
-            SimpleNamespace(spec=SimpleNamespace(server=str), api_context=None), lambda _: None
-        )
+        self.warnings, access = [], SimpleNamespace(spec=SimpleNamespace(server=str), api_context=None)
+        self.objects = Objects(access, lambda _: None, self.warnings.append)
         self.helm, self.works, self.doubts = Helm(self), lambda _: True, Doubts()
         self.wait, self.deletions = None, []
         save = inventory.Inventory.save
@@ -95,11 +94,13 @@ class Project:
         self.is_killed = True
         raise Killed
 
-    def _request(self, method, url, _context, body=None, headers=None):
+    def _request(self, method, url, _context, body=None, headers=None, warn=None):
         if method == "DELETE" and body:  # no garbage collector would finish it
             self.deletions.append(body)
             body = body.replace(b"Foreground", b"Background").replace(b"Orphan", b"Background")
         answer = self.api.request(method, url.removesuffix("?"), body, headers)
+        for text in answer.warnings if warn else ():
+            warn(text.split('"')[1])
         return self.intercept(method, urlsplit(url)) or (answer.status, answer.raw)
 
 

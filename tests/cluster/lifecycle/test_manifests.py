@@ -48,7 +48,9 @@ def test_a_long_error_keeps_its_object_and_its_reason():
 def test_only_what_may_still_come_is_waited_for(monkeypatch, version, kind, is_tried_again):
     refusal = b'{"message": "namespaces \\"shop\\" not found", "details": {"kind": "namespaces"}}'
     answers = {"/api/v1": (200, json.dumps(CORE).encode())}
-    monkeypatch.setattr(objects.client, "request", lambda _, url, *__: answers.get(url, (404, refusal)))
+    monkeypatch.setattr(
+        objects.client, "request", lambda _, url, *__, **___: answers.get(url, (404, refusal))
+    )
     client = SimpleNamespace(spec=SimpleNamespace(server=lambda: ""), api_context=None)
     content = {"apiVersion": version, "kind": kind, "metadata": {"name": "a", "namespace": "shop"}}
     tries = iter([None])
