@@ -227,7 +227,7 @@ class DiskDriver:
         if outcome.failure:
             text = f"The disk is detached from {node}, but can still be written: {outcome.failure}"
             self.warn(disk, "FencingFailed", text)
-        elif outcome.was_mounted:
+        elif outcome.was_mounted or outcome.killed:
             text = f"The disk was detached from {node} while a container had it mounted. It is now read-only there."
             if outcome.killed:
                 text += f" Processes killed because they had files open for writing: {len(outcome.killed)}."
