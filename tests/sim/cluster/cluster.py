@@ -36,6 +36,7 @@ class Cluster:
         self.members: dict[str, RaftNode] = {}
         self.runtimes = {name: nodes.Runtime(name, journal.note) for name in programs.NODES}
         self.on_node_power_loss: list[Callable[[str], None]] = []
+        self.lost: set[str] = set()  # These nodes do not start again by themselves.
         self._lifecycles: dict[str, Lifecycle] = {}
         self._away_s: dict[str, float] = {}  # for how long a process that was told to stop stays away
         self._releasers: dict[str, Process] = {}  # the helper that gives back a dead candidate's Lease
@@ -55,7 +56,7 @@ class Cluster:
             self.processes[name].identity, self._away_s[name] = identity, FOR_GOOD_S
 
     def start(self, name: str) -> None:
-        if self.is_running(name):
+        if self.is_running(name) or name in self.lost:
             return
         if helper := self._releasers.pop(name, None):
             self.loop.kill(helper)

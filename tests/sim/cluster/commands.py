@@ -13,7 +13,7 @@ from contextlib import closing
 from functools import cache, partial
 from pathlib import Path
 
-from tests.sim.cluster import defects, runner, situations
+from tests.sim.cluster import defects, plan, runner, situations
 from tests.sim.cluster.runner import Result, Run
 from tests.sim.cluster.simulation import Simulation, WholeCluster
 from tests.sim.cluster.store_alone import StoreAlone
@@ -29,6 +29,8 @@ def main(argv: list[str]) -> int:
     if args.defects is not None and len(kinds := _by_kind(args.defects or _DEFECTS)) > 1:
         return max([_again(args, "--defects", *each).returncode for each in kinds])
     names = [args.plant] if args.defects is None else args.defects
+    if args.cloud and not any(map(plan.has_cloud, args.seeds)):
+        _parser().error("none of these seeds uses the cloud's disks")
     args.store = args.store or names[0] in defects.OF_STORE
     with tempfile.TemporaryDirectory(prefix="balsa-sim-") as work:
         (booted := Path(work, "booted")).mkdir()
@@ -49,9 +51,9 @@ def _parser() -> argparse.ArgumentParser:
     add(
         "--seeds",
         type=_range,
-        default="0:100",
+        default="0:125",
         metavar="A:B",
-        help="seeds from A to before B (default: 0:100)",
+        help="seeds from A to before B (default: 0:125)",
     )
     add(
         "--seed",
@@ -71,6 +73,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--no-shrink", action="store_true", help="do not shrink the plan of a seed that fails")
     add("--store", action="store_true", help="simulate only the store, under the check of `balsa chaos`")
     add("--services", action="store_true", help="run the scenario `services` of the store's simulation")
+    add("--cloud", action="store_true", help="run only those of the seeds that use the cloud's disks")
     add("--minutes", type=float, metavar="M", help="begin no seed after so many minutes")
     add("--plant", choices=_DEFECTS, metavar="DEFECT", help="run with this defect")
     add(
@@ -108,7 +111,8 @@ def _again(args: argparse.Namespace, *flags: str, **options) -> subprocess.Compl
 def _runs(simulation: Simulation, args: argparse.Namespace, defect: str | None):
     plant = partial(defects.plant, defect) if defect else None
     end_s = os.times().elapsed + 60 * (args.minutes or math.inf)  # the module `time` tells the virtual time
-    for seed in itertools.takewhile(lambda _: os.times().elapsed < end_s, args.seeds):
+    seeds = filter(plan.has_cloud, args.seeds) if args.cloud else args.seeds
+    for seed in itertools.takewhile(lambda _: os.times().elapsed < end_s, seeds):
         steps = [each for each in simulation.draw(seed) if args.steps is None or each.number in args.steps]
         yield Run(seed, steps, plant, args.trace)
 
@@ -128,11 +132,11 @@ def _run_seeds(simulation: Simulation, args: argparse.Namespace) -> bool:
     )
     print(f"{len(results)} seeds, {len(failed)} failed {failed or ''}".rstrip())
     print(f"CPU time of a seed: {sum(costs) / len(costs):.1f} s on average, {max(costs):.1f} s at most")
-    has_reach = _report_reach(simulation, results)
+    has_reach = _report_reach(simulation, results, is_required=not args.cloud)
     return (not args.twice or _are_repeated(results, args)) and has_reach and not failed
 
 
-def _report_reach(simulation: Simulation, results: list[Result]) -> bool:
+def _report_reach(simulation: Simulation, results: list[Result], is_required: bool) -> bool:
     """Print in how many seeds each rare situation has occurred, and tell whether that is enough."""
     seeds = {name: sum(name in each.outcome.reached for each in results) for name in simulation.situations}
     if len(results) > 1:
@@ -141,7 +145,7 @@ def _report_reach(simulation: Simulation, results: list[Result]) -> bool:
             *(f"{seeds[name]:5}  {name}" for name in sorted(seeds, key=seeds.get)),
             sep="\n",
         )
-    if len(results) < situations.SEEDS or all(seeds.values()):
+    if not is_required or len(results) < situations.SEEDS or all(seeds.values()):
         return True
     print("NEVER REACHED:", "; ".join(name for name, count in seeds.items() if not count))
     return False
@@ -153,7 +157,7 @@ def _title(result: Result) -> str:
 
 def _flags(args: argparse.Namespace) -> list[str]:
     """Return the flags that choose what is simulated."""
-    return [f"--{each}" for each in ("store", "services") if getattr(args, each)] + (
+    return [f"--{each}" for each in ("store", "services", "cloud") if getattr(args, each)] + (
         [f"--plant={args.plant}"] if args.plant else []
     )
 

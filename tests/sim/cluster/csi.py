@@ -47,12 +47,15 @@ class Driver:
         self._attachers: dict[str, asyncio.Task] = {}  # by the UID of a VolumeAttachment
         self._deleted_nodes: set[str] = set()
         plugins = defaultdict(lambda: _NodePlugin(self, now.process.name))
-        StorageDrivers.get = lambda registry, _name: plugins[registry]
+        registered = StorageDrivers.get
+        StorageDrivers.get = lambda registry, name: (
+            plugins[registry] if name == DRIVER else registered(registry, name)
+        )
 
     def changed(self, kind: str, change: Change) -> None:
         if kind == "Node" and change.new is None:
             self._deleted_nodes.add(meta.name_of(change.old))
-        if kind != "VolumeAttachment" or change.old is not None:
+        if kind != "VolumeAttachment" or change.old is not None or change.new["spec"]["attacher"] != DRIVER:
             return
         nodes = self._nodes_with_attachments(disk := _disk_of(change.new))
         if disk == EXCLUSIVE and len(nodes) > 1:
@@ -94,7 +97,9 @@ class Driver:
         return meta.nested(self._history.get(gvr.NODES, node), "status", "volumesInUse", default=())
 
     def _nodes_with_attachments(self, disk: str) -> set[str]:
-        found = self._history.list(gvr.VOLUME_ATTACHMENTS)
+        found = (
+            each for each in self._history.list(gvr.VOLUME_ATTACHMENTS) if each["spec"]["attacher"] == DRIVER
+        )
         return {each["spec"]["nodeName"] for each in found if _disk_of(each) == disk}
 
     async def _attach_and_detach(self, made: Object) -> None:

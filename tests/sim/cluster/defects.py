@@ -23,6 +23,9 @@ from control_plane.client.events import EventRecorder
 from control_plane.client.fence import FencedTransport
 from control_plane.client.informer import Informer
 from control_plane.client.leader_election import LeaderElector
+from control_plane.cloud.local.disk_driver import DiskDriver
+from control_plane.cloud.volumes.keeper import DriverKeeper
+from control_plane.cloud.volumes.provisioner import VolumeController
 from control_plane.controllers.deployment import rolling
 from control_plane.controllers.expectations import Expectations
 from control_plane.controllers.garbage_collector.loop import GarbageCollector
@@ -33,6 +36,7 @@ from control_plane.controllers.volumes.protection import ClaimProtectionControll
 from control_plane.scheduler.cache import Cache
 from node.agent import pod_state
 from node.agent.manager import PodManager
+from node.agent.volumes import single_pod
 from store.raft.read_index import Reads
 from tests.chaos import defects as of_store
 
@@ -112,6 +116,12 @@ OF_CLUSTER = {
     "agent-forgets-containers": Defect(
         PodManager.start, "await self._parts.runtime.list_pod_sandboxes()", "()"
     ),
+    # The cloud's disks.
+    "claim-waits-for-dead-node": Defect(VolumeController._is_coming, "_REGISTRATION_WAIT_S", "1e9"),
+    "driver-is-not-restarted": Defect(DriverKeeper.reconcile, "await self._driver.start()", "pass"),
+    "detached-disk-stays-writable": Defect(DiskDriver._detach_disk, "self._is_attached(disk, node)", "False"),
+    "second-pod-mounts-the-disk": Defect(single_pod.reserve, "if any(", "if False and any("),
+    "deleted-disk-keeps-its-data": Defect(DiskDriver._delete, "self.disks.delete", "self.disks.data"),
 }
 OF_STORE = of_store.DEFECTS
 

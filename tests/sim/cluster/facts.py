@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from control_plane.api import meta
 from control_plane.api.meta import Object
+from control_plane.controllers.volumes.attachments import OUT_OF_SERVICE_TAINT
 from tests.sim.cluster.history import Change, History
 from tests.sim.cluster.journal import Journal
 from tests.sim.cluster.process import EPOCH_S, now
@@ -109,6 +110,10 @@ def is_deletion(old: Object, new: Object | None) -> bool:
 
 def phase(pod: Object | None) -> str:
     return meta.nested(pod or {}, "status", "phase", default="")
+
+
+def is_out_of_service(node: Object) -> bool:
+    return any(taint["key"] == OUT_OF_SERVICE_TAINT for taint in node["spec"].get("taints", ()))
 
 
 def is_terminal(pod: Object | None) -> bool:

@@ -12,6 +12,7 @@ from certs import tls
 from certs.kubeconfig import KubeConfig
 from component_base.program.process import Lifecycle
 from control_plane.client.client import Client
+from control_plane.cloud.local import instances
 from node.agent import machine, restart
 from node.agent.agent import Agent, Options
 from node.agent.eviction.manager import EvictionSettings
@@ -157,6 +158,7 @@ async def run_agent(name: str, runtime: Runtime, lifecycle: Lifecycle) -> None:
     root.mkdir(exist_ok=True)
     annotations = {local_path.ROOT_ANNOTATION: str(root / local_path.DIRECTORY)}
     settings = Settings(name, f"172.30.0.1{number}", f"10.244.{number}.0/24", annotations=annotations)
+    settings = replace(settings, provider_id=instances.provider_id(name))
     options = Options(settings, root, proxy_mode="none", eviction=EvictionSettings(()))
     client = Client(KubeConfig.load(PKI / f"{name}.kubeconfig"), "kubelet")
     agent = Agent(options, client, runtime, HostNetwork())

@@ -41,6 +41,7 @@ def write(directory: Path, server: str, members: list[str], nodes: list[str]) ->
         "admin": ("admin", "system:masters"),
         "scheduler": ("system:kube-scheduler",),
         "controller-manager": ("system:kube-controller-manager",),
+        "cloud-controller-manager": ("balsa:cloud-controller-manager",),
         **{node: (f"system:node:{node}", "system:nodes") for node in nodes},
     }
     for stem, subject in users.items():

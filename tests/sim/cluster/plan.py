@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from typing import NamedTuple
 
-from tests.sim.cluster.programs import APISERVERS, CANDIDATES, MEMBERS, NODES
+from tests.sim.cluster.programs import APISERVERS, CANDIDATES, CLOUD, MEMBERS, NODES
 
 SLOW_STORE = "slow-store"
 SLOW_STORE_S = 6.0
@@ -31,6 +31,12 @@ _TENANT_SHARE = 0.4  # of the seeds; they have fewer other steps
 _TENANT_STEPS = ("fill", "redefine", "reinstall", "renew-namespace")
 _DISK_SHARE = 0.45  # of the seeds without a tenant; they too have fewer other steps
 _DISK_STEPS = ("use-disk", "use-disk", "replace-disk", "lose-power")
+_CLOUD_STEPS = ("deploy-on-disk", *("share-disk", "delete-disk-pod") * 3)
+_CLOUD_FAULTS = ("kill", "kill", "kill-at-write", "stop", "pause", "stall", "lose-writes")
+_NODE_FAULTS = ("kill", "kill", "power-loss", "cut")
+_FIRST_DISK_S = 6.0  # By then, the first pod usually runs.
+_RECOVERY_S = 110.0
+_NODE_OUTAGES_S = (1.0, 6.0, 15.0, 30.0)
 _MEMBER_FAULTS = (
     "kill",
     "stop",
@@ -57,8 +63,15 @@ class Step(NamedTuple):
         return f"step {self.number} at {self.at_s:.2f} s: {self.kind}{fault}"
 
 
+def has_cloud(seed: int) -> bool:
+    """Tell whether the cloud controller manager runs in this seed."""
+    return seed % 5 == 1
+
+
 def of_cluster(seed: int) -> list[Step]:
     rng = random.Random(f"plan {seed}")
+    if has_cloud(seed):
+        return _numbered(_of_cloud(rng))
     drawn, begin_s = _slow_beginning(rng)
     drawn += [(rng.uniform(0, 2), "create") for _ in range(rng.randint(2, 4))]
     # Each seed leaves out some kinds of steps and favours others, which finds more than one even mix.
@@ -126,6 +139,35 @@ def _of_disks(rng: random.Random, begin_s: float, span_s: float) -> list[tuple]:
     drawn = [(0.0, "provide-disks"), (begin_s + 0.5, "use-disk"), (begin_s + rng.uniform(0.5, 3), "use-disk")]
     kinds = rng.choices(_DISK_STEPS, k=rng.randint(3, 6))
     return drawn + [(begin_s + rng.uniform(0.5, span_s), each) for each in kinds]
+
+
+def _of_cloud(rng: random.Random) -> list[tuple]:
+    """Draw a plan in which the cloud's disks meet lost nodes, forced deletions and restarts of their driver."""
+    span_s = 2 * rng.choice(_SPANS_S)
+    drawn: list[tuple] = [(rng.uniform(0, 2), "deploy-on-disk")]
+    kinds = rng.choices(_CLOUD_STEPS, k=rng.randint(2, 6))
+    drawn += [(_FIRST_DISK_S + rng.uniform(0, span_s), kind) for kind in kinds]
+    if rng.random() < 0.6:
+        drawn += [(_FIRST_DISK_S + rng.uniform(span_s / 2, 2 * span_s), "retire-disk") for _ in range(2)]
+    moments = [step[0] for step in drawn[1:]]
+
+    def moment() -> float:
+        return rng.choice(moments) + rng.uniform(-2, 3)
+
+    if rng.random() < 0.85:
+        is_early = rng.random() < 0.35
+        drawn.append((rng.uniform(0, 2) if is_early else _FIRST_DISK_S + rng.uniform(0, span_s), "lose-node"))
+    if rng.random() < 0.15:
+        drawn.append((moment(), "force-node"))
+    for _ in range(rng.randint(0, 3)):
+        drawn.append((moment(), rng.choice(_NODE_FAULTS), rng.choice(NODES), rng.choice(_NODE_OUTAGES_S)))
+    # The recovery from a lost node takes longer than the user's steps, and meets faults too.
+    for at_s in (
+        *(moment() for _ in range(2)),
+        *(rng.uniform(0, _RECOVERY_S) for _ in range(rng.randint(0, 10))),
+    ):
+        drawn.append((at_s, rng.choice(_CLOUD_FAULTS), CLOUD, rng.choice(_LENGTHS_S)))
+    return drawn + [(moment(), *_fault(rng)) for _ in range(rng.randint(0, 2))]
 
 
 def of_store(seed: int) -> list[Step]:

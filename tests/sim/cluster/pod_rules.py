@@ -8,7 +8,16 @@ from control_plane.api import meta
 from control_plane.api.meta import Object
 from control_plane.client import gvr
 from node.runtime.interface import SandboxState
-from tests.sim.cluster.facts import Facts, is_ready, is_terminal, millicores, node_of, phase, title
+from tests.sim.cluster.facts import (
+    Facts,
+    is_out_of_service,
+    is_ready,
+    is_terminal,
+    millicores,
+    node_of,
+    phase,
+    title,
+)
 from tests.sim.cluster.history import Change
 from tests.sim.cluster.nodes import BACKOFF_S, CRASH, MILLICORES, STOP_S, Run, Runtime
 from tests.sim.cluster.process import now
@@ -31,6 +40,8 @@ class PodRules:
         is_over = is_terminal(new) or (new is None and meta.uid_of(old) not in self._facts.forced)
         if is_over and node_of(old) and not self._facts.history.get(gvr.NODES, node_of(old)):
             return  # The pod garbage collector ends the pods of a deleted Node without its agent.
+        if is_over and any(map(is_out_of_service, self._facts.node_states(node_of(old)))):
+            return  # It does the same for a Node that the user has marked as out of service.
         if is_over and any(each.code is None for each in self._runs(old)):
             self._violate("a pod ends after its containers", f"{title(old)} still runs")
         if new is not None:

@@ -24,6 +24,7 @@ from control_plane.apiserver import main as apiserver
 from control_plane.apiserver.watch_cache import cache, feed
 from control_plane.client import informer
 from control_plane.client.events import EventRecorder
+from control_plane.cloud import main as cloud
 from control_plane.controllers import main as controller_manager
 from control_plane.controllers.job import backoff
 from control_plane.scheduler import main as scheduler
@@ -44,6 +45,8 @@ CANDIDATES = [f"{kind}-{number}" for kind in ("scheduler", "controller-manager")
 NAMESAKES = ["scheduler-3", "controller-manager-3"]
 """Candidates that are started by mistake, under the identity of the leader."""
 NODES = [f"node-{number}" for number in (1, 2, 3)]
+CLOUD = "cloud-controller-manager-1"
+CLOUD_DISKS = HOME / "cloud" / "disks"
 SHARED_PORT = 6443
 SHARED_URL = f"https://127.0.0.1:{SHARED_PORT}"
 
@@ -65,7 +68,7 @@ def peer_url_of(member: str) -> str:
 
 
 def main_of(name: str, members: list[str], as_standby: bool = False, identity: str = "") -> Main:
-    """Return the entry point of a member, an API server, a scheduler or a controller manager."""
+    """Return the entry point of a member, an API server, a scheduler or either controller manager."""
     kind = name.rpartition("-")[0]
     kubeconfig = [*_candidate_flags(identity or name), *([leased.AS_STANDBY] if as_standby else [])]
     match kind:
@@ -78,6 +81,10 @@ def main_of(name: str, members: list[str], as_standby: bool = False, identity: s
             main, args = apiserver._main, apiserver_config.parser().parse(flags)
         case "scheduler":
             main, args = scheduler.run, scheduler.parser().parse(kubeconfig)
+        case "cloud-controller-manager":
+            flags = [*kubeconfig, "--controllers=volume", "--load-balancer-range=127.1.0.0/24"]
+            flags += [f"--disk-directory={CLOUD_DISKS}", f"--node-directory={HOME}"]
+            main, args = cloud._main, cloud.parser().parse(flags)
         case _:
             flags = [*kubeconfig, f"--root-ca-file={PKI}/ca.crt"]
             main, args = controller_manager._main, controller_manager.parser().parse(flags)

@@ -24,6 +24,8 @@ from tests.sim.cluster import (
 )
 from tests.sim.cluster.author_rules import AuthorRules
 from tests.sim.cluster.caches import Caches
+from tests.sim.cluster.cloud_disks import CloudDisks
+from tests.sim.cluster.cloud_user import CloudUser
 from tests.sim.cluster.cluster import Cluster, report_unless_dead
 from tests.sim.cluster.csi import Driver
 from tests.sim.cluster.disk_user import DiskUser
@@ -42,7 +44,7 @@ from tests.sim.cluster.plan import Step
 from tests.sim.cluster.pod_rules import PodRules
 from tests.sim.cluster.probes import Probes, check_progress
 from tests.sim.cluster.process import elapsed_s, now
-from tests.sim.cluster.programs import APISERVERS, CANDIDATES, MEMBERS, NODES
+from tests.sim.cluster.programs import APISERVERS, CANDIDATES, CLOUD, MEMBERS, NODES
 from tests.sim.cluster.tenant import Tenant
 from tests.sim.cluster.upkeep import Upkeep
 from tests.sim.cluster.user import User
@@ -147,12 +149,15 @@ class WholeCluster(Simulation):
         self._user = User(facts, self.journal, self.cluster.runtimes)
         self._driver, self._files = Driver(self._user.client, facts, self.loop.rng), NodeFiles(self.loop.rng)
         self.cluster.on_node_power_loss += (self._driver.power_lost, self._files.power_lost)
+        pod_rules = PodRules(facts, self.cluster.runtimes)
+        self._cloud_disks = CloudDisks(facts, self.cluster.runtimes)
         self._checkers = (
             facts,
             self._driver,
             self._invariants,
             *self._checkers_of_writes,
-            PodRules(facts, self.cluster.runtimes),
+            pod_rules,
+            self._cloud_disks,
             Quota(history, violate),
             Budget(history, violate),
             situations.Situations(self.journal.reach),
@@ -162,11 +167,13 @@ class WholeCluster(Simulation):
         self.faults.on_unknown_outcome = facts.write_has_failed
         self._tenant = Tenant(self._user, facts)
         self._disks = DiskUser(self._user, facts, self.cluster, self._driver)
+        self._cloud_user = CloudUser(self._user, facts, self.cluster)
         self._watchers = Watchers(self.cluster, history, caches)
         self._actors = (
             Probes(self.cluster, history, lambda: self.faults.compacted),
             self._tenant,
             self._disks,
+            self._cloud_user,
             self._watchers,
         )
         self._authors = AuthorRules(facts)
@@ -199,6 +206,8 @@ class WholeCluster(Simulation):
     async def _play(self, seed: int, steps: list[Step]) -> None:
         self._files.sync_all()
         programs.draw_bounds(random.Random(f"bounds {seed}"))
+        if plan.has_cloud(seed):
+            self.cluster.start(CLOUD)
         await super()._play(seed, steps)
         await self._settle()
         await self._upkeep.check()
@@ -229,11 +238,18 @@ class WholeCluster(Simulation):
         stable_s, revision = 0, 0
         while True:
             self._restart_unregistered_agents(0.1)
-            await tidying.tidy(self._user, chain(self._tenant.repairs(), self._disks.repairs()), self._facts)
+            repairs = chain(self._tenant.repairs(), self._disks.repairs(), self._cloud_user.repairs())
+            await tidying.tidy(self._user, repairs, self._facts)
             rule = "the cluster converges"
             unfinished = convergence.unfinished(self.history, self.cluster.runtimes)
             left = next(
-                chain(self._tenant.missing(), self._disks.missing(), unfinished, self._driver.unfinished()),
+                chain(
+                    self._tenant.missing(),
+                    self._disks.missing(),
+                    unfinished,
+                    self._driver.unfinished(),
+                    self._cloud_disks.unfinished(),
+                ),
                 None,
             )
             stable_s = 0 if left else stable_s + 1

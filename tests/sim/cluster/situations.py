@@ -21,7 +21,7 @@ from tests.sim.cluster import insight
 from tests.sim.cluster.facts import app, owner_uid, phase
 from tests.sim.cluster.history import Change
 
-SEEDS = 100
+SEEDS = 125
 """So many seeds fail if a situation occurs in none of them."""
 
 _IN_CALLS = {
@@ -68,6 +68,9 @@ _IN_UPDATES = {
 _IN_RULES = (
     "a call of the CSI driver fails",
     "a disk is detached",
+    "a cloud disk is detached under a running container",
+    "a cloud disk with data is deleted",
+    "Deployments with cloud disks outlive a lost node",
     "the creation of a pod has no answer",
     "a finished Job expires",
     "a Job fails",

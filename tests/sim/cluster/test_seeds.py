@@ -45,5 +45,5 @@ def test_a_failing_seed_is_shrunk_and_its_command_replays_it():
 @pytest.mark.long
 @pytest.mark.timeout(3600)
 def test_every_planted_defect_is_found():
-    status, output = _simulate("--defects")
+    status, output = _simulate("--defects", "--seeds=0:400")
     assert status == 0, output
