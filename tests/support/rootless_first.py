@@ -21,7 +21,7 @@ from tests.support.ordinary_user import ROOT
 # The files of tests/e2e that share one cluster stay with root: some need cgroups, and a second cluster takes time.
 _OWN_CLUSTERS = (
     "accidents builds by_load changes dual_stack first_session proxy_modes store_clients store_size supervisor "
-    "lost_node tutorial"
+    "forced_detach lost_node tutorial"
 )
 ROOTLESS = (
     *("tests/conformance", "tests/e2e/kubectl", "tests/e2e/tunnels", "tests/examples"),
