@@ -93,7 +93,7 @@ gallery-servers: .venv/.dev ## the same with real servers and frameworks; needs 
 sim: .venv/.dev ## simulate stores with faults, from seeds (ARGS="--minutes 30", "--seed N --trace", --exhaustive)
 	@$(BIN)/python -m tests.sim.store $(ARGS)
 
-sim-cluster: .venv/.dev ## simulate a whole cluster under faults, for 100 seeds (ARGS="--seed N --trace")
+sim-cluster: .venv/.dev ## simulate a whole cluster under faults, for 125 seeds (ARGS="--seed N --trace")
 	@$(BIN)/python -m tests.sim.cluster $(ARGS)
 
 sim-membership: .venv/.dev ## simulate machines that join, leave and fail, for 10,000 seeds (ARGS="--seed N")
