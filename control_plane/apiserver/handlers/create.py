@@ -99,8 +99,7 @@ async def create_object(ctx: Context, obj: Object, options: WriteOptions) -> Obj
     )
     if ctx.resource.group_resource == "namespaces":
         request.namespace = request.name
-    await ctx.core.admission.mutate(request)
-    write.check_admitted_namespace(ctx, obj)
+    await write.mutate(ctx, request, obj)
     field_order.put_in_order(obj)
     has_version = (
         "resourceVersion" in metadata

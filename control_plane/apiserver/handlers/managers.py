@@ -13,10 +13,15 @@ from control_plane.apiserver import conversion, patch_schema
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers.options import WriteOptions
 from control_plane.apiserver.patch import apply as server_side
+from control_plane.apiserver.patch.apply.tracking import problem_in
 from control_plane.apiserver.patch.dispatch import APPLY_YAML
 from store.client.errors import TOO_LARGE, InvalidArgument
 
 MAX_MANAGER_CHARS = 128
+_INVALID_AFTER_ADMISSION = (
+    ".metadata.managedFields was in an invalid state after admission; this could be caused by an outdated mutating "
+    "admission controller; please fix your requests: "
+)
 _TOO_LARGE_TO_STORE = ("etcdserver: request is too large", TOO_LARGE)
 
 
@@ -61,6 +66,13 @@ async def record(ctx: Context, new: Object, old: Object, options: WriteOptions) 
     except StatusError:  # a conversion webhook gave no usable answer
         after["metadata"].pop("managedFields", None)
     _copy_managed_fields(after["metadata"], new["metadata"])
+
+
+def restore_if_invalid(ctx: Context, obj: Object, before: list[Object] | None) -> None:
+    """Put back an object's managedFields from before admission if they are no longer valid, and warn the client."""
+    if problem := problem_in(obj["metadata"].get("managedFields") or ()):
+        _copy_managed_fields({"managedFields": before}, obj["metadata"])
+        ctx.warn(_INVALID_AFTER_ADMISSION + problem)
 
 
 def drop_if_too_large(ctx: Context, refusal: InvalidArgument, *copies: Object) -> bool:

@@ -104,8 +104,7 @@ async def plan(
     is_whole = ctx.info.subresource in ("", "scale") or resource.group_resource in _STATUS_TRACKED_AS_SENT
     if is_whole:  # What admission and the strategy add does not belong to the writer's manager.
         await managers.record(ctx, new, old, options)
-    await ctx.core.admission.mutate(request)
-    write.check_admitted_namespace(ctx, new)
+    await write.mutate(ctx, request, new)
     lifecycle.carry_over(new, old)
     emptied: list[nulls.Place] = []
     nulls.fill(new, emptied)  # an empty list in place of a null is no change

@@ -88,7 +88,20 @@ def check_admitted_namespace(ctx: Context, obj: Object) -> None:
     check_namespace(ctx, obj)
 
 
-def drop_repeated_owners(ctx: Context, obj: Object) -> None:
+async def mutate(ctx: Context, request: AdmissionRequest, obj: Object) -> None:
+    """Run mutating admission on `obj`, and repair the metadata that a webhook or a policy may have broken.
+
+    Raises StatusError.
+    """
+    managed_fields = obj["metadata"].get("managedFields")
+    await ctx.core.admission.mutate(request)
+    check_admitted_namespace(ctx, obj)
+    if request.reinvocation.wanted:  # A webhook or a policy has changed the object.
+        managers.restore_if_invalid(ctx, obj, managed_fields)
+        drop_repeated_owners(ctx, obj, is_admitted=True)
+
+
+def drop_repeated_owners(ctx: Context, obj: Object, is_admitted: bool = False) -> None:
     """Remove exact duplicates from an object's ownerReferences, and warn the client of them."""
     owners = obj["metadata"].get("ownerReferences")
     if not owners or len(owners) == 1:
@@ -97,7 +110,7 @@ def drop_repeated_owners(ctx: Context, obj: Object) -> None:
     repeated = [each for each in owners if kept.setdefault(_sorted_json(each), each) is not each]
     if repeated:
         obj["metadata"]["ownerReferences"] = list(kept.values())
-        when = " after mutating admission happens" if ctx.info.verb == "patch" else ""
+        when = " after mutating admission happens" if is_admitted or ctx.info.verb == "patch" else ""
         ctx.warn(_REPEATED_OWNERS.format(when) + ", ".join(each.get("uid", "") for each in repeated))
 
 

@@ -8,7 +8,7 @@ subresource is ignored.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from typing import Any
 
@@ -237,15 +237,27 @@ def _is_list_of_entries(sent: Any) -> bool:
 
     Anything else counts as none sent.
     """
+    return isinstance(sent, list) and bool(sent) and not problem_in(sent)
+
+
+def problem_in(entries: Iterable[Any]) -> str:
+    """Say what is wrong with the first malformed managedFields entry, or return "" if there is none."""
+    for index, entry in enumerate(entries):
+        if not isinstance(entry, dict) or entry.get("operation") not in (APPLY, UPDATE):
+            return "operation must be `Apply` or `Update`"
+        if not entry.get("apiVersion"):
+            return "apiVersion must not be empty"
+        if (fields_type := entry.get("fieldsType")) != "FieldsV1":
+            what = f'invalid fieldsType "{fields_type}"' if fields_type else "missing fieldsType"
+            return f"{what} in managed fields entry {index}"
+        if not _is_field_set(entry.get("fieldsV1")):
+            return f"error decoding versioned set from managed fields entry {index}"
+    return ""
+
+
+def _is_field_set(value: Any) -> bool:
     try:
-        return (
-            isinstance(sent, list)
-            and bool(sent)
-            and all(isinstance(each, dict) and trees.is_tree(each.get("fieldsV1")) for each in sent)
-            and all(entry.get("apiVersion") for entry in sent)
-            and all(entry.get("operation") in (APPLY, UPDATE) for entry in sent)
-            and all(entry.get("fieldsType") == "FieldsV1" for entry in sent)
-        )
+        return trees.is_tree(value)
     except RecursionError:
         return False
 

@@ -471,3 +471,28 @@ def test_a_patch_cannot_move_an_object(
     assert api.request("PUT", f"/api/v1/namespaces/{namespace}/configmaps/a", stored).status == 400
     server.answer = lambda request: patch({"op": "replace", "path": "/kind", "value": "Secret"})
     assert create(api, namespace, config_map("c")).status == 500
+
+
+def test_metadata_that_a_webhook_breaks_is_repaired(
+    api: Harness, namespace: str, server: WebhookServer, configure: Any
+) -> None:
+    owner = {"apiVersion": "v1", "kind": "Node", "name": "n", "uid": "1"}
+    server.answer = lambda request: patch(
+        {"op": "add", "path": "/metadata/ownerReferences", "value": [owner, owner]},
+        {"op": "remove", "path": "/metadata/managedFields/0/apiVersion"},
+    )
+    configure(
+        "mutating",
+        {
+            "clientConfig": server.client("/mutate"),
+            "rules": [rule("configmaps", operations=("CREATE", "UPDATE"))],
+        },
+    )
+    until(lambda: create(api, namespace, config_map("a"), "?dryRun=All").warnings)
+    created = create(api, namespace, config_map("a"))
+    updated = api.request("PUT", f"/api/v1/namespaces/{namespace}/configmaps/a", created.body)
+    for answer in (created, updated):
+        assert answer.body["metadata"]["ownerReferences"] == [owner]
+        assert answer.body["metadata"]["managedFields"][0]["apiVersion"] == "v1"
+        assert "invalid state after admission" in answer.warnings[0]
+        assert "duplicate entries after mutating admission" in answer.warnings[1]
