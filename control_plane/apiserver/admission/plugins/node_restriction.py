@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-from control_plane.api import errors, meta, pod_references
+from control_plane.api import errors, feature_gates, meta, pod_references
 from control_plane.api.meta import Object
 from control_plane.apiserver.admission.interface import AdmissionRequest, Operation
 from control_plane.apiserver.admission.plugin import Dependencies, Plugin, forbidden
@@ -213,6 +213,8 @@ class NodeRestriction(Plugin):
             )
         if meta.nested(pod, "spec", "nodeName") != node:
             raise forbidden(request, "node requested token bound to a pod scheduled on a different node")
+        if not feature_gates.is_at_least(33):
+            return  # Earlier releases do not restrict the audiences.
         allowed = set(self._audiences(pod))
         for audience in spec.get("audiences") or [""]:
             if audience not in allowed:

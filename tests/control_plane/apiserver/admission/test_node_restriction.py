@@ -208,6 +208,16 @@ async def test_node_restriction(admission: Any, message: str | None) -> None:
         assert message in caught.value.message
 
 
+async def test_audiences_are_restricted_from_release_1_33(gates: Any) -> None:
+    made = token(name="mine", uid="uid-of-mine")
+    made["spec"]["audiences"] = ["vault"]
+    gates("", 32)
+    await plugin().mutate(asked("serviceaccounts/token", made, name="robot"))
+    gates("", 33)
+    with pytest.raises(StatusError, match='audience "vault" not found'):
+        await plugin().mutate(asked("serviceaccounts/token", made, name="robot"))
+
+
 async def test_a_role_can_grant_an_audience_for_one_service_account() -> None:
     authorizer = FakeAuthorizer("request-serviceaccounts-token-audience vault robot")
     restriction = NodeRestriction(dependencies(FakeReader(pods=[pod()]), authorizer=authorizer))
