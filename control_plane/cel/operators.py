@@ -135,8 +135,8 @@ class _SetIndex:
 
 def _lists_equal(one: list[Any], other: list[Any]) -> bool:
     if isinstance(one, SetList):
-        members = _SetIndex(one)
-        return all(item in members for item in other)
+        members, others = _SetIndex(one), _SetIndex(other)
+        return all(item in members for item in other) and all(item in others for item in one)
     if isinstance(one, KeyedList):
         theirs = {one.key(item): item for item in other}
         return all(one.key(item) in theirs and equal(item, theirs[one.key(item)]) for item in one)

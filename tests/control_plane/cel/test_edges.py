@@ -70,7 +70,7 @@ duration('59s').getMinutes() == 0 && duration('3600s').getMinutes() == 60 && dur
 uint(0.0) == 0u && uint(2.9) == 2u && int(-2.9) == -2
 uint(0.0 - 0.5) → unsigned integer overflow
 uint(1.0 / 0.0) → unsigned integer overflow
-set == [2, 1] && set != [1, 3] && set + [3, 2] == [1, 2, 3]
+set == [2, 1] && set != [1, 3] && set != [1, 1] && set + [3, 2] == [1, 2, 3]
 keyed == [{'k': 2, 'v': 0}, {'k': 1, 'v': 0}] && keyed != [{'k': 1, 'v': 0}, {'k': 2, 'v': 1}]
 keyed != [{'k': 1, 'v': 0}, {'k': 3, 'v': 0}] && (keyed + [{'k': 3, 'v': 5}, {'k': 1, 'v': 4}]).map(e, e.v) == [4, 0, 5]
 [1, 2].transformMapEntry(i, v, {'k': v}) → insert failed: key k already exists
@@ -184,7 +184,7 @@ def test_sets_are_not_compared_pair_by_pair(operation, monkeypatch) -> None:
     names = SetList(map(str, range(50)))
     monkeypatch.setattr(operators, "equal", equal := Mock(wraps=operators.equal))
     operation(names, names[::-1])
-    assert equal.call_count <= len(names)
+    assert equal.call_count <= 2 * len(names)
 
 
 def test_a_union_merges_equal_numbers_but_keeps_booleans_apart() -> None:
