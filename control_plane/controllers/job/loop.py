@@ -13,7 +13,7 @@ from control_plane.api.meta import Object
 from control_plane.client.gvr import JOBS, PODS
 from control_plane.client.selector_index import SelectorIndex, of_label_selector
 from control_plane.client.workers import RequeueAfter
-from control_plane.controllers import batch, ownership, pods
+from control_plane.controllers import ownership, pods
 from control_plane.controllers.context import NORMAL, WARNING, Context
 from control_plane.controllers.controller import MANY_WORKERS, Controller, named
 from control_plane.controllers.expectations import RECHECK_S, Expectations
@@ -161,7 +161,7 @@ class JobController(Controller):
             await self.pod_control.delete(key, job, pod)
 
         failure = first_failure(await asyncio.gather(*map(delete, planned.delete), return_exceptions=True))
-        creating = [pod_for(job, index, owned) for index in planned.create[: batch.BURST]]
+        creating = [pod_for(job, index, owned) for index in planned.create]
         error = await self.pod_control.create_all(key, job, creating.__getitem__, len(creating))
         if first := error or failure:
             if planned.wait_s is not None:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from control_plane.api import meta, skipped_time
 from control_plane.api.meta import Object
-from control_plane.controllers import pods
+from control_plane.controllers import batch, pods
 from control_plane.controllers.job import backoff, failure_policy, indexes, per_index, success_policy
 from control_plane.controllers.job.counting import (
     Counted,
@@ -163,6 +163,7 @@ def _plan_running_job(
         return Plan()
     if per_index.limit(job) is None and (wait_s := streak.wait_s(now)) > 0:
         return Plan(wait_s=wait_s)
+    missing = min(missing, batch.BURST)
     return _make_indexes(job, owned, counted, missing, now) if is_indexed(job) else Plan([None] * missing)
 
 

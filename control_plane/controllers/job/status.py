@@ -25,6 +25,9 @@ def status(
     if over is None and not meta.is_deleting(job):
         _set_suspended(conditions, suspended, now)
         started = None if suspended else started
+    elif over is not None and not started and job["spec"].get("completions") != 0:
+        # Suspending has removed the start time, but the API refuses a finished Job without one.
+        started = min([meta.rfc3339(now), *(pod["metadata"]["creationTimestamp"] for pod in owned)])
     made: dict[str, Any] = {
         "active": len(active),
         "ready": sum(pods.is_ready(pod) for pod in active),

@@ -12,11 +12,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from itertools import islice
 from typing import Any
 
 from control_plane.api import meta
 from control_plane.api.meta import Object
-from control_plane.controllers import pods, revisions
+from control_plane.controllers import batch, pods, revisions
 from control_plane.controllers.deployment.rolling import resolve
 from control_plane.controllers.statefulset import identity
 
@@ -63,13 +64,19 @@ def with_claims_to_keep(stateful_set: Object, owned: Sequence[Object], now: floa
     """
     by_ordinal = {number: pod for pod in owned if (number := identity.ordinal(stateful_set, pod)) is not None}
     reached: list[Object] = []
-    for number in identity.ordinals(stateful_set):
+    for number in _next_ordinals(by_ordinal, identity.ordinals(stateful_set)):
         pod = by_ordinal.pop(number, None)
         if is_ordered(stateful_set) and (pod is None or not _is_healthy(stateful_set, pod, now)):
             return [*reached, pod] if pod and meta.nested(pod, "status", "phase") == "Pending" else reached
         if pod is not None and not pods.is_finished(pod):
             reached.append(pod)
     return [*reached, *by_ordinal.values()]
+
+
+def _next_ordinals(by_ordinal: dict[int, Object], wanted: range) -> list[int]:
+    """List the wanted ordinals that have a pod, and as many others as one step may create."""
+    missing = islice((number for number in wanted if number not in by_ordinal), batch.BURST)
+    return sorted([*missing, *(number for number in by_ordinal if number in wanted)])
 
 
 def _bring_up(
@@ -81,7 +88,7 @@ def _bring_up(
     """
     planned, ordered = Plan(), is_ordered(stateful_set)
     first_updated = None
-    for number in wanted:
+    for number in _next_ordinals(by_ordinal, wanted):
         pod = by_ordinal.get(number)
         if pod is None:
             if first_updated is None:

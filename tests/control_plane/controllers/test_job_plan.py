@@ -260,3 +260,20 @@ def test_a_pod_that_is_stopped_after_the_job_has_succeeded_is_no_failure(ending:
     wanted = job({"conditions": [{"type": ending, "status": "True"}]})
     counted = counting.count(wanted, [stopped := job_pod("a", "Failed", deleting=True)])
     assert (counting.total(counted, "failed"), counted.release) == (failed, [stopped])
+
+
+@pytest.mark.parametrize(
+    "spec", [{"completions": None}, {"completions": 2**31 - 1, "completionMode": "Indexed"}]
+)
+def test_a_step_does_not_grow_with_the_parallelism(spec: Object) -> None:
+    wanted = job(parallelism=100_000, **spec)
+    assert len(plan.plan(wanted, [], counting.count(wanted, []), NOW).create) == 500
+
+
+@pytest.mark.parametrize("counts", [{"succeeded": 1}, {"failed": 3}])
+def test_a_job_that_ends_while_it_is_suspended_has_a_start_time(counts: Object) -> None:
+    suspended = job(counts, suspend=True, completions=None)
+    counted = counting.count(suspended, [])
+    made = statuses.status(suspended, [], counted, plan.plan(suspended, [], counted, NOW).over, NOW)
+    assert plan.is_over({"status": made})
+    assert made["startTime"] == rfc3339(NOW)

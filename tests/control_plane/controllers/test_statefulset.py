@@ -163,3 +163,10 @@ def test_a_claim_of_a_former_pod_is_stale() -> None:
     assert retention.is_stale(claim, "db-1", "")
     assert not retention.is_stale(claim, "db-1", "uid-db-1")
     assert not retention.is_stale({"metadata": {"ownerReferences": SET_OWNS}}, "db-1", "")
+
+
+def test_a_step_does_not_grow_with_the_replicas() -> None:
+    wanted, owned = stateful_set(2**31 - 1, **PARALLEL), [member(1), member(900, phase="Failed", ready=False)]
+    planned = plan.plan(wanted, owned, "new", "new", NOW)
+    assert ([number for number, _ in planned.create], planned.delete) == ([0, *range(2, 501)], owned[1:])
+    assert plan.with_claims_to_keep(wanted, owned, NOW) == owned[:1]
