@@ -2,8 +2,9 @@
 
 A cluster has three: one for the cluster (servers, users, nodes), one for the store (members and their clients
 only: a certificate that the cluster signs for a user must never open the store) and one for front proxies.
-Keys are ECDSA P-256. A CA lives ten years; a leaf by default a short time, after which it is renewed in place and
-the processes that use it read it again (`certs.tls.Reloader`).
+New keys are ECDSA P-256, and a CA that is loaded from files may also have an RSA key. A CA lives ten years; a leaf
+by default a short time, after which it is renewed in place and the processes that use it read it again
+(`certs.tls.Reloader`).
 """
 
 from __future__ import annotations
@@ -37,6 +38,8 @@ warnings.filterwarnings("ignore", "Attribute's length must be", UserWarning)
 
 SERVER = ExtendedKeyUsageOID.SERVER_AUTH
 CLIENT = ExtendedKeyUsageOID.CLIENT_AUTH
+
+_SigningKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +76,7 @@ class Validity:
 
 
 class CertificateAuthority:
-    def __init__(self, certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey) -> None:
+    def __init__(self, certificate: x509.Certificate, key: _SigningKey) -> None:
         self._certificate = certificate
         self._key = key
         self.cert_pem = certificate.public_bytes(serialization.Encoding.PEM)
@@ -90,7 +93,7 @@ class CertificateAuthority:
         return self._self_signed(self._certificate.subject, self._key)
 
     @classmethod
-    def _self_signed(cls, name: x509.Name, key: ec.EllipticCurvePrivateKey) -> CertificateAuthority:
+    def _self_signed(cls, name: x509.Name, key: _SigningKey) -> CertificateAuthority:
         builder = _certificate_builder(name, name, key.public_key(), CA_LIFETIME)
         builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         builder = builder.add_extension(_key_usage(ca=True), critical=True)
@@ -197,18 +200,26 @@ class CertificateAuthority:
             builder = builder.add_extension(x509.ExtendedKeyUsage(usages), critical=False)
         if names is not None:
             builder = builder.add_extension(names, critical=False)
-        issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key())
-        builder = builder.add_extension(issuer, critical=False)
+        builder = builder.add_extension(self._key_identifier(), critical=False)
         return builder.sign(self._key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
 
+    def _key_identifier(self) -> x509.AuthorityKeyIdentifier:
+        """Name the key as the CA's certificate does. Tools derive that name in several ways, and OpenSSL refuses a
+        leaf with another one."""
+        try:
+            own = self._certificate.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
+        except x509.ExtensionNotFound:
+            return x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key())
+        return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(own)
 
-def _load_ca_key(path: Path) -> ec.EllipticCurvePrivateKey:
+
+def _load_ca_key(path: Path) -> _SigningKey:
     try:
         key = serialization.load_pem_private_key(path.read_bytes(), None)
     except (OSError, ValueError) as error:
         raise Unreadable(f"cannot read the CA's key {path}: {error}") from error
-    if not isinstance(key, ec.EllipticCurvePrivateKey):
-        raise Unreadable(f"{path} does not hold an ECDSA key")
+    if not isinstance(key, _SigningKey):
+        raise Unreadable(f"{path} does not hold an ECDSA or RSA key")
     return key
 
 
@@ -238,7 +249,7 @@ def _load_csr(request_pem: bytes) -> x509.CertificateSigningRequest:
     return request
 
 
-def private_pem(key: ec.EllipticCurvePrivateKey) -> bytes:
+def private_pem(key: _SigningKey) -> bytes:
     """Encode a private key as PEM, an elliptic-curve one as `EC PRIVATE KEY` as k3s does. fabric8's client
     reads the algorithm from that line, and takes a PKCS #8 key for one of RSA."""
     forms = serialization.PrivateFormat

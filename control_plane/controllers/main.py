@@ -56,7 +56,7 @@ def parser() -> Parser:
         "--root-ca-file",
         default="",
         metavar="FILE",
-        help="CA certificate that is published to every namespace",
+        help="CA certificate that is published to every namespace (default: the one in the kubeconfig)",
     )
     parser.add_argument("--cluster-cidr", default="", metavar="CIDR", help="address range of pods")
     parser.add_argument(
@@ -193,7 +193,7 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     feature_gates.choose(args.feature_gates, releases.MINORS.get(args.emulated_version, releases.NEWEST))
     try:
         config = KubeConfig.load(args.kubeconfig)
-        options = _options_from_flags(args)
+        options = _options_from_flags(args, config)
         wanted = registry.enabled(args.controllers)
     except (CertsError, OSError, ValueError) as error:
         raise FatalError(str(error)) from error
@@ -226,10 +226,10 @@ def needs_lease(wanted: Sequence[type[Controller]]) -> bool:
     return not all(each.only_ours for each in wanted)
 
 
-def _options_from_flags(args: argparse.Namespace) -> Options:
+def _options_from_flags(args: argparse.Namespace, config: KubeConfig) -> Options:
     key_file = args.service_account_private_key_file
     return Options(
-        root_ca_pem=Path(args.root_ca_file).read_text() if args.root_ca_file else "",
+        root_ca_pem=Path(args.root_ca_file).read_text() if args.root_ca_file else config.ca_data.decode(),
         cluster_cidr=args.cluster_cidr,
         service_cidr=args.service_cluster_ip_range,
         node_monitor_period_s=args.node_monitor_period,

@@ -199,8 +199,26 @@ def test_files_without_keys(tmp_path: Path, content: bytes) -> None:
 
 def test_an_authority_with_a_key_of_another_kind_is_refused(pki: Path) -> None:
     (pki / "ca.key").write_bytes(private_pem(ed25519.Ed25519PrivateKey.generate()))
-    with pytest.raises(Unreadable, match="does not hold an ECDSA key"):
+    with pytest.raises(Unreadable, match="does not hold an ECDSA or RSA key"):
         CertificateAuthority.load(pki / "ca.crt", pki / "ca.key")
+
+
+def test_an_rsa_authority_of_another_tool_signs_under_its_own_key_identifier(tmp_path: Path) -> None:
+    key, name = rsa.generate_private_key(65537, 2048), x509.Name.from_rfc4514_string("CN=kubernetes")
+    now = datetime.now(UTC)
+    builder = x509.CertificateBuilder(name, name, key.public_key(), 1, now, now + timedelta(days=1))
+    root = builder.add_extension(x509.SubjectKeyIdentifier(b"its own"), False).sign(key, hashes.SHA256())
+    KeyPair(root.public_bytes(serialization.Encoding.PEM), private_pem(key)).write(
+        tmp_path / "a", tmp_path / "b"
+    )
+
+    authority = CertificateAuthority.load(tmp_path / "a", tmp_path / "b")
+    leaf = x509.load_pem_x509_certificate(authority.sign_request(new_request("ann")[0], [CLIENT]))
+    leaf.verify_directly_issued_by(root)
+    assert (
+        leaf.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
+        == b"its own"
+    )
 
 
 def test_a_request_proves_that_its_sender_has_the_key() -> None:

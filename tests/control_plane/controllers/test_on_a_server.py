@@ -318,3 +318,8 @@ def test_a_custom_workload_has_a_quota_a_budget_and_an_autoscaler(api) -> None:
     api.request("DELETE", f"{rollouts}/r")
     api.until(lambda: api.request("GET", f"{DEFAULT}/pods/rolled").status == 404)
     api.request("DELETE", f"{DEFAULT}/resourcequotas/q")
+
+
+def test_without_a_flag_the_root_certificate_is_that_of_the_kubeconfig() -> None:
+    config = KubeConfig("https://127.0.0.1:1", b"the root", b"", b"")
+    assert main._options_from_flags(main.parser().parse(["--kubeconfig=a"]), config).root_ca_pem == "the root"
