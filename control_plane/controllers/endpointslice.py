@@ -36,6 +36,9 @@ ZONE_LABEL = "topology.kubernetes.io/zone"
 RESERVED_LABELS = frozenset((SERVICE_LABEL, MANAGED_BY_LABEL, HEADLESS_LABEL))
 NODES_RECHECK_S = 5.0
 BY_SERVICE = "service"
+# The nodes answer for this Service, so it usually has no pods. It gets no empty slice, because `endpoints` is null
+# in such a slice, and then Python's Kubernetes client 34 could not list the slices of any cluster.
+_DNS_SERVICE = "kube-system/kube-dns"
 _AUTO = "topology mode auto"
 ZONES = "zones"  # a queue key that belongs to no service
 
@@ -113,7 +116,7 @@ def _plan_family(
             (ports, chunk)
             for chunk in _plan_group(planned, service, ports, groups.get(ports, ()), mine, unused)
         ]
-    if len(unused) == len(slices) and not new:
+    if len(unused) == len(slices) and not new and meta.key_of(service) != _DNS_SERVICE:
         new.append(((), []))  # a service without endpoints still has one slice that says so
     for current in unused:
         if new:

@@ -258,3 +258,10 @@ async def test_a_cache_that_lacks_a_new_slice_puts_no_endpoint_into_two() -> Non
     running.cancel()
     await asyncio.gather(running, return_exceptions=True)
     await manager.stop()
+
+
+def test_the_dns_service_has_a_slice_only_while_it_has_pods() -> None:
+    dns = service()
+    dns["metadata"] |= {"namespace": "kube-system", "name": "kube-dns"}
+    assert sizes(planned(0, [], dns)) == ([], [], 0)
+    assert sizes(planned(0, planned(1, [], dns).create, dns)) == ([], [], 1)
