@@ -56,6 +56,16 @@ _KNOWN = {
     "delayCacheUntilActive",
     "extenders",
 }
+# Kubernetes 1.36 calls these only for groups of pods, behind a feature gate that Balsa lacks.
+_UNUSED_POINTS = {"placementGenerate", "placementScore"}
+_LEADER_FLAGS = {
+    "leaderElect": "--leader-elect",
+    "leaseDuration": "--leader-elect-lease-duration",
+    "renewDeadline": "--leader-elect-renew-deadline",
+    "retryPeriod": "--leader-elect-retry-period",
+    "resourceName": "--leader-elect-resource-name",
+    "resourceNamespace": "--leader-elect-resource-namespace",
+}
 
 
 class ConfigError(ValueError):
@@ -98,6 +108,8 @@ def parse(document: Object) -> SchedulerConfig:
         extenders = [parse_extender(each, parse_duration) for each in document.get("extenders") or ()]
     except (ValueError, ArgumentTypeError) as error:
         raise ConfigError(str(error)) from error
+    if not isinstance(document.get("leaderElection") or {}, dict):
+        raise ConfigError("leaderElection must be a mapping")
     percentage = document.get("percentageOfNodesToScore") or 0
     listed: Sequence[Object] = document.get("profiles") or ({},)
     unfit = sorted(name for each in extenders for name in each.ignored_by_scheduler)
@@ -116,9 +128,15 @@ def parse(document: Object) -> SchedulerConfig:
     )
 
 
+def leader_flags(config: SchedulerConfig) -> list[str]:
+    """Translate `leaderElection` into flags. Go writes an unset field as null, "" or "0s"."""
+    given = ((flag, config.leader_election.get(name)) for name, flag in _LEADER_FLAGS.items())
+    return [f"{flag}={value}" for flag, value in given if value not in (None, "", "0s")]
+
+
 def _parse_profile(each: Object, percentage: int) -> ProfileConfig:
     plugins = each.get("plugins") or {}
-    if unknown := sorted(set(plugins) - {*POINTS, "multiPoint"}):
+    if unknown := sorted(set(plugins) - {*POINTS, *_UNUSED_POINTS, "multiPoint"}):
         raise ConfigError(f"profiles.plugins: unknown extension point {unknown[0]!r}")
     return ProfileConfig(
         each.get("schedulerName") or DEFAULT_SCHEDULER_NAME,

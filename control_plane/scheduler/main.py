@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-import logging
 import socket
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from functools import cache
 
 from prometheus_client import REGISTRY
@@ -40,12 +40,23 @@ USER_AGENT = "kube-scheduler"
 LEASE_NAME = "kube-scheduler"
 DEFAULT_PORT = 10259
 
-_log = logging.getLogger(__name__)
+
+class _Parser(Parser):
+    def parse(self, argv: Sequence[str]) -> argparse.Namespace:
+        """Parse the flags. The configuration's `leaderElection` supplies those that were not given."""
+        args = super().parse(argv)
+        if not args.config:
+            return args
+        with suppress(ConfigError):  # `run` reports it
+            configured = configuration.leader_flags(configuration.load(args.config))
+            from_file = self._read(args.flags_file) if args.flags_file else []
+            return self.parse_args([*configured, *from_file, *argv])
+        return args
 
 
 @cache
 def parser() -> Parser:
-    flags = Parser("balsa scheduler", "Assign pods to nodes.", config_flag="--flags-file")
+    flags = _Parser("balsa scheduler", "Assign pods to nodes.", config_flag="--flags-file")
     flags.add_argument("--config", metavar="FILE", help="KubeSchedulerConfiguration file (v1)")
     flags.add_argument("--kubeconfig", metavar="FILE", help="kubeconfig file for the API server")
     flags.add_argument("--bind-address", default="127.0.0.1", help="address that serves health and metrics")
@@ -76,11 +87,6 @@ def main(argv: list[str]) -> int:
 
 async def run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     config = _load_config(args)
-    if config.leader_election:
-        _log.warning(
-            "unlike kube-scheduler, Balsa ignores leaderElection in --config; "
-            "use flags such as --leader-elect and --leader-elect-resource-name instead"
-        )
     client = _make_client(args, config)
     metrics = Metrics()
     async with client, client.apart() as apart:

@@ -96,15 +96,37 @@ async def test_it_stops_cleanly_without_a_server(tmp_path: Path) -> None:
         await running
 
 
-async def test_leader_election_in_the_configuration_file_gets_a_warning(tmp_path, caplog):
-    config = tmp_path / "config.yaml"
-    config.write_text(
-        "apiVersion: kubescheduler.config.k8s.io/v1\n"
-        "kind: KubeSchedulerConfiguration\n"
-        "leaderElection: {resourceName: mine}\n"
+HEAD = "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n"
+
+
+def test_leader_election_comes_from_the_configuration_unless_a_flag_is_given(tmp_path):
+    (config := tmp_path / "config.yaml").write_text(
+        HEAD
+        + "leaderElection: {leaderElect: false, resourceName: mine, leaseDuration: 1m, renewDeadline: 50s, "
+        "retryPeriod: 0s, resourceNamespace: ''}"
     )
+    (flags := tmp_path / "flags.yaml").write_text("leader-elect-renew-deadline: 20s")
+    args = parser().parse(
+        [f"--config={config}", f"--flags-file={flags}", "--leader-elect-lease-duration=30s"]
+    )
+    assert vars(args) == vars(parser().parse([])) | {
+        "config": str(config),
+        "flags_file": str(flags),
+        "leader_elect": False,
+        "leader_elect_resource_name": "mine",
+        "leader_elect_lease_duration": 30,
+        "leader_elect_renew_deadline": 20,
+    }
 
-    with pytest.raises(FatalError, match="--kubeconfig is required"):
+
+@pytest.mark.parametrize(
+    ("text", "error"),
+    [
+        ("leaderElection: yes", "leaderElection must be a mapping"),
+        ("profiles: [{plugins: {placementGenerate: {}, placementScore: {}}}]", "--kubeconfig is required"),
+    ],
+)
+async def test_the_configuration_is_checked_before_the_kubeconfig(tmp_path, text, error):
+    (config := tmp_path / "config.yaml").write_text(HEAD + text)
+    with pytest.raises(FatalError, match=error):
         await run(parser().parse([f"--config={config}"]), Lifecycle())
-
-    assert "ignores leaderElection" in caplog.text
