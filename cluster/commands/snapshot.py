@@ -20,6 +20,7 @@ import sys
 import time
 from argparse import ArgumentParser, Namespace
 from contextlib import suppress
+from dataclasses import replace
 from io import BufferedReader
 from typing import cast
 
@@ -27,8 +28,10 @@ import orjson
 
 from certs.files import write_atomic
 from cluster import health
+from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec
 from cluster.commands.hints import as_typed
+from cluster.commands.parser import version
 from cluster.errors import ClusterError, StateDamaged
 from cluster.home import Home
 from cluster.lifecycle.progress import Progress
@@ -98,7 +101,7 @@ def run_snapshot(args: Namespace) -> int:
     if replaces := path.exists():
         write_atomic(path.with_name(f"{path.name}~"), path.read_bytes())
         durability.sync_directory(home.snapshots)  # or a power loss could keep only the second rename
-    write_atomic(path, snapshot_file.encode(state))
+    write_atomic(path, _file_of(state))
     for directory in (home.snapshots, home.root):  # snapshots/ may be new too
         durability.sync_directory(directory)
     words = "balsa restore" if args.name == DEFAULT_NAME else f"balsa restore {args.name}"
@@ -108,6 +111,10 @@ def run_snapshot(args: Namespace) -> int:
     if own := _own_keys(home, spec):
         print(as_typed(f"the snapshot does not include the store's {own}; `balsa save FILE` saves those too"))
     return 0
+
+
+def _file_of(state: State) -> bytes:
+    return snapshot_file.encode(replace(state, release=version()))
 
 
 def _own_keys(home: Home, spec: ClusterSpec) -> str:
@@ -147,7 +154,7 @@ def run_restore(args: Namespace) -> int:
         from cluster.lifecycle import pod_credentials  # most clusters do without this import
 
         present = with_states(home, spec, States.take)
-        state = State(state.revision, pod_credentials.carried_over(state.values, present.values))
+        state = replace(state, values=pod_credentials.carried_over(state.values, present.values))
     # The state that an interrupted restore has left is a mixture, and must not replace the one before it.
     # A test suite's restore, whose mark has no name, has kept no such state.
     kept_as = _UNFINISHED if unfinished_restore.snapshot(home) else _BEFORE
@@ -155,20 +162,36 @@ def run_restore(args: Namespace) -> int:
         kept_as += "~"
 
     def keep(present: State) -> None:
-        write_atomic(home.snapshots / kept_as, snapshot_file.encode(present))
+        write_atomic(home.snapshots / kept_as, _file_of(present))
 
-    with Progress(sys.stdout, time.monotonic()).during("restoring"):
+    progress, is_current = Progress(sys.stdout, time.monotonic()), state.release == version()
+    with progress.during("restoring"):
+        timeout_s = args.timeout if is_current else 0
         plan = with_states(
-            home,
-            spec,
-            lambda states: _restore_and_wait(states, state, args.timeout, args.name, keep),
+            home, spec, lambda states: _restore_and_wait(states, state, timeout_s, args.name, keep)
         )
+        if not is_current:
+            _upgrade_objects(home, spec, progress)
+            if args.timeout:
+                with_states(home, spec, lambda states: states.wait_for_pods(state, plan, args.timeout))
     print(f"brought back {counted(plan.size, 'object')}; {len(state.values)} are as they were")
+    if not is_current:
+        print(
+            "the snapshot is from another release of Balsa, so the API servers have restarted to update its objects"
+        )
     if plan.size:
         print(as_typed(f"until the next restore, `balsa restore {kept_as}` undoes this one"))
     if own := _own_keys(home, spec):
         print(f"the restore did not change the store's {own}")
     return 0
+
+
+def _upgrade_objects(home: Home, spec: ClusterSpec, progress: Progress) -> None:
+    """Restart the API servers. Only a starting server brings the default roles, and the other objects of an earlier
+    release, up to date."""
+    from cluster.supervisor import rolling  # this is slow to import
+
+    rolling.restart(ClusterClient(home, spec), "apiserver", progress.waiting)
 
 
 async def _restore_and_wait(

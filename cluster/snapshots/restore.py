@@ -49,6 +49,7 @@ Write = PutOp | DeleteOp
 class State:
     revision: int
     values: Mapping[bytes, bytes]
+    release: str = ""  # the version of Balsa that wrote the snapshot's file, if the file says so
 
 
 Keep = Callable[[State], None]

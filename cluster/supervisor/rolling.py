@@ -66,6 +66,24 @@ def replace_pending(
             yield f"{name} {outcome}"
 
 
+def restart(client: ClusterClient, component: str, waiting: Waiting) -> None:
+    """Restart the running processes of a component one at a time, although nothing is pending for them. Raises
+    ClusterError."""
+    with turn(client.home, waiting):
+        for row in health.processes(client.home):
+            if row["component"] != component or health.absence(row):
+                continue
+            name, deadline = row["name"], Deadline(TIMEOUT_S)
+            with _cluster_wide_restart_lock(client, name, waiting):
+                pid = control.call(client.home, {"op": "signal", "process": name, "signal": "SIGTERM"})["pid"]
+                while (now := _current_row(client.home, name)) and now["pid"] == pid:
+                    if deadline.has_passed():
+                        raise StartFailed(f"{name} has not stopped after {TIMEOUT_S:.0f} s")
+                    waiting(name)
+                    time.sleep(POLL_INTERVAL_S)
+                wait(client, name, waiting)
+
+
 def replace_outdated(home: Home, all_pending: bool = False, resumes_upgrade: bool = False) -> int:
     """Restart the outdated processes, and with `all_pending` also those whose settings have changed. Return an exit
     status. The output goes to the supervisor's log."""

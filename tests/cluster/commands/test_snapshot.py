@@ -204,3 +204,15 @@ def test_a_restore_neither_removes_nor_brings_back_the_credentials_of_pods(sim, 
     store.put(config_map("b") | present)
     sim.balsa("restore")
     assert store.values() == config_map("a") | namespace("default") | present
+
+
+@pytest.mark.parametrize("release", ["", "0.1.0"])
+def test_the_api_servers_restart_after_a_snapshot_of_another_release(sim, store, release):
+    values = {key.encode(): value.encode() for key, value in config_map("old").items()}
+    sim.home.snapshots.mkdir(exist_ok=True)
+    (sim.home.snapshots / "default").write_bytes(snapshot_file.encode(State(1, values, release)))
+    before = sim.row("apiserver-1")["pid"]
+    assert "the API servers have restarted" in sim.balsa("restore")
+    assert store.values() == config_map("old")
+    assert sim.row("apiserver-1")["pid"] not in (0, None, before)
+    assert "restarted" not in sim.balsa("restore @before")

@@ -215,8 +215,8 @@ BODY = msgpack.packb([7, {b"k": b"v"}])
         ([2, hashlib.sha256(BODY).digest(), BODY], State(7, {b"k": b"v"})),
         ([2, bytes(32), BODY], "is damaged: its checksum does not match"),
         ([2, b"\xff" * 32, BODY], "is damaged: its checksum does not match"),
-        ([1, b"", b""], "has format 1, and this version of Balsa reads up to 2"),
-        ([3, b"", b""], "has format 3, and this version of Balsa reads up to 2"),
+        ([1, b"", b""], "has format 1, and this version of Balsa reads up to 3"),
+        ([4, b"", b""], "has format 4, and this version of Balsa reads up to 3"),
         ([2], "is cut off or damaged"),
     ],
 )

@@ -10,12 +10,13 @@ from cluster.snapshots import snapshot_file
 from cluster.snapshots.restore import State
 
 HERE = Path(__file__).parent
-STATE = State(7, {b"/registry/configmaps/default/a": b'{"data":{"colour":"blue"}}'})
+STATE = State(7, {b"/registry/configmaps/default/a": b'{"data":{"colour":"blue"}}'}, "0.8.0")
 
 
 @pytest.mark.parametrize("number", range(1, snapshot_file.FORMAT + 1))
 def test_every_format_opens(number):
-    assert snapshot_file.decode((HERE / f"format-{number}.snapshot").read_bytes()) == STATE
+    expected = STATE if number >= 3 else State(STATE.revision, STATE.values)
+    assert snapshot_file.decode((HERE / f"format-{number}.snapshot").read_bytes()) == expected
 
 
 def test_what_is_written_is_the_newest_format():
