@@ -121,7 +121,7 @@ def _records(client: ClusterClient, pod: Object, options: Mapping[str, str]) -> 
         connection.request(
             "GET", gvr.target(path, {"timestamps": "true", "tailLines": str(MAX_LINES), **options})
         )
-        if (answer := connection.getresponse()).status != http.client.OK:
+        if (answer := connection.getresponse()).status not in (http.client.OK, http.client.NO_CONTENT):
             raise OSError(f"the API server answers {answer.status}")
         for line in answer:
             time, _, text = line.removesuffix(b"\n").partition(b" ")

@@ -21,6 +21,10 @@ if TYPE_CHECKING:
 
 __all__ = ["Registry", "Resource", "Subresource"]
 
+_COLLECTION_METHODS = {"list": "GET", "create": "POST", "deletecollection": "DELETE"}
+_OBJECT_METHODS = {"get": "GET", "update": "PUT", "patch": "PATCH", "delete": "DELETE"}
+_SUBRESOURCE_METHODS = {**_OBJECT_METHODS, "create": "POST"}
+
 
 @dataclass(frozen=True)
 class Resource:
@@ -77,6 +81,25 @@ class Resource:
     def is_storage_version(self) -> bool:
         return (self.group, self.version) == (self.storage_group, self.storage_version)
 
+    @cached_property
+    def routes(self) -> Mapping[tuple[bool, bool, str], frozenset[str]]:
+        """Return the HTTP methods of each published path.
+
+        A key says whether the path has a namespace and a name, and gives its subresource. For example,
+        `(True, True, "log")` stands for `/namespaces/{namespace}/pods/{name}/log`.
+        """
+        scoped = self.namespaced
+        routes = {
+            (scoped, False, ""): _methods(self.verbs, _COLLECTION_METHODS),
+            (scoped, True, ""): _methods(self.verbs, _OBJECT_METHODS),
+        }
+        if scoped:
+            routes[False, False, ""] = _methods(self.verbs, {"list": "GET"})
+        for name, sub in self.subresources.items():
+            more = {"HEAD", "OPTIONS"} if name == "proxy" else set()
+            routes[scoped, True, name] = _methods(sub.verbs, _SUBRESOURCE_METHODS) | more
+        return {shape: methods for shape, methods in routes.items() if methods}
+
     @property
     def has_status(self) -> bool:
         return "status" in self.subresources
@@ -93,6 +116,10 @@ class Resource:
         if sub.group is None:
             return (self.group, self.version, sub.kind or self.kind)
         return (sub.group, sub.version, sub.kind)
+
+
+def _methods(verbs: Iterable[str], by_verb: Mapping[str, str]) -> frozenset[str]:
+    return frozenset(by_verb[verb] for verb in verbs if verb in by_verb)
 
 
 class Registry:

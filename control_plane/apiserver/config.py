@@ -14,7 +14,7 @@ from component_base.program.flags import Parser, parse_duration
 from component_base.program.process import FatalError
 from control_plane.api import feature_gates, releases
 from control_plane.api.remote_nodes import LocalNodes
-from control_plane.api.resources import OFF_BY_DEFAULT
+from control_plane.api.resources import OFF_BY_DEFAULT, TABLE
 from control_plane.apiserver import config_access as access
 from control_plane.apiserver import serving_certificate
 from control_plane.apiserver.audit import options as audit_options
@@ -361,6 +361,9 @@ def _runtime_config(text: str) -> tuple[tuple[str, str], ...]:
             found.update(dict.fromkeys(OFF_BY_DEFAULT, value != "false"))
         elif (group, version) in OFF_BY_DEFAULT:
             found[group, version] = value != "false"
+        elif name in ("v1", "api/v1", "api/ga") or (group, version) in TABLE:
+            if value == "false":
+                raise argparse.ArgumentTypeError(f"{name}: Balsa always serves this API")
         else:
             known = ", ".join("/".join(each) for each in OFF_BY_DEFAULT)
             raise argparse.ArgumentTypeError(f"unknown api {name!r}; there are {known}, api/all, api/beta")

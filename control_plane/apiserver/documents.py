@@ -16,8 +16,9 @@ import orjson
 from control_plane.api import errors, resources
 from control_plane.api.discovery import Discovery, Rendered
 from control_plane.api.openapi.served import V2_PROTOBUF_CONTENT_TYPE, V2_PROTOBUF_TYPE, OpenAPI
+from control_plane.api.register.routes import EXTRA_SLASH, UNPUBLISHED_METHOD
 from control_plane.api.version import GIT_VERSION, MINOR
-from control_plane.apiserver import metrics, negotiation
+from control_plane.apiserver import indenting, metrics, negotiation
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.health import Health, slis
 from control_plane.apiserver.messages import JSON, TEXT, Request, Response, Write
@@ -28,6 +29,7 @@ from control_plane.apiserver.watch_cache.freshness import briefly
 DISCOVERY_GROUP = "apidiscovery.k8s.io"
 _AGGREGATED = f"{JSON};g={DISCOVERY_GROUP};v=%s;as=APIGroupDiscoveryList"
 _BUILT_IN_GROUPS = frozenset(group for group, _ in resources.TABLE)
+_WITHOUT_TRAILING_SLASH = frozenset({"healthz", "livez", "readyz", "metrics", "openapi"})
 
 Page = Callable[[Request], Response | Awaitable[Response]]
 
@@ -80,9 +82,20 @@ class Documents:
     async def __call__(self, request: Request, info: RequestInfo, user: UserInfo) -> Response:
         """Serve a non-resource path: discovery, OpenAPI, version, health, metrics or a debug page.
         Raises StatusError NotFound or MethodNotAllowed."""
-        if request.method not in ("GET", "HEAD"):
-            raise errors.path_not_found() if info.is_resource else errors.method_not_allowed()
         parts = [part for part in request.path.split("/") if part]
+        if info.is_resource:
+            raise errors.path_not_found()
+        if info.has_verb_prefix:
+            raise errors.internal(f"unable to determine kind and namespace from url, {request.path}")
+        response = await self._serve(request, parts)
+        _check_spelling(request, parts)
+        response.warnings = request.warnings
+        is_indented = parts in ([], ["version"]) or (
+            parts[0] in ("api", "apis") and indenting.is_wanted(request)
+        )
+        return indenting.indent(response) if is_indented else response
+
+    async def _serve(self, request: Request, parts: list[str]) -> Response:
         # A client refuses a kind that discovery lacks, so here the stale answer is the refusal.
         if self._refresh is not None and _may_list_custom_resources(parts):
             must_be_current = request.headers.get("Cache-Control") == "no-cache"
@@ -116,12 +129,14 @@ class Documents:
                 return Response(200, metrics.render(), metrics.CONTENT_TYPE)
             case []:
                 return Response(200, orjson.dumps({"paths": self._root_paths()}))
-        made = self._issuer.get(request.path)
+        made = self._issuer.get(request.path.rstrip("/"))
         if made is not None:
-            jwks = request.path.endswith("jwks")
+            jwks = parts[-1] == "jwks"
             return Response(200, made(), "application/jwk-set+json" if jwks else JSON)
         for prefix, serve in self._debug.items():
             if request.path.startswith(prefix):
+                if request.method not in ("GET", "HEAD"):
+                    raise errors.method_not_allowed()
                 page = serve(request)
                 return page if isinstance(page, Response) else await page
         raise errors.path_not_found()
@@ -173,6 +188,30 @@ class Documents:
         ]
         named = [f"/apis/{group['name']}" for group in groups]
         return sorted(["/api", "/api/v1", "/apis", *named, *(f"/apis/{each}" for each in versions), *fixed])
+
+
+def _check_spelling(request: Request, parts: list[str]) -> None:
+    """Check the slashes and the method of a request for a document that exists. Raises StatusError."""
+    path, method = request.path, request.method
+    is_only_for_get = _is_only_for_get(parts)
+    has_extra_slash = "//" in path.rstrip("/") or path.startswith("//")
+    has_trailing_slash = path.endswith("/") and bool(parts) and parts[0] in _WITHOUT_TRAILING_SLASH
+    if has_extra_slash or has_trailing_slash:
+        request.warn(EXTRA_SLASH.warning())
+    if is_only_for_get and method == "HEAD":
+        request.warn(UNPUBLISHED_METHOD.warning(method=method))
+    elif is_only_for_get and method != "GET":
+        raise errors.method_not_allowed()
+
+
+def _is_only_for_get(parts: list[str]) -> bool:
+    """Tell whether Kubernetes serves a document only for GET. It serves the others for any method."""
+    match parts:
+        case ["api" | "version" | "openid" | ".well-known", *_]:
+            return True
+        case ["apis", group, _]:
+            return group in _BUILT_IN_GROUPS
+    return False
 
 
 def _may_list_custom_resources(parts: list[str]) -> bool:

@@ -19,8 +19,9 @@ from component_base.program import logs
 from component_base.program.deadlines import Deadlines
 from control_plane.api import errors, fencing_token
 from control_plane.api.errors import StatusError
+from control_plane.api.register.routes import EXTRA_SLASH
 from control_plane.api.validation.warnings import for_read
-from control_plane.apiserver import compression, metrics
+from control_plane.apiserver import compression, indenting, metrics, probes
 from control_plane.apiserver.audit.auditor import Auditor
 from control_plane.apiserver.audit.event import Event
 from control_plane.apiserver.authn.impersonation import impersonate_for, read_headers
@@ -41,7 +42,7 @@ from control_plane.apiserver.messages import (
 from control_plane.apiserver.negotiation import GZIP_THRESHOLD_BYTES, preferred
 from control_plane.apiserver.recording.authors import WORKING
 from control_plane.apiserver.router import resource_handler
-from control_plane.apiserver.routes import RequestInfo, group_version_of, request_info
+from control_plane.apiserver.routes import RequestInfo, group_version_of, request_info, with_empty_segments
 from control_plane.apiserver.storage import fencing
 from control_plane.apiserver.storage.codec import Undecodable
 from control_plane.apiserver.tracing.export import Tracing
@@ -106,9 +107,12 @@ class Pipeline:
         request.audit_id = audit_id(request)
         request.answer_headers[AUDIT_ID] = request.audit_id
         fencing.TOKEN.set(request.headers.get(fencing_token.HEADER, ""))
+        request.is_strict = self._core.is_strict
         info = RequestInfo(path=request.path, verb=request.method.lower())
         try:
             info = request_info(request.method, request.path, request.query)
+            if info.has_extra_slash:
+                info = with_empty_segments(info, request.method, request.query, self._core.registry)
             response = await self._serve(request, info)
         except ConnectionError:
             raise  # the client went away before its request was complete
@@ -129,8 +133,11 @@ class Pipeline:
 
     async def _serve(self, request: Request, info: RequestInfo) -> Response:
         _timeout_s(request, info)  # an invalid timeout is refused on every path, for every user
-        probes = request.path.partition("/")[2].partition("/")[0] in ALWAYS_ALLOWED
-        if probes and self._authenticator.admits_anonymous(request):
+        is_health_path = request.path.partition("/")[2].partition("/")[0] in ALWAYS_ALLOWED
+        is_probe = is_health_path and request.method in ("GET", "HEAD")
+        if is_probe and self._authenticator.admits_anonymous(request):
+            if self._started.is_set():  # the default roles exist
+                await probes.check(request, self._authenticator, self._authorizer)
             return await self._paths(request, info, UserInfo(ANONYMOUS))
         if not self._has_started:
             await self._start()
@@ -247,6 +254,8 @@ class Pipeline:
             resource = self._core.registry.get(info.group, info.version, info.resource)
         if resource is None:
             return await self._paths(request, info, user)
+        if info.has_extra_slash:
+            request.warn(EXTRA_SLASH.warning())
         if resource.custom_kind is not None and resource.custom_kind.deprecation:
             request.warnings.append(resource.custom_kind.deprecation)
         request.warnings.extend(for_read(resource))
@@ -254,6 +263,10 @@ class Pipeline:
         response = await resource_handler(ctx)(ctx)
         if request.warnings and request.subject is not None:
             self._difference_events.record(resource, request.subject, request.warnings)
+        response.warnings = response.warnings or request.warnings
+        is_proxied = info.subresource == "proxy"
+        if indenting.is_wanted(request) and not is_proxied:
+            indenting.indent(response)
         return response
 
 
@@ -312,7 +325,11 @@ def failure(error: Exception, request: Request) -> Response:
     if status.code == 401:
         headers["WWW-Authenticate"] = 'Bearer realm="kubernetes"'
     body, content_type = encoded_status(status, request.headers.get("Accept", ""))
-    return Response(status.code, body, content_type, headers, warnings=request.warnings)
+    response = Response(status.code, body, content_type, headers, warnings=request.warnings)
+    with suppress(ValueError):  # the error may be that the query cannot be parsed
+        if indenting.is_wanted(request):
+            indenting.indent(response)
+    return response
 
 
 def encoded_status(status: StatusError, accept: str) -> tuple[bytes, str]:

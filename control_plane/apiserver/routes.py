@@ -4,6 +4,7 @@ does.
     /api/v1/namespaces/ns/pods/web/log        core v1, pods "web" in "ns", subresource log
     /apis/apps/v1/deployments                 apps v1, deployments of all namespaces
     /api/v1/namespaces/ns                     core v1, namespaces "ns" (its namespace is "ns" too)
+    /api/v1/namespaces//pods                  core v1, pods of all namespaces
     /api/v1/watch/pods                        the deprecated watch prefix
     /healthz                                  no resource
 
@@ -14,8 +15,11 @@ resourceNames apply to it.
 
 from __future__ import annotations
 
+import re
+
 import msgspec
 
+from control_plane.api.registry import Registry
 from control_plane.apiserver.messages import Query, parse_flag
 
 _VERBS = {
@@ -28,6 +32,7 @@ _VERBS = {
 }
 _OF_NAMESPACES = frozenset({"status", "finalize"})  # subresources of the namespace object itself
 _LONG_RUNNING_SUBRESOURCES = frozenset({"proxy", "log", "exec", "attach", "portforward"})
+_EXTRA_SLASH = re.compile("(?<!/namespaces)/(?=/)")
 
 
 class RequestInfo(msgspec.Struct, frozen=True):
@@ -43,6 +48,9 @@ class RequestInfo(msgspec.Struct, frozen=True):
     rest: tuple[str, ...] = ()  # what follows the subresource (a proxied path)
     field_selector: str = ""
     label_selector: str = ""
+    has_verb_prefix: bool = False  # the verb comes from `/watch/` or `/proxy/` in the path
+    has_odd_scope: bool = False  # the path has an empty namespace, or has `namespaces` inside a namespace
+    has_extra_slash: bool = False  # a doubled slash was read as a single one
 
     def but(self, **others: str) -> RequestInfo:
         """Return a copy with the given fields replaced."""
@@ -54,7 +62,30 @@ class RequestInfo(msgspec.Struct, frozen=True):
 
 
 def request_info(method: str, path: str, query: Query) -> RequestInfo:
-    parts = [*filter(None, path.split("/"))]
+    """Parse a request. A doubled slash counts as a single one, unless it encloses an empty namespace."""
+    if "//" not in path:
+        return _parse(method, path, path, query)
+    info = _parse(method, path, _EXTRA_SLASH.sub("", path), query)
+    is_same = not path.startswith("//") and info == _parse(method, path, path, query)
+    return info if is_same else msgspec.structs.replace(info, has_extra_slash=True)
+
+
+def with_empty_segments(info: RequestInfo, method: str, query: Query, registry: Registry) -> RequestInfo:
+    """Parse a path with a doubled slash as Kubernetes does, or return `info` if Kubernetes has no such route.
+
+    For example, `pods//status` is the status of a pod without a name, and not the pod that is named `status`.
+    """
+    literal = _parse(method, info.path, info.path, query)
+    resource = registry.get(literal.group, literal.version, literal.resource)
+    if resource is None or info.path.startswith("//"):
+        return info
+    if literal.subresource:
+        return literal if literal.subresource in resource.subresources else info
+    return literal if resource.custom and literal.name else info
+
+
+def _parse(method: str, path: str, read_as: str, query: Query) -> RequestInfo:
+    parts = read_as.strip("/").split("/")
     verb = method.lower()
     if len(parts) < 3 or parts[0] not in ("api", "apis"):
         return RequestInfo(path=path, verb=verb)
@@ -77,15 +108,16 @@ def _resource_info(
     method: str, path: str, query: Query, group: str, version: str, rest: list[str]
 ) -> RequestInfo:
     verb = _VERBS.get(method, "")
-    if rest[0] in ("watch", "proxy"):
+    if has_verb_prefix := rest[0] in ("watch", "proxy"):
         if len(rest) < 2:
-            return RequestInfo(path=path, verb=method.lower())
+            return RequestInfo(path=path, verb=method.lower(), has_verb_prefix=True)
         verb, rest = rest[0], rest[1:]
-    namespace = ""
+    namespace, has_odd_scope = "", False
     if rest[0] == "namespaces" and len(rest) > 1:
         namespace = rest[1]
         if len(rest) > 2 and rest[2] not in _OF_NAMESPACES:
             rest = rest[2:]
+            has_odd_scope = not namespace or rest[0] == "namespaces"
     resource, name, subresource = (*rest, "", "", "")[:3]
     field_selector = label_selector = ""
     if not name and verb in ("get", "list", "watch"):
@@ -96,8 +128,6 @@ def _resource_info(
         verb = "deletecollection"
         field_selector = (query.get("fieldSelector") or [""])[0]
         label_selector = (query.get("labelSelector") or [""])[0]
-    elif verb == "get" and not subresource and query.get("watch") and parse_flag(query["watch"][0]):
-        verb = "watch"
     return RequestInfo(
         path=path,
         verb=verb,
@@ -111,6 +141,8 @@ def _resource_info(
         rest=tuple(rest[3:]),
         field_selector=field_selector,
         label_selector=label_selector,
+        has_verb_prefix=has_verb_prefix,
+        has_odd_scope=has_odd_scope,
     )
 
 

@@ -66,4 +66,4 @@ def csi_driver(obj: Object) -> None:
 
 @defaults("storage.k8s.io/v1", "CSINode")
 def csi_node(obj: Object) -> None:
-    fill(struct(obj, "spec"), {"drivers": []})  # required by the schema; Go writes null for none
+    struct(obj, "spec").setdefault("drivers", None)  # required by the schema; Go writes null for none

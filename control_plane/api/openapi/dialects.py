@@ -16,6 +16,7 @@ def v2_item(path: Path, reference: Callable[[str], Object]) -> Object:
 
 def _v2_operation(op: Operation, reference: Callable[[str], Object]) -> Object:
     parameters: list[Object] = [{"$ref": f"#/parameters/{name}"} for name in op.query]
+    parameters += map(_v2_parameter, op.own_parameters)
     if op.body:
         parameters.insert(
             0,
@@ -66,6 +67,8 @@ def _v3_operation(op: Operation, reference: Callable[[str], Object]) -> Object:
         operation["parameters"] = [known[name] for name in op.query]
     elif op.query:
         operation["parameters"] = [{"$ref": f"#/components/parameters/{name}"} for name in op.query]
+    elif op.own_parameters:
+        operation["parameters"] = [_v3_parameter(each) for each in op.own_parameters]
     if op.body:
         content = {name: {"schema": reference(op.body)} for name in op.consumes or MEDIA}
         operation["requestBody"] = {"content": content}
@@ -83,11 +86,19 @@ def _extensions(op: Operation) -> Object:
 
 
 def v2_parameters() -> Object:
-    return {p.name: _parameter(p) | {"type": p.type} for p in PARAMETERS.values()}
+    return {p.name: _v2_parameter(p) for p in PARAMETERS.values()}
 
 
 def v3_parameters() -> Object:
-    return {p.name: _parameter(p) | {"schema": {"type": p.type}} for p in PARAMETERS.values()}
+    return {p.name: _v3_parameter(p) for p in PARAMETERS.values()}
+
+
+def _v2_parameter(parameter: Parameter) -> Object:
+    return _parameter(parameter) | {"type": parameter.type}
+
+
+def _v3_parameter(parameter: Parameter) -> Object:
+    return _parameter(parameter) | {"schema": {"type": parameter.type}}
 
 
 def _parameter(parameter: Parameter) -> Object:

@@ -14,7 +14,7 @@ from typing import Any
 
 from component_base.encodings.protobuf import BYTES, FIXED64, number_field, varint
 
-_METHODS = {"get": 2, "put": 3, "post": 4, "delete": 5, "patch": 8}
+_METHODS = {"get": 2, "put": 3, "post": 4, "delete": 5, "options": 6, "head": 7, "patch": 8}
 
 
 def document(spec: Mapping[str, Any]) -> bytes:

@@ -67,6 +67,36 @@ _PARAMETERS = (
 )
 PARAMETERS = {parameter.name: parameter for parameter in _PARAMETERS}
 
+_CONTAINER = Parameter("container", "string", "The container. It may be left out if the pod has only one.")
+_STREAM_OPTIONS = (
+    _CONTAINER,
+    Parameter("stdin", "boolean", "Send input to the process."),
+    Parameter("stdout", "boolean", "Receive the standard output of the process."),
+    Parameter("stderr", "boolean", "Receive the standard error of the process."),
+    Parameter("tty", "boolean", "Use a terminal."),
+)
+_LOG_OPTIONS = (
+    _CONTAINER,
+    Parameter("follow", "boolean", "Keep the response open, and send new lines as they are written."),
+    Parameter("insecureSkipTLSVerifyBackend", "boolean", "Balsa ignores this, and always verifies the node."),
+    Parameter("limitBytes", "integer", "End the response after this many bytes."),
+    Parameter("previous", "boolean", "Read the log of the container's previous run."),
+    Parameter("sinceSeconds", "integer", "Leave out lines that are older than this many seconds."),
+    Parameter("stream", "string", "The output to read: All, Stdout or Stderr."),
+    Parameter("tailLines", "integer", "Begin this many lines before the end of the log."),
+    Parameter("timestamps", "boolean", "Begin each line with the time at which it was written."),
+)
+_CONNECT_OPTIONS = {
+    "attach": _STREAM_OPTIONS,
+    "exec": (
+        Parameter("command", "string", "One word of the command. Repeat it for each word."),
+        *_STREAM_OPTIONS,
+    ),
+    "portforward": (Parameter("ports", "integer", "The ports to forward over a WebSocket."),),
+    "proxy": (Parameter("path", "string", "Ignored. The backend's path follows /proxy in the URL."),),
+}
+_PROXIED_PATH = Parameter("path", "string", "The path to request from the backend.", "path")
+
 WRITE_OPTIONS = ("dryRun", "fieldManager", "fieldValidation")
 LIST_OPTIONS = (
     "allowWatchBookmarks",
@@ -96,6 +126,7 @@ class Operation:
     body: str = ""
     media: tuple[str, ...] = MEDIA
     consumes: tuple[str, ...] = ()  # by default MEDIA if there is a body, else anything
+    own_parameters: tuple[Parameter, ...] = ()  # parameters that are not in PARAMETERS
 
 
 @dataclass(slots=True)
@@ -119,8 +150,12 @@ def of_resource(resource: Resource) -> Iterator[Path]:
         yield Path(f"{base}/{{name}}", ("name", *holders), item)
     for name, sub in sorted(resource.subresources.items()):
         gvk = resource.subresource_gvk(name)
-        operations = list(_subresource_operations(resource, name, gvk, sub.verbs))
-        yield Path(f"{base}/{{name}}/{name}", ("name", *holders), operations)
+        path, named = f"{base}/{{name}}/{name}", ("name", *holders)
+        yield Path(path, named, list(_subresource_operations(resource, name, gvk, sub.verbs)))
+        if name == "proxy":
+            yield Path(
+                f"{path}/{{path}}", named, list(_connect_operations(resource, name, gvk, has_path=True))
+            )
 
 
 def _collection_operations(resource: Resource) -> Iterator[Operation]:
@@ -206,23 +241,37 @@ def _item_operations(
         )
 
 
+def _connect_operations(
+    resource: Resource, name: str, gvk: tuple[str, str, str], has_path: bool = False
+) -> Iterator[Operation]:
+    suffix = f"{name.title()}WithPath" if has_path else name.title()
+    for method in sorted(resource.routes[resource.namespaced, True, name]):
+        yield Operation(
+            method.lower(),
+            "connect",
+            _operation_id(f"connect{method.title()}", resource, suffix),
+            f"connect {method} requests to {name} of {resource.kind}",
+            gvk,
+            "",
+            media=("*/*",),
+            own_parameters=(*_CONNECT_OPTIONS[name], _PROXIED_PATH) if has_path else _CONNECT_OPTIONS[name],
+        )
+
+
 def _subresource_operations(
     resource: Resource, name: str, gvk: tuple[str, str, str], verbs: tuple[str, ...]
 ) -> Iterator[Operation]:
-    if gvk[2].endswith("Options") or name == "log":
-        for verb in ("get", "post", "put", "patch", "delete"):
-            if {"get": "get", "post": "create", "put": "update"}.get(verb, verb) in verbs:
-                id_ = _operation_id(f"connect{verb.title()}", resource, name.title())
-                action = "get" if name == "log" else "connect"
-                yield Operation(
-                    verb,
-                    action,
-                    id_,
-                    f"connect {verb.upper()} requests to {name} of {resource.kind}",
-                    gvk,
-                    "",
-                    media=("*/*",),
-                )
+    if name in _CONNECT_OPTIONS:
+        yield from _connect_operations(resource, name, gvk)
+        return
+    if name == "log":
+        id_, description = (
+            _operation_id("read", resource, "Log"),
+            f"read log of the specified {resource.kind}",
+        )
+        yield Operation(
+            "get", "get", id_, description, gvk, "", media=("text/plain", *MEDIA), own_parameters=_LOG_OPTIONS
+        )
         return
     reply = definition_name(*gvk)
     yield from _item_operations(resource, gvk, tuple(v for v in verbs if v != "create"), name, reply)

@@ -5,6 +5,6 @@ table is generated from these declarations. To add a difference, declare it in t
 `warning()` to `ctx.warn` or `request.warn` before the request has any effect.
 
 difference         the types, and `report`, through which every warning of the API server goes
-requests, patches, custom_resources    what the API server accepts, and refuses under the strict setting
+requests, routes, patches, custom_resources    what the API server accepts, and refuses under the strict setting
 components, nodes  what the controllers and the nodes do differently
 """

@@ -18,6 +18,7 @@ from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
 from control_plane.api.register.custom_resources import DELETION_WITH_UNREADABLE_OBJECTS
 from control_plane.api.register.requests import EMPTY_PRECONDITION
+from control_plane.api.register.routes import COLLECTION_VERSION_AS_PRECONDITION
 from control_plane.apiserver import hooks, rules
 from control_plane.apiserver.admission.interface import Operation
 from control_plane.apiserver.core import Context
@@ -31,6 +32,7 @@ from control_plane.apiserver.handlers.options import (
 )
 from control_plane.apiserver.messages import Response
 from control_plane.apiserver.negotiation import negotiate
+from control_plane.apiserver.storage import codec
 from control_plane.apiserver.storage.objects import Stored
 from control_plane.apiserver.storage.parents import Parent
 
@@ -224,6 +226,10 @@ async def delete_collection(ctx: Context) -> Response:
     listing = list_options(ctx.request)
     check_list(listing, watch=False)
     page = await page_of(ctx, listing, selection_of(ctx, listing))
+    if options.resource_version and not (ctx.request.body or b"").strip():
+        if any(meta.resource_version_of(codec.decode(raw)) != options.resource_version for raw in page.raws):
+            ctx.warn(COLLECTION_VERSION_AS_PRECONDITION.warning())
+        options = replace(options, resource_version="")
     await _delete_until_refused(ctx, iter(page.items), options)
     target = negotiate(ctx.request.headers.get("Accept", ""), offer_transforms=False)
     return await answer(ctx, target, page, listing)

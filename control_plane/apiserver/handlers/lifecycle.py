@@ -102,7 +102,12 @@ def deletion(obj: Object, strategy: Strategy, options: DeleteOptions, now_s: flo
     changed = finalizers != (metadata.get("finalizers") or [])
     pending_s = metadata.get("deletionGracePeriodSeconds") if was_marked else None
     requested_s = options.grace_period_s
-    grace_s = strategy.grace_period_s(obj, pending_s if requested_s is None else requested_s)
+    if not pending_s:
+        grace_s = strategy.grace_period_s(obj, pending_s if requested_s is None else requested_s)
+    elif requested_s is None:
+        grace_s = pending_s
+    else:  # Only the request can shorten a running grace period, even if the pod has finished since.
+        grace_s = requested_s if requested_s >= 0 else 1
     if pending_s and grace_s >= pending_s:
         return Deletion(obj, remove=False, changed=False)
     held = bool(finalizers) or _has_spec_finalizers(obj)
@@ -166,6 +171,8 @@ def _finalizers(obj: Object, strategy: Strategy, options: DeleteOptions) -> list
     """Return an object's finalizers, with those of the garbage collector set by the propagation policy."""
     current: list[str] = obj["metadata"].get("finalizers") or []
     policy = options.propagation or _default_policy(current, strategy)
+    if options.explicitly_cascading and _is_namespace(obj):
+        policy = FOREGROUND
     others = [each for each in current if each not in (ORPHAN_FINALIZER, FOREGROUND_FINALIZER)]
     if strategy.resource.group_resource in _NOT_COLLECTED:
         return others

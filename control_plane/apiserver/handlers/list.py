@@ -86,7 +86,7 @@ async def page_of(ctx: Context, options: ListOptions, chosen: Selection) -> Page
     core = ctx.core
     if options.continue_token:
         return await _list_continued(ctx, options, chosen)
-    version = parse_resource_version(options.resource_version)
+    version = parse_resource_version(options.resource_version, is_for_list=True)
     if not options.resource_version:
         if not await core.freshness.caught_up():
             return await _from_store(ctx, options, chosen, 0, "")

@@ -10,7 +10,9 @@ import msgspec
 
 from control_plane.api import errors
 from control_plane.api.errors import FieldError, StatusError
+from control_plane.api.register.routes import EMPTY_PROPAGATION_POLICY, FORCE_WITHOUT_APPLY, MALFORMED_NUMBER
 from control_plane.apiserver.messages import Request, parse_flag
+from control_plane.apiserver.patch.dispatch import APPLY_YAML
 
 META_GROUP = "meta.k8s.io"
 MAX_FIELD_MANAGER_CHARS = 128
@@ -96,6 +98,8 @@ def write_options(request: Request, kind: str) -> WriteOptions:
     if validation not in ("", STRICT, WARN, IGNORE):
         problems.append(errors.not_supported("fieldValidation", validation, sorted((IGNORE, STRICT, WARN))))
     _raise_if_invalid(kind, problems)
+    if "force" in request.query and request.method == "PATCH" and request.content_type() != APPLY_YAML:
+        request.warn(FORCE_WITHOUT_APPLY.warning())
     return WriteOptions(
         dry_run="All" in request.query.get("dryRun", []),
         field_manager=request.first("fieldManager"),
@@ -119,6 +123,8 @@ def delete_options(request: Request, body: dict[str, Any] | None) -> DeleteOptio
         known = (FOREGROUND, BACKGROUND, ORPHAN, "nil")
         problems.append(errors.not_supported("propagationPolicy", propagation, known))
     _raise_if_invalid("DeleteOptions", problems)
+    if fields.get("propagationPolicy") == "":
+        request.warn(EMPTY_PROPAGATION_POLICY.warning())
     if orphan is not None:
         propagation = ORPHAN if orphan else BACKGROUND
     grace = fields.get("gracePeriodSeconds")
@@ -136,13 +142,14 @@ def delete_options(request: Request, body: dict[str, Any] | None) -> DeleteOptio
 
 
 def _delete_fields(request: Request) -> dict[str, Any]:
-    fields: dict[str, Any] = {}
-    if grace := request.first("gracePeriodSeconds"):
-        fields["gracePeriodSeconds"] = _integer("gracePeriodSeconds", grace)
-    if propagation := request.first("propagationPolicy"):
-        fields["propagationPolicy"] = propagation
-    if orphan := request.first("orphanDependents"):
-        fields["orphanDependents"] = parse_flag(orphan)
+    fields: dict[str, Any] = {
+        "gracePeriodSeconds": _query_integer(request, "gracePeriodSeconds"),
+        "preconditions": {name: request.first(name) for name in ("uid", "resourceVersion")},
+    }
+    if propagation := request.query.get("propagationPolicy"):
+        fields["propagationPolicy"] = propagation[0]
+    if orphan := request.query.get("orphanDependents"):
+        fields["orphanDependents"] = parse_flag(orphan[0])
     if dry_run := request.query.get("dryRun"):
         fields["dryRun"] = dry_run
     return fields
@@ -150,24 +157,19 @@ def _delete_fields(request: Request) -> dict[str, Any]:
 
 def list_options(request: Request) -> ListOptions:
     initial = request.query.get("sendInitialEvents")
-    timeout = request.first("timeoutSeconds")
-    limit = _integer("limit", request.first("limit") or "0")
-    options = ListOptions(
+    limit = _query_integer(request, "limit") or 0
+    return ListOptions(
         label_selector=request.first("labelSelector"),
         field_selector=request.first("fieldSelector"),
         resource_version=request.first("resourceVersion"),
         resource_version_match=request.first("resourceVersionMatch"),
         limit=max(limit, 0),
         continue_token=request.first("continue"),
-        timeout_s=_integer("timeoutSeconds", timeout) if timeout else None,
+        timeout_s=_query_integer(request, "timeoutSeconds"),
         allow_bookmarks=_query_flag(request, "allowWatchBookmarks"),
         send_initial_events=parse_flag(initial[0]) if initial else None,
         include_object=request.first("includeObject") or "Metadata",
     )
-    if options.include_object not in ("None", "Metadata", "Object"):
-        known = ("None", "Metadata", "Object")
-        raise errors.bad_request(f"includeObject must be one of {', '.join(known)}")
-    return options
 
 
 def check_list(options: ListOptions, watch: bool) -> None:
@@ -208,16 +210,29 @@ def _match_problems(match: str, version: str, token: str) -> list[FieldError]:
     return problems
 
 
-def parse_resource_version(text: str) -> int:
-    """Parse a resourceVersion, returning 0 if it is unset. Raises StatusError."""
+def parse_resource_version(text: str, is_for_list: bool = False) -> int:
+    """Parse a resourceVersion, returning 0 if it is unset.
+
+    Raises StatusError. As in Kubernetes, the status is 400 for a list, and 500 for other requests.
+    """
     if not text:
         return 0
-    if not text.isascii() or not text.isdigit() or len(text) > 20:
-        problem = errors.invalid_value(
-            "resourceVersion", text, f'strconv.ParseUint: parsing "{text}": invalid syntax'
-        )
-        raise errors.invalid("", "", "", [problem])
-    return int(text)
+    if is_resource_version(text):
+        return int(text)
+    why = "value out of range" if text.isascii() and text.isdigit() else "invalid syntax"
+    quoted = errors.quote(text)
+    message = f"resourceVersion: Invalid value: {quoted}: strconv.ParseUint: parsing {quoted}: {why}"
+    if is_for_list:
+        raise errors.bad_request(f"invalid resource version: {message}")
+    raise StatusError(500, "", message)
+
+
+def is_resource_version(text: str) -> bool:
+    return text.isascii() and text.isdigit() and len(text) <= 20 and int(text) < 2**64
+
+
+def is_int64(text: str) -> bool:
+    return _INTEGER.fullmatch(text) is not None and -(2**63) <= int(text) < 2**63
 
 
 def _dry_run_problems(values: list[str]) -> list[FieldError]:
@@ -245,6 +260,16 @@ def _raise_if_invalid(kind: str, problems: list[FieldError]) -> None:
 def _query_flag(request: Request, name: str) -> bool:
     values = request.query.get(name) or ["false"]
     return parse_flag(values[0])
+
+
+def _query_integer(request: Request, name: str) -> int | None:
+    values = request.query.get(name)
+    if not values:
+        return None
+    if not values[0]:
+        request.warn(MALFORMED_NUMBER.warning(name=name))
+        return None
+    return _integer(name, values[0])
 
 
 def _integer(name: str, text: str) -> int:

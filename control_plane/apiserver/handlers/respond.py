@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import orjson
 
-from control_plane.api.errors import StatusError
+from control_plane.api.errors import StatusError, bad_request
 from control_plane.api.meta import Object
 from control_plane.apiserver import codecs, conversion, tables
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.messages import Response
 from control_plane.apiserver.negotiation import Target, negotiate
+
+_INCLUDED = ("None", "Metadata", "Object")
 
 
 def target_of(ctx: Context, lists: bool = False) -> Target:
@@ -25,6 +27,8 @@ def target_of(ctx: Context, lists: bool = False) -> Target:
         raise StatusError(
             406, "NotAcceptable", f"you requested {target.transform}, but the requested object is {what}"
         )
+    if target.transform == "Table" and ctx.request.first("includeObject") not in ("", *_INCLUDED):
+        raise bad_request(f"includeObject must be one of {', '.join(_INCLUDED)}")
     return target
 
 

@@ -9,9 +9,11 @@ from dataclasses import replace
 from control_plane.api import errors, meta
 from control_plane.api.meta import Object
 from control_plane.api.register.requests import LOG_STREAM_OPTION, NO_CONTAINER_NAMED
+from control_plane.api.register.routes import MALFORMED_NUMBER
 from control_plane.apiserver import kubelet, websocket
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers.get import read_raw
+from control_plane.apiserver.handlers.options import is_int64
 from control_plane.apiserver.messages import Request, Response, parse_flag
 from control_plane.apiserver.storage import codec, keys
 
@@ -31,7 +33,7 @@ async def get(ctx: Context) -> Response:
         ctx.warn(LOG_STREAM_OPTION.warning())
     node_name = (pod.get("spec") or {}).get("nodeName")
     if not node_name:
-        return Response(200, b"", "text/plain", warnings=ctx.warnings)
+        return Response(204, b"", "text/plain", warnings=ctx.warnings)
     node = ctx.core.feed.cache("", "nodes").object(keys.item("", node_name))
     if node is None:
         raise errors.not_found("", "nodes", node_name)
@@ -70,6 +72,8 @@ def log_query(request: Request, pod: str) -> dict[str, str]:
     problems = []
     for name in _NUMBERS:
         text = request.first(name)
+        if name in request.query and not is_int64(text):
+            request.warn(MALFORMED_NUMBER.warning(name=name))
         if not text:
             continue
         try:

@@ -25,7 +25,7 @@ from control_plane.apiserver.handlers.get import read_raw
 from control_plane.apiserver.kubelet import announced_port
 from control_plane.apiserver.messages import Response
 from control_plane.apiserver.proxy import Backend, Target, hand_on
-from control_plane.apiserver.storage import codec
+from control_plane.apiserver.storage import codec, keys
 from control_plane.apiserver.subresources.tunnels import admit
 from control_plane.client.streams import handshake
 
@@ -45,14 +45,18 @@ async def connect(ctx: Context) -> Response:
     options = await admit(ctx, _KINDS[resource], {"path": decoded} if path else {})
     if (admitted := options.get("path", "")) != decoded:
         path = "/" + quote(str(admitted).removeprefix("/"))
-    if not path and ctx.request.method in ("GET", "HEAD"):
-        return _to_root(ctx, prefix)
+    is_redirected = not path and ctx.request.method in ("GET", "HEAD")
     scheme, name, port = split_name(ctx.info.name, resource.removesuffix("s"))
     found = codec.decode(await read_raw(replace(ctx, info=ctx.info.but(name=name))))
     query = f"?{ctx.request.raw_query}" if ctx.request.raw_query else ""
     if resource == "nodes":
+        if is_redirected:
+            ctx.core.kubelet.base_url(found)  # raises if the node has no address
+            return _to_root(ctx, prefix)
         return await _to_node(ctx, found, scheme, port, path + query, prefix)
     where = _of_pod(found, scheme, port) if resource == "pods" else _of_service(ctx, found, scheme, port)
+    if is_redirected:
+        return _to_root(ctx, prefix)
     if "%2f" in path.lower():
         ctx.warn(ENCODED_SLASH_IN_PROXY.warning())
     response = await _pass(ctx, Target(where, (path or "/") + query, prefix))
@@ -136,6 +140,8 @@ def _of_service(ctx: Context, service: Object, scheme: str, port: str) -> Backen
         if (each["metadata"].get("labels") or {}).get(SERVICE_LABEL) == name
     ]
     endpoints = preferred_endpoints(service, slices, port)
+    if not slices and ctx.core.feed.cache("", "endpoints").get(keys.item(ctx.namespace, name)) is None:
+        raise errors.not_found("", "endpoints", name)
     if not endpoints:
         raise errors.service_unavailable(f"no endpoints available for service {errors.quote(name)}")
     address, number = secrets.choice(endpoints)

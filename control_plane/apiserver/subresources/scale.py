@@ -14,6 +14,7 @@ from control_plane.api.register.patches import (
     APPLIED_SCALE_WITH_UNKNOWN_FIELDS,
     RENAMED_SCALE,
 )
+from control_plane.api.register.routes import MALFORMED_SCALE_VERSION
 from control_plane.api.registry import Resource
 from control_plane.apiserver import patch_schema
 from control_plane.apiserver.core import Context
@@ -23,7 +24,7 @@ from control_plane.apiserver.handlers import patch as patching
 from control_plane.apiserver.handlers import update as updating
 from control_plane.apiserver.handlers.get import read_raw
 from control_plane.apiserver.handlers.managers import is_apply
-from control_plane.apiserver.handlers.options import WriteOptions, write_options
+from control_plane.apiserver.handlers.options import WriteOptions, is_resource_version, write_options
 from control_plane.apiserver.messages import Response
 from control_plane.apiserver.patch.apply import apply as apply_configuration
 from control_plane.apiserver.patch.apply import scale as scaling
@@ -50,7 +51,11 @@ def from_scale(resource: Resource, obj: Object, scale: Object) -> Object:
 
 
 async def get(ctx: Context) -> Response:
-    return _respond(ctx, codec.decode(await read_raw(ctx)))
+    version = ctx.request.first("resourceVersion")
+    if version and not is_resource_version(version):
+        ctx.warn(MALFORMED_SCALE_VERSION.warning())
+        version = ""
+    return _respond(ctx, codec.decode(await read_raw(ctx, version)))
 
 
 def _respond(ctx: Context, obj: Object) -> Response:

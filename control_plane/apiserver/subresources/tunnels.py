@@ -56,9 +56,13 @@ async def connect(ctx: Context) -> Response:
 async def may_create(ctx: Context) -> None:
     """Raise StatusError Forbidden unless the user may `create` the subresource, such as
     `pods/exec`, whatever the HTTP method."""
+    if ctx.info.verb != "create":
+        await authorize_create(ctx)
+
+
+async def authorize_create(ctx: Context) -> None:
+    """Raise StatusError Forbidden unless the user may `create` what the context names."""
     info = ctx.info
-    if info.verb == "create":
-        return
     attributes = Attributes(
         user=ctx.user,
         verb="create",

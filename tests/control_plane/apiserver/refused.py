@@ -27,9 +27,14 @@ class Request(NamedTuple):
     path: str
     body: Any = None
     content_type: str = "application/json"
+    token: str = ""
+    user: str = "admin"
 
     def send(self, api):
-        return api.request(self.method, self.path, self.body, {"Content-Type": self.content_type})
+        headers = {"Content-Type": self.content_type}
+        if self.token:
+            headers["Authorization"] = f"Bearer {self.token}"
+        return api.request(self.method, self.path, self.body, headers, user=self.user)
 
 
 class Site:
@@ -315,3 +320,68 @@ def cel_rule_value(site):
         {"key": {"type": "string", "format": "byte", "x-kubernetes-validations": rules}}
     )
     return Request("POST", collection, empty | {"key": "c2Vj+mV0"})
+
+
+@case
+def extra_slash(site):
+    return Request("DELETE", site.create(f"{site.core}/configmaps").replace("/configmaps/", "/configmaps//"))
+
+
+@case
+def extra_path_segment(site):
+    return Request("PATCH", f"{site.deployment()}/status/extra", {"status": {"replicas": 1}}, MERGE)
+
+
+@case
+def watch_without_namespace(site):
+    return Request("GET", "/api/v1/watch/configmaps/a?timeoutSeconds=1")
+
+
+@case
+def unpublished_method(site):
+    return Request("POST", f"/api/v1/watch/namespaces/{site.name}/configmaps?timeoutSeconds=1")
+
+
+@case
+def malformed_number(site):
+    return Request("DELETE", site.create(f"{site.core}/configmaps") + "?gracePeriodSeconds=")
+
+
+@case
+def force_without_apply(site):
+    return Request(
+        "PATCH", site.create(f"{site.core}/configmaps") + "?force=true", {"data": {"a": "b"}}, MERGE
+    )
+
+
+@case
+def empty_propagation_policy(site):
+    return Request("DELETE", site.create(f"{site.core}/configmaps") + "?propagationPolicy=")
+
+
+@case
+def continue_in_watch(site):
+    return Request("GET", f"{site.core}/configmaps?watch=true&continue=x&timeoutSeconds=1")
+
+
+@case
+def collection_version_as_precondition(site):
+    site.create(f"{site.core}/configmaps")
+    path = f"{site.core}/configmaps?resourceVersion=0"
+    until(lambda: site.api.get(path)["items"], "the cached ConfigMap")
+    return Request("DELETE", path)
+
+
+@case
+def malformed_scale_version(site):
+    return Request("GET", f"{site.deployment()}/scale?resourceVersion=x")
+
+
+@case
+def probe_with_invalid_credentials(site):
+    return Request("GET", "/healthz", token="invalid", user="")
+
+
+@case
+def probe_without_permission(site):
+    return Request("GET", "/readyz/ping", user="")

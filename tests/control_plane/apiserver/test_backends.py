@@ -184,7 +184,7 @@ def test_relying_on_the_default_container_gets_a_warning(api, query: str, warnin
 
 def test_the_log_of_a_pod_without_a_node_is_empty(api) -> None:
     answer = api.request("GET", f"{PODS}/pending/log")
-    assert (answer.status, answer.raw) == (200, b"")
+    assert (answer.status, answer.raw) == (204, b"")
     assert "at most one of" in outcome(api, f"{PODS}/one/log?sinceSeconds=1&sinceTime=2026-01-01T00:00:00Z")
 
 
@@ -275,6 +275,11 @@ def test_headers_that_connection_names_end_at_the_proxy(api) -> None:
     pairs = [("Connection", "X-A"), ("Connection", "x-b"), ("X-A", "1"), ("X-B", "1"), ("X-C", "1")]
     api.answer = web.Response(headers=pairs)
     assert set(api.request("GET", f"{PODS}/one/proxy/").headers) & {"x-a", "x-b", "x-c"} == {"x-c"}
+
+
+def test_the_root_of_a_proxy_has_a_slash(api) -> None:
+    answer = api.request("GET", f"{PODS}/one:80/proxy?a=b")
+    assert (answer.status, answer.headers["location"]) == (301, f"{PODS}/one:80/proxy/?a=b")
 
 
 def test_answers_lead_through_the_proxy_again(api) -> None:
@@ -408,7 +413,7 @@ def grant(api: World, user: str, **rule: list[str]) -> dict[str, str]:
 def test_a_verb_in_the_path_does_not_authorize_a_proxied_write(api, verb: str) -> None:
     headers = grant(api, f"may-{verb}", verbs=[verb], resources=["*"])
     path = f"/api/v1/{verb}/namespaces/default/pods/one/proxy/data"
-    assert api.request("DELETE", path, headers=headers).status == 405
+    assert api.request("DELETE", path, headers=headers).status == 404
 
 
 @pytest.mark.parametrize("path", ["/x", "/proxy/x", f"/proxy@{POD_IP}:8080/x"])

@@ -46,7 +46,12 @@ class Server:
         self.started = asyncio.Event()
         feed = SimpleNamespace(synced=asyncio.Event(), failure=None)
         self.core = SimpleNamespace(
-            registry=Registry.builtin(), feed=feed, aggregator=None, custom=None, handle=self.handle
+            registry=Registry.builtin(),
+            feed=feed,
+            aggregator=None,
+            custom=None,
+            handle=self.handle,
+            is_strict=False,
         )
         if has_started:
             self.started.set()
@@ -138,6 +143,54 @@ async def test_only_probes_need_no_permission_where_anonymous_requests_are_let_i
     server.decide = lambda _: Decision.DENY
     assert (await server.send(path, user="")).status == status
     assert server.handled == ([(ANONYMOUS, "path")] if status == 200 else [])
+
+
+async def test_only_a_read_is_a_probe():
+    server = Server(anonymous=True)
+    server.decide = lambda _: Decision.DENY
+    assert (await server.send("/healthz", "HEAD", user="")).status == 200
+    assert (await server.send("/healthz", "POST", user="")).status == 403
+
+
+@pytest.mark.parametrize(
+    ("user", "decision", "has_started", "status"),
+    [
+        ("ann", Decision.ALLOW, True, 200),
+        ("ann", Decision.DENY, True, 403),
+        ("forged", Decision.ALLOW, True, 401),
+        ("forged", Decision.DENY, False, 200),
+    ],
+)
+async def test_the_strict_setting_checks_probes_once_the_roles_exist(user, decision, has_started, status):
+    server = Server(anonymous=True, has_started=has_started)
+    server.core.is_strict, server.decide = True, lambda _: decision
+    assert (await server.send("/readyz/etcd", user=user)).status == status
+
+
+@pytest.mark.parametrize(
+    ("target", "name", "has_warning"),
+    [(f"{PODS}/a", "a", False), (f"{PODS}//a", "a", True), (f"{PODS}//status", "", False)],
+)
+async def test_a_doubled_slash_is_read_before_authorization(target, name, has_warning):
+    server = Server()
+    answer = await server.send(target)
+    assert ([each.name for each in server.asked], bool(answer.warnings)) == ([name], has_warning)
+
+
+@pytest.mark.parametrize(
+    ("target", "is_indented"),
+    [(f"{PODS}/a?pretty=true", True), (f"{PODS}/a", False), (f"{PODS}/a/proxy/?pretty=true", False)],
+)
+async def test_json_is_indented_on_request_unless_it_comes_from_a_backend(target, is_indented):
+    server = Server()
+    server.body = b'{"a":1}'
+    assert (await server.send(target)).body == (b'{\n  "a": 1\n}' if is_indented else b'{"a":1}')
+
+
+@pytest.mark.parametrize("pretty", ["true", "false"])
+async def test_an_error_is_indented_on_request(pretty):
+    answer = await Server().send(f"{PODS}?pretty={pretty}", user="")
+    assert (answer.status, answer.body.startswith(b"{\n")) == (401, pretty == "true")
 
 
 @pytest.mark.parametrize(("user", "result"), [("ann", "success"), ("", "failure"), ("forged", "error")])

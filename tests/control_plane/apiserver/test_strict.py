@@ -58,11 +58,12 @@ def test_the_request_is_accepted_with_a_warning(api, id):
 @pytest.mark.parametrize("api", ["on"], indirect=True)
 def test_the_request_is_refused_and_changes_nothing(api, id):
     request = refused.CASES[id](refused.Site(api))
-    target = re.sub(r"(/status|/scale|/log)?(\?.*)?$", "", request.path)
+    target = re.sub(r"/watch(?=/)|/(?=/)|(/status.*|/scale|/log)?(\?.*)?$", "", request.path)
 
     def stored():
         answer = api.request("GET", target)
-        return answer.status, answer.body.get("items", answer.body)
+        body = answer.body if "json" in answer.headers["content-type"] else {}
+        return answer.status, body.get("items", body)
 
     before, answer = stored(), request.send(api)
     assert answer.status == BY_ID[id].refusal, answer.raw

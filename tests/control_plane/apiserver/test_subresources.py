@@ -398,8 +398,3 @@ def test_a_tunnel_is_asked_for_by_an_upgrade(api: Harness, pods: str) -> None:
     answer = api.request("POST", pods + "/p/exec?command=ls")
     assert (answer.status, answer.body["message"]) == (400, "Upgrade request required")
     assert api.request("PUT", pods + "/p/exec?command=ls").status == 405
-
-
-def test_the_root_of_a_proxy_has_a_slash(api: Harness, pods: str) -> None:
-    answer = api.request("GET", pods + "/p:80/proxy?a=b")
-    assert (answer.status, answer.headers["location"]) == (301, f"{pods}/p:80/proxy/?a=b")

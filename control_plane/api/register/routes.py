@@ -1,0 +1,95 @@
+"""The differences from Kubernetes in the methods, paths and query parameters that the API server accepts."""
+
+from __future__ import annotations
+
+from http import HTTPStatus
+
+from control_plane.api.register.difference import Difference
+
+EXTRA_SLASH = Difference(
+    "extra-slash",
+    kubernetes="refuses a doubled slash in a path, and a trailing slash after a health, metrics or OpenAPI path",
+    balsa="ignores the slash",
+    text="Kubernetes does not serve this path, because it has an extra slash",
+    refusal=HTTPStatus.NOT_FOUND,
+)
+EXTRA_PATH_SEGMENT = Difference(
+    "extra-path-segment",
+    kubernetes="refuses a path that continues after a built-in subresource, or that has a Namespace in a namespace",
+    balsa="ignores the extra segments",
+    text="Kubernetes does not serve this path, because it has extra segments",
+    refusal=HTTPStatus.NOT_FOUND,
+)
+WATCH_WITHOUT_NAMESPACE = Difference(
+    "watch-without-namespace",
+    kubernetes="refuses a path such as `/api/v1/watch/pods/NAME`, which has no namespace",
+    balsa="watches that name in all namespaces",
+    text="Kubernetes does not serve this path, because it has a name but no namespace",
+    refusal=HTTPStatus.NOT_FOUND,
+)
+UNPUBLISHED_METHOD = Difference(
+    "unpublished-method",
+    kubernetes=(
+        "refuses HEAD for built-in resources and for most discovery paths, any method but GET below `/watch/`, "
+        "and methods such as TRACE for `proxy`"
+    ),
+    balsa="serves the request",
+    text="Kubernetes does not allow the method {method} for this path",
+    refusal=HTTPStatus.METHOD_NOT_ALLOWED,
+)
+MALFORMED_NUMBER = Difference(
+    "malformed-number",
+    kubernetes="refuses an empty number in a query, such as `limit=`, and a log option such as `tailLines=1_000`",
+    balsa="ignores the empty parameter, and reads the number",
+    text="Kubernetes refuses the query parameter {name}, because its value is not a 64-bit integer",
+    refusal=HTTPStatus.BAD_REQUEST,
+)
+FORCE_WITHOUT_APPLY = Difference(
+    "force-without-apply",
+    kubernetes="refuses `force` for a patch that is not a server-side apply",
+    balsa="ignores it",
+    text="Kubernetes refuses the option force for a patch that is not a server-side apply",
+    refusal=HTTPStatus.UNPROCESSABLE_ENTITY,
+)
+EMPTY_PROPAGATION_POLICY = Difference(
+    "empty-propagation-policy",
+    kubernetes="refuses a deletion with an empty `propagationPolicy`",
+    balsa="uses the default policy",
+    text="Kubernetes refuses an empty propagationPolicy; leave the option out",
+    refusal=HTTPStatus.UNPROCESSABLE_ENTITY,
+)
+CONTINUE_IN_WATCH = Difference(
+    "continue-in-watch",
+    kubernetes="refuses `continue` for a watch that begins with the existing objects",
+    balsa="ignores it",
+    text="Kubernetes refuses the option continue for a watch that begins with the existing objects",
+    refusal=HTTPStatus.UNPROCESSABLE_ENTITY,
+)
+COLLECTION_VERSION_AS_PRECONDITION = Difference(
+    "collection-version-as-precondition",
+    kubernetes="also requires each object to have the `resourceVersion` in the query of a collection's deletion",
+    balsa="uses it only to list the objects",
+    text="Kubernetes refuses to delete objects whose resourceVersion differs from the one in the query",
+    refusal=HTTPStatus.CONFLICT,
+)
+MALFORMED_SCALE_VERSION = Difference(
+    "malformed-scale-version",
+    kubernetes="refuses to read a `scale` if the `resourceVersion` in the query is not a number",
+    balsa="ignores it",
+    text="Kubernetes refuses a resourceVersion that is not a number",
+    refusal=HTTPStatus.INTERNAL_SERVER_ERROR,
+)
+PROBE_WITH_INVALID_CREDENTIALS = Difference(
+    "probe-with-invalid-credentials",
+    kubernetes="refuses invalid credentials for `/healthz`, `/livez` and `/readyz`",
+    balsa="answers if anonymous requests are allowed",
+    text="Kubernetes refuses a health check with invalid credentials",
+    refusal=HTTPStatus.UNAUTHORIZED,
+)
+PROBE_WITHOUT_PERMISSION = Difference(
+    "probe-without-permission",
+    kubernetes="requires a role such as `system:monitoring` for a single health check, such as `/readyz/etcd`",
+    balsa="answers if anonymous requests are allowed",
+    text="Kubernetes refuses this health check, because the user has no permission for its path",
+    refusal=HTTPStatus.FORBIDDEN,
+)
