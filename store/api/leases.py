@@ -45,8 +45,6 @@ class LeaseKeeper:
         self._terms_led = 0
         self._led_at = now()  # when there last was a leader, as far as this member knows
         self._is_leaderless = False
-        # This is the time without a leader before `_led_at` that the deadlines do not include yet.
-        self._outages_s = 0.0
         self._covered: set[int] = set()
         self._covered_until = self._covered_until_wall = -math.inf
         self._has_short_lease = asyncio.Event()
@@ -88,18 +86,19 @@ class LeaseKeeper:
         if leading:
             self._terms_led += 1
             now = self._now()
-            self._clock.take_office(table, now, self._outages_s + now - self._led_at + RECONNECT_S)
-            self._led_at, self._is_leaderless, self._outages_s = now, False, 0.0
+            self._clock.note_outage(self._led_at, now)
+            self._clock.take_office(table, now, RECONNECT_S)
+            self._led_at, self._is_leaderless = now, False
 
     def _note_leader(self, has_leader: bool) -> None:
-        """Add up the outages. One may end well before this member takes office, because another member leads
+        """Record the outages. One may end well before this member takes office, because another member leads
         first, or because this one still has entries to apply after its election. A member that was paused
         still knows its old leader, but cannot tell whether anybody led meanwhile.
         """
         if has_leader:
             now = self._now()
             if self._is_leaderless or now - self._led_at > _ABSENT_AFTER_S:
-                self._outages_s += now - self._led_at
+                self._clock.note_outage(self._led_at, now)
             self._led_at = now
         self._is_leaderless = not has_leader
 

@@ -1,9 +1,10 @@
 """Tracks the deadlines of leases on one member. Pure: the caller passes the time.
 
 Every member follows the renewals it applies, so that a new leader has deadlines at once: never too early ones,
-since it applied each renewal after the leader did. On taking office it adds the time in which nobody led and so
-nobody could renew, up to the lease's full time. A member that knows no deadlines, after a snapshot, gives every
-lease its full time, or what was last checkpointed of a long one. A lease may live too long, never too short.
+since it applied each renewal after the leader did. On taking office it adds the time since the lease's last
+renewal in which nobody led and so nobody could renew, up to the lease's full time. A member that knows no
+deadlines, after a snapshot, gives every lease its full time, or what was last checkpointed of a long one. A lease
+may live too long, never too short.
 
 A heap holds one entry per (re)newal; entries that a later one has overtaken are dropped when they surface,
 and the heap is rebuilt when most of it is stale.
@@ -20,12 +21,16 @@ from store.lease.table import Lease
 MAX_EXPIRED_PER_TURN = 1000
 CHECKPOINT_INTERVAL_S = 300.0  # as in etcd; only leases that are longer than this need a checkpoint
 RETRY_S = 1.0  # an expiry whose proposal failed is due again after this
+_MAX_OUTAGES = 8
 
 
 class LeaseClock:
     def __init__(self) -> None:
         self._deadlines: dict[int, float] = {}
         self._heap: list[tuple[float, int]] = []
+        self._outages: list[
+            tuple[float, float]
+        ] = []  # the start and end of those that no deadline includes yet
 
     def set(self, id: int, deadline: float) -> None:
         self._deadlines[id] = deadline
@@ -44,16 +49,32 @@ class LeaseClock:
         self._deadlines = {lease.id: _deadline_from(lease, now) for lease in leases}
         self._rebuild_heap()
 
+    def note_outage(self, start: float, end: float) -> None:
+        """Record a time without a leader, which `take_office` gives back to the leases that it has affected."""
+        self._outages.append((start, end))
+        if len(self._outages) > _MAX_OUTAGES:
+            # The oldest outage moves up to the next one. It then affects more leases, and so shortens none.
+            (first_start, first_end), (next_start, next_end) = self._outages[:2]
+            self._outages[:2] = [(next_start - (first_end - first_start), next_end)]
+
     def take_office(self, leases: Iterable[Lease], now: float, silence_s: float) -> None:
-        """Extend the leases' deadlines on a new leader by `silence_s`, the time without a leader, but not beyond
-        what `restart` would give.
+        """Extend each lease's deadline on a new leader by `silence_s` and by the outages since its last renewal,
+        but not beyond what `restart` would give.
         """
-        known = self._deadlines
         self._deadlines = {
-            lease.id: min(known.get(lease.id, now + lease.ttl_s) + silence_s, _deadline_from(lease, now))
+            lease.id: min(self._after_outages(lease, now) + silence_s, _deadline_from(lease, now))
             for lease in leases
         }
+        self._outages.clear()
         self._rebuild_heap()
+
+    def _after_outages(self, lease: Lease, now: float) -> float:
+        deadline = self._deadlines.get(lease.id, now + lease.ttl_s)
+        renewed_at = deadline - lease.ttl_s  # After a checkpoint this is too early, which only adds time.
+        for start, end in self._outages:
+            if end > renewed_at:
+                deadline += end - max(start, renewed_at)
+        return deadline
 
     def expired(self, now: float) -> list[int]:
         """Return the leases whose time is up, the oldest first; each is due again after `RETRY_S` unless it is

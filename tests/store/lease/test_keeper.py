@@ -258,3 +258,23 @@ async def test_an_outage_counts_from_the_last_time_that_a_leader_was_seen(member
     await asyncio.sleep(10)
     member.lead()
     assert member.keeper.remaining_s(100) >= 100 - 25 * QUIET_INTERVAL_S + RECONNECT_S - 1
+
+
+async def test_a_lease_gets_back_only_the_outages_since_its_last_renewal(member):
+    await member.grant(200)
+    await lose_the_leader(member, 30)
+    await member.grant(100)
+    await asyncio.sleep(90)
+    member.lead()
+    assert member.keeper.remaining_s(100) - RECONNECT_S in range(9, 13)
+    assert member.keeper.remaining_s(200) - RECONNECT_S in range(107, 115)
+
+
+async def test_of_many_outages_none_is_lost(member):
+    await member.grant(1000)
+    await asyncio.sleep(500)
+    for _ in range(20):
+        await lose_the_leader(member, 10)
+    member.lead()
+    assert member.keeper.remaining_s(1000) >= 500 - 20 * QUIET_INTERVAL_S
+    assert member.keeper.remaining_s(1000) <= 500 + RECONNECT_S + QUIET_INTERVAL_S
