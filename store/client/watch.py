@@ -13,6 +13,9 @@ The watch of a quiet key must keep up with the store's revision, or it could not
 members send progress at each compaction, and are asked for it after `_PROGRESS_S`. What a stream has delivered is
 read before the watch leaves it.
 
+A proxy or firewall can lose the watch's connection alone, while the member answers on others. So every quiet watch
+asks a Balsa member for progress now and then, and opens a new connection if no answer comes.
+
 After a response that was too large for one message, the watch asks for fragments and joins them. It does not ask
 from the start, because the time that etcd takes to make a fragment is quadratic in the number of its events.
 """
@@ -20,11 +23,13 @@ from the start, because the time that etcd takes to make a fragment is quadratic
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable
 
 import msgspec
 
 from component_base.program.deadlines import Deadlines
+from component_base.program.overload import stretched
 from component_base.program.ticks import EARLY_S
 from component_base.transport.http_connection import Connection, ConnectionClosed, LineStream, Response
 from store.client import codec
@@ -49,6 +54,8 @@ _TICK_S = 0.5  # checks fall on the heartbeats of an idle store, for which its m
 _ANSWER_S = 1.0  # the time for that check
 SILENCE_S = CHECK_S + _ANSWER_S
 _PROGRESS_S = 5.0
+_QUIET_S = 15.0  # replaces `_PROGRESS_S` for a watch whose caller wants no progress
+_PROGRESS_ANSWER_S = 5.0
 CREATE_TIMEOUT_S = 5.0
 RETRY_FIRST_S = 0.01
 RETRY_LIMIT_S = 1.0
@@ -56,6 +63,10 @@ _ACCEPT_FRAMES = f"Accept: {WATCH_TYPE}\r\n".encode()  # members of earlier rele
 _PACKED = b"\x81"  # the msgpack of a map with one key, with which no JSON begins
 
 _unpack = msgspec.msgpack.Decoder(codec.WatchLine).decode
+
+
+class _DeadConnection(Exception):
+    """The watch's own connection delivers nothing."""
 
 
 class Watch:
@@ -86,6 +97,9 @@ class Watch:
         self._announced = False
         self._closed = False
         self._failures = 0
+        self._asked_at = -math.inf  # when the watch began to wait for progress as a sign of life
+        self._has_asked_itself = False
+        self._wants_progress = progress_notify  # also true once the caller has used `request_progress`
         self._wants_fragments = False
         self._fragment_events: list[Event] = []
         self._deadlines = Deadlines()
@@ -101,6 +115,9 @@ class Watch:
                 if self._stream is None:
                     await self._open_unless_moved()
                 response = await self._receive()
+            except _DeadConnection:  # The member is well, so the client's calls stay with it.
+                self._drop_stream()
+                continue
             except (Unavailable, ConnectFailed, ConnectionClosed):
                 await self._fail_over()
                 continue
@@ -114,6 +131,10 @@ class Watch:
     async def request_progress(self) -> bool:
         """Ask for a progress response; False when the member cannot take the request (a real etcd's
         gateway)."""
+        self._wants_progress = True
+        return self._send_progress_request()
+
+    def _send_progress_request(self) -> bool:
         if self._stream is None or not self._announced:
             return False  # the member does not know the watch yet
         if self._endpoint is None or not self._endpoint.duplex:
@@ -232,14 +253,24 @@ class Watch:
         silent_s = now - max(stream.last_heard, self._last_heard())
         if self._stream is None:
             raise Unavailable("the client has moved to another member")
-        if self._progress_notify and now - stream.last_heard >= _PROGRESS_S:
-            await self.request_progress()
+        if self._is_connection_dead(stream, now):
+            raise _DeadConnection
         if silent_s >= self._check_s + _ANSWER_S:
             await self._probe()
         elif now >= self._check_at(stream) - EARLY_S:
             self._transport.check_member(self._key)
             return True
         return False
+
+    def _is_connection_dead(self, stream: LineStream, now: float) -> bool:
+        """Ask for progress on a quiet stream, and return whether the first such request is overdue."""
+        quiet_s = _PROGRESS_S if self._progress_notify else _QUIET_S
+        if now - stream.last_heard < quiet_s or self._endpoint is None or not self._endpoint.duplex:
+            return False
+        if self._asked_at < stream.last_heard:
+            self._asked_at = now
+        self._has_asked_itself |= self._send_progress_request()
+        return now - self._asked_at >= stretched(_PROGRESS_ANSWER_S)
 
     def _last_heard(self) -> float:
         return self._endpoint.last_heard if self._endpoint is not None else 0.0
@@ -281,6 +312,8 @@ class Watch:
             if revision < self._next - 1:
                 return None
             self._next = max(self._next, revision + 1)
+            if self._has_asked_itself and not self._wants_progress:
+                return None
             return WatchResponse(revision, [], progress=True)
         events = self._fresh(body.events)
         if self._transport.renaming is not None:

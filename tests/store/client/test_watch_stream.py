@@ -397,3 +397,28 @@ async def test_the_beginning_of_a_line_that_is_too_long_is_not_decoded(monkeypat
         first.streams[0].write(line(result=events(8)).rstrip().ljust(2000))
         await asyncio.sleep(0.1)
     assert not any(response.events for response in it.got)
+
+
+@pytest.mark.parametrize(("wants_progress", "limit_s"), [(True, 12), (False, 22)])
+async def test_a_watch_whose_connection_is_dead_opens_another_to_the_same_member(
+    wants_progress, limit_s
+) -> None:
+    member, other = Member(server=b"balsa"), Member(server=b"balsa")
+    async with watching(member, other, progress_notify=wants_progress) as it:
+        await asyncio.sleep(limit_s)
+        assert (len(member.times_s(WATCH)), len(member.streams), other.times_s(WATCH)) == (2, 1, [])
+        assert b'"start_revision":"8"' in member.received
+        assert [shown(each) for each in it.got] == ["created 7"]
+
+
+@pytest.mark.parametrize(("asks", "expected"), [(False, ["created 7"]), (True, ["created 7", "progress 9"])])
+async def test_a_sign_of_life_keeps_the_connection_and_reaches_only_a_caller_who_wants_it(
+    asks, expected
+) -> None:
+    async with watching(member := Member(server=b"balsa"), progress_notify=False) as it:
+        await asyncio.sleep(17)
+        if asks:
+            await it.watch.request_progress()
+        member.streams[0].write(line(result={"header": {"revision": "9"}}))
+        await asyncio.sleep(14)
+        assert (len(member.times_s(WATCH)), [shown(each) for each in it.got]) == (1, expected)
