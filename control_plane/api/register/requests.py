@@ -192,3 +192,17 @@ ESCALATE_BY_NAME_ON_CREATE = Difference(
     text="Kubernetes refuses to create this role: the verb escalate with resourceNames does not apply to a POST",
     refusal=HTTPStatus.FORBIDDEN,
 )
+TOKEN_REQUEST_WITH_OTHER_NAME = Difference(
+    "token-request-with-other-name",
+    kubernetes="refuses a TokenRequest whose `metadata.name` is not that of the service account",
+    balsa="issues a token for the service account in the URL",
+    text="Kubernetes refuses a TokenRequest whose metadata.name does not match the service account name",
+    refusal=HTTPStatus.UNPROCESSABLE_ENTITY,
+)
+TOKEN_REQUEST_WITH_OTHER_NAMESPACE = Difference(
+    "token-request-with-other-namespace",
+    kubernetes="refuses a TokenRequest whose `metadata.namespace` is not that of the service account",
+    balsa="issues a token for the service account in the URL",
+    text="Kubernetes refuses a TokenRequest whose metadata.namespace does not match the namespace in the URL",
+    refusal=HTTPStatus.BAD_REQUEST,
+)

@@ -93,3 +93,10 @@ PROBE_WITHOUT_PERMISSION = Difference(
     text="Kubernetes refuses this health check, because the user has no permission for its path",
     refusal=HTTPStatus.FORBIDDEN,
 )
+EXPORT_PARAMETER = Difference(
+    "export-parameter",
+    kubernetes="refuses `export=true` in the GET of an object",
+    balsa="ignores the parameter",
+    text="Kubernetes refuses the export parameter, which is no longer supported",
+    refusal=HTTPStatus.BAD_REQUEST,
+)

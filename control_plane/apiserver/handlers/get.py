@@ -7,16 +7,19 @@ is no older than N.
 from __future__ import annotations
 
 from control_plane.api import errors
+from control_plane.api.register.routes import EXPORT_PARAMETER
 from control_plane.apiserver import conversion
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers import respond
 from control_plane.apiserver.handlers.options import parse_resource_version
-from control_plane.apiserver.messages import Response
+from control_plane.apiserver.messages import Response, parse_flag
 from control_plane.apiserver.storage import codec, keys
 
 
 async def get(ctx: Context) -> Response:
     target = respond.target_of(ctx)  # answer 406 before doing any work
+    if "export" in ctx.request.query and parse_flag(ctx.request.first("export")):
+        ctx.warn(EXPORT_PARAMETER.warning())
     return respond.raw_object(ctx, await read_raw(ctx, ctx.request.first("resourceVersion")), target=target)
 
 

@@ -385,3 +385,40 @@ def probe_with_invalid_credentials(site):
 @case
 def probe_without_permission(site):
     return Request("GET", "/readyz/ping", user="")
+
+
+@case
+def export_parameter(site):
+    return Request("GET", site.create(f"{site.core}/configmaps") + "?export=true")
+
+
+@case
+def token_request_with_other_name(site):
+    return Request("POST", f"{site.core}/serviceaccounts/default/token", {"metadata": {"name": "other"}})
+
+
+@case
+def token_request_with_other_namespace(site):
+    return Request("POST", f"{site.core}/serviceaccounts/default/token", {"metadata": {"namespace": "other"}})
+
+
+@case
+def escalate_by_name_on_create(site):
+    group = "rbac.authorization.k8s.io"
+    base, on_roles = (
+        f"/apis/{group}/v1/namespaces/{site.name}",
+        {"apiGroups": [group], "resources": ["roles"]},
+    )
+    rules = [
+        {**on_roles, "verbs": ["create", "list"]},
+        {**on_roles, "verbs": ["escalate"], "resourceNames": ["wide"]},
+    ]
+    site.create(f"{base}/roles", rules=rules)
+    subjects = [{"kind": "ServiceAccount", "name": "default"}]
+    site.create(
+        f"{base}/rolebindings", roleRef={"apiGroup": group, "kind": "Role", "name": "a"}, subjects=subjects
+    )
+    token = site.api.create(f"{site.core}/serviceaccounts/default/token", {})["status"]["token"]
+    site.until(Request("GET", f"{base}/roles", token=token, user=""), 200)
+    wide = {"metadata": {"name": "wide"}, "rules": [{**on_roles, "verbs": ["delete"]}]}
+    return Request("POST", f"{base}/roles", wide, token=token, user="")
