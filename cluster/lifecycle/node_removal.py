@@ -157,6 +157,8 @@ def _forget(home: Home, client: ClusterClient, name: str, delete_volumes: bool, 
     a DaemonSet would replace its pod."""
     end_pods(home.nodes / name)
     node = client.spec.node_of(name)
+    # If the agent ended before it reported an unmount, that disk would stay attached for six minutes.
+    client.change("PATCH", f"/api/v1/nodes/{node}/status", {"status": {"volumesInUse": None}})
     _delete(client, f"/api/v1/nodes/{node}")
     for pod in _items(client, f"/api/v1/pods?fieldSelector=spec.nodeName%3D{node}"):
         path = f"/api/v1/namespaces/{pod['metadata']['namespace']}/pods/{pod['metadata']['name']}"

@@ -98,6 +98,10 @@ class CloudNodeLifecycleController(Controller):
             text = f"Deleting node {name} because it does not exist in the cloud provider"
             self.record(node, NORMAL, "DeletingNode", text)
             with missing_is_fine():
+                if meta.nested(node, "status", "volumesInUse"):
+                    # Otherwise the disks would stay attached to a machine that is gone for six minutes.
+                    unmounted = {"metadata": {"uid": meta.uid_of(node)}, "status": {"volumesInUse": None}}
+                    await self.client.patch(NODES, name, unmounted, subresource="status")
                 await self.client.delete(NODES, name, uid=meta.uid_of(node))
         await self._end_pods_on_node(node)  # after the Node, or a DaemonSet would replace its own
 

@@ -153,7 +153,10 @@ class Enrolment:
         name = meta.name_of(node)
         # `node` comes from a cache. With its UID, the patch fails if another machine has the name by now.
         cordon = {"metadata": {"uid": meta.uid_of(node)}, "spec": {"unschedulable": True}}
-        await self.client.patch(NODES, name, cordon)
+        if meta.nested(await self.client.patch(NODES, name, cordon), "status", "volumesInUse"):
+            # Otherwise the volumes would stay attached to the deleted Node for six minutes.
+            unmounted = {"metadata": {"uid": meta.uid_of(node)}, "status": {"volumesInUse": None}}
+            await self.client.patch(NODES, name, unmounted, subresource="status")
         for pod in (await self.client.list(PODS, field_selector=f"spec.nodeName={name}")).items:
             with missing_is_fine():
                 await self.client.delete(

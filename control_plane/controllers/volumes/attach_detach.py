@@ -16,7 +16,7 @@ from contextlib import contextmanager
 from http import HTTPStatus
 from weakref import WeakValueDictionary
 
-from control_plane.api import differences, meta, skipped_time
+from control_plane.api import meta, skipped_time
 from control_plane.api.errors import StatusError, is_already_exists, missing_is_fine
 from control_plane.api.meta import Object
 from control_plane.client.gvr import (
@@ -41,10 +41,6 @@ BY_VOLUME, BY_ATTACHED_NODE, BY_DRIVER = "volume", "attached node", "driver"
 _BY_DISK = "disk"
 # How soon a volume is looked at again while it depends on an attachment whose events may not wake it.
 _RECHECK_S = 2.0
-_DETACHED_FROM_DELETED_NODE = (
-    "Balsa has detached the volume from the deleted node {node} at once. "
-    "Kubernetes waits six minutes if that node last reported the volume as in use."
-)
 
 
 class AttachDetachController(Controller):
@@ -65,6 +61,8 @@ class AttachDetachController(Controller):
         self._outlived: set[str] = (
             set()
         )  # the names of deleted or replaced volumes that still have attachments
+        # The last reports of deleted Nodes that still have attachments. As in Kubernetes, a restart forgets them.
+        self._deleted_nodes: dict[str, Object] = {}
         self._node_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self.told: dict[str, set[str]] = {}  # by volume: the pods that were told to wait
         self._add_indexes()
@@ -86,7 +84,7 @@ class AttachDetachController(Controller):
         _on_any_change(self.claims, self._enqueue_volume_of_claim)
         _on_any_change(self.pods, self._enqueue_volumes_of_pod)
         _on_any_change(self.drivers, self._enqueue_volumes_of_driver)
-        self.nodes.add_handler(self._node_seen, self._node_changed, self._node_seen)
+        self.nodes.add_handler(self._node_seen, self._node_changed, self._node_gone)
         self.attachments.add_handler(self._attachment_seen, self._attachment_changed, self._attachment_gone)
 
     async def reconcile(self, key: str) -> RequeueAfter:
@@ -110,7 +108,7 @@ class AttachDetachController(Controller):
         kept = {meta.name_of(each) for each in found} - {meta.name_of(each) for each, _ in since}
         by_node = {each["spec"]["nodeName"]: at for each, at in since}
         names = {each["spec"].get("nodeName", "") for each in (*users, *found)}
-        nodes = {name: there for name in names if (there := self.nodes.get("", name)) is not None}
+        nodes = {name: there for name in names if (there := self._last_known_node(name)) is not None}
         wanted = attachments.plan(volume, users, found, nodes, by_node, self._now_s(), kept)
         self._report_refusals(key, users, wanted.refused)
         for name in wanted.attach:
@@ -123,6 +121,9 @@ class AttachDetachController(Controller):
     def _now_s(self) -> float:
         """Return the clock of the wait for a node to unmount, which leaves out the pauses of this process."""
         return self.context.attention.awake_s() + skipped_time.witnessed_s
+
+    def _last_known_node(self, name: str) -> Object | None:
+        return self.nodes.get("", name) or self._deleted_nodes.get(name)
 
     def _csi_volume(self, name: str) -> Object | None:
         volume = self.volumes.get("", name)
@@ -221,7 +222,10 @@ class AttachDetachController(Controller):
         name = found["spec"]["nodeName"]
         async with self._node_lock(name):
             node = await self.client.find(NODES, name)
-            if attachments.unmounted_in_s(found, node, unwanted_since, self._now_s()):
+            # The last report of a deleted Node is known only when the cache has seen the deletion.
+            is_cache_behind = node is None and self.nodes.get("", name) is not None
+            reported = node or self._deleted_nodes.get(name)
+            if is_cache_behind or attachments.unmounted_in_s(found, reported, unwanted_since, self._now_s()):
                 self.queue.add_after(_volume_of(found), _RECHECK_S)
                 return
             if node is not None:
@@ -230,8 +234,6 @@ class AttachDetachController(Controller):
                 return
             self._ledger.set_deleted(found, True)
         await self._delete_attachment(found)
-        if node is None and (volume := self._csi_volume(_volume_of(found))) is not None:
-            self.record(volume, WARNING, differences.REASON, _DETACHED_FROM_DELETED_NODE.format(node=name))
 
     async def _delete_attachment(self, found: Object) -> None:
         try:
@@ -318,6 +320,12 @@ class AttachDetachController(Controller):
         for pod in self.pods.by_index(pods.BY_NODE, name):
             self._enqueue_volumes_of_pod(pod)
 
+    def _node_gone(self, node: Object) -> None:
+        name = meta.name_of(node)
+        if self.attachments.by_index(BY_ATTACHED_NODE, name):
+            self._deleted_nodes[name] = attachments.last_report(node)
+        self._node_seen(node)
+
     def _node_changed(self, old: Object, new: Object) -> None:
         """Enqueue an updated node and its volumes if the change matters for attachments, unlike a heartbeat."""
         if _attach_relevant_fields(old) != _attach_relevant_fields(new):
@@ -338,6 +346,8 @@ class AttachDetachController(Controller):
 
     def _attachment_gone(self, found: Object) -> None:
         self._ledger.forget(found)
+        if not self.attachments.by_index(BY_ATTACHED_NODE, name := found["spec"]["nodeName"]):
+            self._deleted_nodes.pop(name, None)
         self._attachment_seen(found)
 
     def _attachment_changed(self, old: Object, new: Object) -> None:

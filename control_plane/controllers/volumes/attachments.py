@@ -2,8 +2,8 @@
 
 A volume is wanted on the nodes of the pods that use it, until they have finished or are gone. It is attached by a
 VolumeAttachment, which the driver's attacher acts on, and detached by deleting that: not as long as the node says
-that it uses the volume, unless the node is dead, declared dead, or silent for MAX_WAIT_FOR_UNMOUNT_S. A volume
-that only one node may use is attached to the second only once the first has let go of it.
+that it uses the volume, unless the node is declared dead, or is silent or deleted after MAX_WAIT_FOR_UNMOUNT_S. A
+volume that only one node may use is attached to the second only once the first has let go of it.
 """
 
 from __future__ import annotations
@@ -202,6 +202,12 @@ def unmounted_in_s(found: Object, node: Object | None, since: float, now: float)
     if waited_s < MAX_WAIT_FOR_UNMOUNT_S:
         return MAX_WAIT_FOR_UNMOUNT_S - waited_s
     return MAX_WAIT_FOR_UNMOUNT_S if meta.condition_is_true(node, "Ready") else 0
+
+
+def last_report(node: Object) -> Object:
+    """Return what still counts of a deleted Node: its volumes in use. It is not ready, and has no taints."""
+    in_use = meta.nested(node, "status", "volumesInUse", default=())
+    return {"metadata": {"name": meta.name_of(node)}, "status": {"volumesInUse": list(in_use)}}
 
 
 def _is_out_of_service(node: Object) -> bool:

@@ -103,6 +103,15 @@ def test_a_node_whose_pods_may_not_leave_is_used_again(cluster, status, ending):
     assert (cluster.fake.get(NODES, "node-2")["spec"], cluster.names(PODS)) == ({}, ["db"])
 
 
+def test_a_removed_node_last_reports_no_volume_in_use(cluster):
+    node = cluster.fake.get(NODES, "node-2")
+    cluster.fake.update(NODES, node | {"status": {"volumesInUse": ["disk"]}})
+    cluster.fake.fail_next(lambda method, _: method == "DELETE", lambda: StatusError(500, "", "no leader"))
+    with pytest.raises(ClusterError, match="no leader"):
+        cluster.remove()
+    assert "volumesInUse" not in cluster.fake.get(NODES, "node-2")["status"]
+
+
 def test_a_list_that_fails_does_not_pass_for_an_empty_node(cluster):
     cluster.fake.fail_next(lambda method, _: method == "GET", lambda: StatusError(500, "", ""))
     with pytest.raises(ClusterError, match="does not list what is on the node: it is down"):

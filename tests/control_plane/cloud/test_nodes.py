@@ -142,6 +142,24 @@ async def test_a_deleted_instance_takes_its_node_and_pods_along(
         assert sky.reasons() == ["DeletingNode"]
 
 
+async def test_the_node_of_a_deleted_instance_last_reports_no_volume_in_use(
+    sky: Any, instances: LocalInstances, file: Path
+) -> None:
+    sky.add_node("node-1")
+    node, deleted = sky.node(), []
+    sky.api.update(NODES, node | {"status": node["status"] | {"volumesInUse": ["disk"]}})
+
+    def lifecycle(context: Context) -> CloudNodeLifecycleController:
+        controller = CloudNodeLifecycleController(context, instances)
+        controller.nodes.add_handler(on_delete=deleted.append)
+        return controller
+
+    async with sky.running(lifecycle):
+        state.save(file, State(instances={"node-1": DELETED}))
+        await sky.passed(2)
+    assert [each["status"].get("volumesInUse") for each in deleted] == [None]
+
+
 async def test_pods_move_when_the_node_is_deleted_before_its_instance(
     sky: Any, instances: LocalInstances, file: Path
 ) -> None:

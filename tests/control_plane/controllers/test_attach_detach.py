@@ -261,12 +261,36 @@ async def test_what_the_driver_says_is_told(world: World) -> None:
     assert 'AttachVolume.Attach failed for volume "v" : no such disk' in world.events()
 
 
-async def test_a_lost_node_loses_its_volumes(world: World) -> None:
+async def delete_node_and_pod(world: World, *, is_mounted: bool) -> None:
     world.api.create(PODS, pod("p", "n1"))
     await world.turn()
     world.play_attacher()
     world.mount("n1", True)
+    await world.turn()
+    world.mount("n1", is_mounted)
     world.api.delete(PODS, "p", "default")
+    world.api.delete(NODES, "n1", "")
+    await world.turn()
+
+
+async def test_a_deleted_node_keeps_a_volume_in_use_for_six_minutes(world: World) -> None:
+    await delete_node_and_pod(world, is_mounted=True)
+    world.api.create(PODS, pod("q", "n2"))
+    await world.turn(350)
+    assert world.on() == ["n1"]
+    await world.turn(15)
+    assert world.on() == ["n2"]
+    assert not any("Kubernetes" in message for message in world.events())
+
+
+async def test_a_deleted_node_loses_an_unmounted_volume_at_once(world: World) -> None:
+    await delete_node_and_pod(world, is_mounted=False)
+    assert world.on() == []
+
+
+async def test_a_new_node_of_the_same_name_ends_the_wait(world: World) -> None:
+    await delete_node_and_pod(world, is_mounted=True)
+    world.api.create(NODES, node("n1"))
     world.api.delete(NODES, "n1", "")
     await world.turn()
     assert world.on() == []

@@ -238,9 +238,10 @@ async def test_a_node_is_not_offered_a_disk_while_a_lost_deletion_can_take_effec
     assert listed(attached) == expected
 
 
-async def test_detaching_from_a_deleted_node_warns_that_kubernetes_would_wait(attached):
+async def test_a_deleted_node_keeps_a_disk_until_the_cache_has_its_last_report(attached):
+    attached.hold(NODES)
+    attached.edit(NODES, "n1", status={"volumesInUse": [DISK]})
     attached.drop(NODES, "n1")
     attached.drop(PODS)
     await attached.step("v")
-    assert attached_nodes(attached) == []
-    assert attached.event_reasons == ["DiffersFromKubernetes"]
+    assert attached_nodes(attached) == ["n1"]

@@ -232,6 +232,16 @@ async def test_a_machine_that_leaves_takes_only_its_own_pods_along() -> None:
     assert len(api.requests("PATCH", "stays")) == 1
 
 
+async def test_a_machine_that_leaves_last_reports_no_volume_in_use() -> None:
+    api, leaving = FakeApi(), node("worker", "10.244.100.0/24", "192.0.2.11")
+    leaving["metadata"]["annotations"][machines.LEAVING] = "true"
+    leaving["status"] = {"volumesInUse": ["disk"]}
+    api.fail_next(lambda method, _: method == "DELETE", lambda: errors.StatusError(500, "", "no leader"))
+    with pytest.raises(errors.StatusError, match="no leader"):
+        await enrolment_of(api).reconcile(api.create(NODES, leaving))
+    assert "volumesInUse" not in api.get(NODES, "worker")["status"]
+
+
 async def test_a_repeated_removal_spares_a_new_machine_of_the_same_name() -> None:
     api, leaving = FakeApi(), node("worker", "10.244.100.0/24", "192.0.2.11")
     leaving["metadata"]["annotations"][machines.LEAVING] = "true"
