@@ -240,7 +240,9 @@ async def _send(pieces: Iterator[bytes], packer: Packer | None, write: Write) ->
 def _document(request: Request, rendered: Rendered | None, content_type: str = JSON) -> Response:
     if rendered is None:
         raise errors.path_not_found()
-    headers = {"ETag": rendered.etag, "Vary": "Accept", "Cache-Control": "public"}
+    headers = {"ETag": rendered.etag, "Vary": "Accept"}
+    if "as=APIGroupDiscoveryList" in content_type:
+        headers["Cache-Control"] = "public"
     if rendered.etag in (tag.strip() for tag in request.headers.get("If-None-Match", "").split(",")):
         return Response(304, b"", content_type, headers)
     return Response(200, rendered.body, content_type, headers)

@@ -96,10 +96,9 @@ def _target_for_clause(clause: Clause, offer_transforms: bool) -> Target | None:
 
 @lru_cache(maxsize=256)
 def preferred(header: str) -> codecs.Codec:
-    """Return the codec of the most preferred media type in an Accept header, ignoring its
-    parameters, or the default codec."""
-    known = (codecs.BY_ACCEPT.get(clause.media_type) for clause in parse_accept(header))
-    return next(filter(None, known), codecs.DEFAULT)
+    """Return the codec of the best clause of an Accept header that can be served, or the default codec."""
+    targets = (_target_for_clause(clause, offer_transforms=True) for clause in parse_accept(header))
+    return next((codecs.BY_ACCEPT[each.media_type] for each in targets if each is not None), codecs.DEFAULT)
 
 
 def accepts_gzip(header: str) -> bool:

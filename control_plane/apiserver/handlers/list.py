@@ -112,9 +112,9 @@ async def _list_exact_version(ctx: Context, options: ListOptions, chosen: Select
 
 
 async def _list_continued(ctx: Context, options: ListOptions, chosen: Selection) -> Page:
+    token = continuation.parse(options.continue_token)
     if options.resource_version not in ("", "0"):
         raise errors.bad_request("specifying resource version is not allowed when using continue")
-    token = continuation.parse(options.continue_token)
     if not token.start.startswith(chosen.prefix):
         raise errors.bad_request("continue key is not valid: it belongs to another collection")
     if token.revision == continuation.INCONSISTENT:

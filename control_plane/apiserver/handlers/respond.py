@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import orjson
 
-from control_plane.api.errors import StatusError, bad_request
+from control_plane.api.errors import StatusError, bad_request, invalid_value
 from control_plane.api.meta import Object
 from control_plane.apiserver import codecs, conversion, tables
 from control_plane.apiserver.core import Context
@@ -28,7 +28,9 @@ def target_of(ctx: Context, lists: bool = False) -> Target:
             406, "NotAcceptable", f"you requested {target.transform}, but the requested object is {what}"
         )
     if target.transform == "Table" and ctx.request.first("includeObject") not in ("", *_INCLUDED):
-        raise bad_request(f"includeObject must be one of {', '.join(_INCLUDED)}")
+        why = "must be 'Metadata', 'Object', 'None', or empty"
+        problem = invalid_value("includeObject", ctx.request.first("includeObject"), why)
+        raise bad_request(f"Unable to convert to Table as requested: {problem}")
     return target
 
 

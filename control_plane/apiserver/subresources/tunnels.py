@@ -34,6 +34,8 @@ async def connect(ctx: Context) -> Response:
     await may_create(ctx)
     options = _port_forward_options(ctx.request) if what == "portforward" else _stream_options(ctx, what)
     options = await admit(ctx, _KINDS[what], options)
+    if what == "exec" and not options.get("command"):  # Admission also sees an exec without a command.
+        raise errors.bad_request("you must specify at least one command for the container")
     pod = codec.decode(await read_raw(ctx))
     if what == "portforward":
         path: Sequence[str] = ("portForward", ctx.namespace, ctx.info.name)
@@ -42,7 +44,7 @@ async def connect(ctx: Context) -> Response:
         container = chosen_container(pod, options.get("container", ""), ctx.warn)
         path = (what, ctx.namespace, ctx.info.name, container)
         query = [(theirs, "1") for ours, theirs in _STREAMS.items() if options.get(ours)]
-        query += [("command", word) for word in options.get("command", ())]
+        query += [("command", word) for word in options.get("command") or ()]
     node = node_of(ctx, pod)
     if not handshake.upgrade_of(ctx.request.headers):
         raise errors.bad_request("Upgrade request required")
@@ -97,6 +99,7 @@ async def admit(ctx: Context, kind: str, options: Object) -> Object:
         old_object=None,
         user=ctx.user,
         warnings=ctx.warnings,
+        is_strict=ctx.core.is_strict,
         annotations=ctx.request.audit_annotations,
     )
     await ctx.core.admission.mutate(request)
@@ -126,9 +129,7 @@ def _stream_options(ctx: Context, what: str) -> Object:
     if container := request.first("container"):
         options["container"] = container
     if what == "exec":
-        options["command"] = list(request.query.get("command", ()))
-        if not options["command"]:
-            raise errors.bad_request("you must specify at least one command for the container")
+        options["command"] = list(request.query.get("command", ())) or None
     return options
 
 

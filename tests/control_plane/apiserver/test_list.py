@@ -211,3 +211,8 @@ def test_the_largest_limit_lists_everything(api: Harness, path: str) -> None:
 
 def test_a_version_that_no_store_can_reach_is_too_large(api: Harness) -> None:
     assert api.request("GET", f"/api/v1/configmaps?limit=1&resourceVersion={2**63}").status == 504
+
+
+def test_a_malformed_continue_token_is_reported_before_a_resource_version(api: Harness) -> None:
+    refused = api.request("GET", "/api/v1/nodes?continue=x&resourceVersion=1")
+    assert "continue key is not valid" in refused.body["message"]

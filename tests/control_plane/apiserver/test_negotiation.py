@@ -78,3 +78,31 @@ def test_errors_in_the_form_that_is_asked_for(api: Harness, accept: str, answere
     body = protobuf.decode(refused.raw)[2] if answered == PROTOBUF else refused.body
     expected = (404, "NotFound") if accept != "text/html" else (406, "NotAcceptable")
     assert (refused.status, body["code"], body["reason"]) == (expected[0], *expected)
+
+
+def test_the_refusal_of_a_table_in_protobuf_is_json(api: Harness) -> None:
+    refused = api.request(
+        "GET", "/api/v1/nodes", headers={"Accept": f"{PROTOBUF};as=Table;g=meta.k8s.io;v=v1"}
+    )
+    assert (refused.status, refused.headers["content-type"]) == (406, JSON)
+
+
+def test_an_unknown_include_object_is_named(api: Harness) -> None:
+    table = {"Accept": f"{JSON};as=Table;g=meta.k8s.io;v=v1"}
+    refused = api.request("GET", "/api/v1/nodes?includeObject=All", headers=table)
+    assert refused.status == 400
+    assert 'includeObject: Invalid value: "All"' in refused.body["message"]
+
+
+@pytest.mark.parametrize(
+    ("path", "accept", "expected"),
+    [
+        ("/apis", f"{JSON};g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList", "public"),
+        ("/apis", JSON, "no-cache, private"),
+        ("/api/v1", JSON, "no-cache, private"),
+    ],
+)
+def test_shared_caches_may_keep_only_aggregated_discovery(
+    api: Harness, path: str, accept: str, expected: str
+) -> None:
+    assert api.request("GET", path, headers={"Accept": accept}).headers["cache-control"] == expected

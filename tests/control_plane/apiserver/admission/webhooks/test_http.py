@@ -496,3 +496,11 @@ def test_metadata_that_a_webhook_breaks_is_repaired(
         assert answer.body["metadata"]["managedFields"][0]["apiVersion"] == "v1"
         assert "invalid state after admission" in answer.warnings[0]
         assert "duplicate entries after mutating admission" in answer.warnings[1]
+
+
+def test_a_webhook_is_asked_about_an_exec_without_a_command(
+    api: Harness, namespace: str, server: WebhookServer, configure: Any
+) -> None:
+    server.answer = lambda request: {"allowed": False, "status": {"code": 403}}
+    configure("validating", {"clientConfig": server.client("/validate"), "rules": [rule("pods/exec")]})
+    until(lambda: api.request("GET", f"/api/v1/namespaces/{namespace}/pods/web/exec").status == 403)
