@@ -16,10 +16,12 @@ from component_base.program.process import FatalError
 from store.api.grpc import responses
 from store.api.metrics import Metrics
 from store.client.types import MemberInfo
+from store.data_version import LEASE_STAMPS
+from store.lease.table import LeaseTable
 from store.raft import disk
 from store.raft.config import Join, RaftConfig
 from store.raft.election import Electorate
-from store.raft.interface import Member
+from store.raft.interface import Engine, Member
 from store.raft.measured import MeasuredDisk
 from store.raft.transport import PeerTransport
 
@@ -36,6 +38,11 @@ async def ask_cluster(
 ) -> Join:
     join: Join = await today(endpoints, tls, peer_urls)
     return replace(join, members=find_own(join.members, name, peer_urls))
+
+
+def can_enable_conditions(engine: Engine, table: LeaseTable) -> bool:
+    """Tell whether the cluster has yet to switch to data version 4, and every member is known to read it."""
+    return not table.has_agreed_stamps and LEASE_STAMPS.is_in(engine.common_version())
 
 
 def find_own(members: Sequence[MemberInfo | Member], name: str, peer_urls: Sequence[str]) -> list[Member]:

@@ -860,6 +860,7 @@ NAMES = {
         "text_field": "component_base.encodings.protobuf",
         "message_field": "component_base.encodings.protobuf",
     },
+    "store.api.commands": {"CONDITIONS_VERSION": "store.data_version"},
     "store.api.housekeeping": {
         "LEADER_INTERVAL_S": "balsa_compat.constants",
         "count_leaders": "balsa_compat.store",
@@ -879,6 +880,7 @@ NAMES = {
         "MAX_LINE_BYTES": "store.api.json_streams:MAX_MESSAGE_BYTES",
         "MAX_LINES_WAITING": "store.api.json_streams:MAX_MESSAGES_WAITING",
     },
+    "store.api.leases": {"can_enable_conditions": "balsa_compat.store"},
     "store.api.metrics": {"Metrics.look_at_leader": "balsa_compat.store"},
     "store.client.codec": {
         "ErrorBody": "store.client.refusals",
@@ -904,7 +906,13 @@ NAMES = {
         "MAX_CHUNK_LINE_BYTES": "component_base.transport.http_syntax",
     },
     "store.lease.clock": {"LeaseClock.promote": "store.lease.clock:LeaseClock.restart"},
-    "store.raft.codec": {"Check": "balsa_compat.constants"},
+    "store.raft.codec": {
+        "Check": "balsa_compat.constants",
+        "PROTOCOL_VERSION": "store.data_version",
+        "SESSIONS_VERSION": "store.data_version",
+        "CONDITIONS_VERSION": "store.data_version",
+        "LATEST_VERSION": "store.data_version",
+    },
     "store.raft.compaction": {"LOOKED_AT_ONCE": "store.raft.compaction:SCANNED_AT_ONCE"},
     "store.raft.disk": {"OsFile.reserve": "balsa_compat.store"},
     "store.raft.greeting": {"Greeter.judge": "store.raft.greeting:Greeter.verdict_on"},

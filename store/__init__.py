@@ -7,6 +7,7 @@ bbolt/      the file format of etcd's snapshots
 client/     a client, which works with a real etcd too
 alarms      explains a member's alarm
 
+`data_version` has the versions of the data, and the capabilities of each.
 `certificate_login` has the header with which Balsa's client asks to be identified by its certificate.
 """
 

@@ -6,7 +6,7 @@ the listener    frontends, http1 and http1_parser; behind them grpc/, channel (f
                 json_streams and packed_watch
 the service     methods, service, messages, errors, long_answers; watch_session, leases, keep_alive, leader_check,
                 cluster (membership), auth and auth_messages, concurrency (locks and elections), downgrade,
-                named_writes, quota, watch_admission, guests (the limits of a guest)
+                named_writes, version_switch, quota, watch_admission, guests (the limits of a guest)
 the state       commands (entries of the Raft log), machine, sessions, recovery, hash_check
 snapshots       snapshot_file; etcd_buckets and etcd_restore for etcd's own format
 metrics         metrics, metrics_listener, calls

@@ -15,7 +15,6 @@ import msgspec
 from store.auth import messages as auth
 from store.lease.table import Stamp
 from store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, Request, TxnRequest
-from store.raft.codec import CONDITIONS_VERSION as CONDITIONS_VERSION
 
 AlarmType = Literal["NONE", "NOSPACE", "CORRUPT"]
 
@@ -34,7 +33,7 @@ class LeaseRenew(Request):
 
 
 class LeaseExpire(Request):
-    """The expiry before `CONDITIONS_VERSION`. It cannot tell a lease from a later one with the same ID."""
+    """The expiry before data version 4. It cannot tell a lease from a later one with the same ID."""
 
     id: int
     renewals: int
@@ -73,7 +72,7 @@ class ExpireSessions(Request):
 
 
 class EnableConditions(Request):
-    """A command that switches the cluster to `CONDITIONS_VERSION`, which the four commands below need.
+    """A command that switches the cluster to data version 4, which the four commands below need.
 
     Unlike `SetVersion`, it needs no user, and an older member stops at it even where it would refuse that one.
     """

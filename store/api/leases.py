@@ -19,6 +19,8 @@ from contextlib import suppress
 from component_base.program import logs
 from component_base.program.ticks import tick, until_tick
 from store.api import commands as c
+from store.api import version_switch
+from store.data_version import LEASE_STAMPS
 from store.lease.clock import CHECKPOINT_INTERVAL_S, LeaseClock
 from store.lease.table import Lease, LeaseTable
 from store.raft.interface import Engine, RaftError
@@ -111,8 +113,9 @@ class LeaseKeeper:
             self._note_leader(engine.status().leader_id != 0)
             if not self._leading:
                 continue
-            if table() and can_enable_conditions(engine, table()):
-                await _propose(engine, c.EnableConditions())
+            needs_stamps = table() and not table().has_agreed_stamps
+            if needs_stamps and (switch := version_switch.command_for(LEASE_STAMPS, engine)):
+                await _propose(engine, switch)
             await self._expire(self._for_this_term(engine), table(), with_stamps=table().has_agreed_stamps)
             if self._now() >= checkpoint_at:
                 checkpoint_at = self._now() + CHECKPOINT_INTERVAL_S
@@ -182,11 +185,6 @@ class _TermProposer:
             self._is_confirmed = True
         if self._is_leading():
             await self._engine.propose(command)
-
-
-def can_enable_conditions(engine: Engine, table: LeaseTable) -> bool:
-    """Tell whether the cluster has yet to switch to `CONDITIONS_VERSION`, and every member is known to read it."""
-    return not table.has_agreed_stamps and engine.common_version() >= c.CONDITIONS_VERSION
 
 
 async def _propose(engine: Engine | _TermProposer, command: c.Command) -> None:

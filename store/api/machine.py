@@ -24,6 +24,7 @@ from typing import Protocol
 import msgspec
 
 from component_base.program.scratch import ScratchSpace
+from store import data_version
 from store.api import commands as c
 from store.api.errors import Corrupt
 from store.api.sessions import Session, SessionTable
@@ -32,6 +33,7 @@ from store.auth import messages as auth
 from store.auth.errors import OldRevision, UserEmpty
 from store.auth.table import AuthTable
 from store.client.channel_codec import Refusal
+from store.data_version import Capability
 from store.lease.table import Lease, LeaseTable
 from store.mvcc import slices, snapshot
 from store.mvcc.errors import NoSpace, RequestError
@@ -45,7 +47,6 @@ from store.mvcc.messages import (
 from store.mvcc.slices import Steps
 from store.mvcc.store import MvccStore
 from store.mvcc.txn import MAX_TXN_OPS
-from store.raft.codec import LATEST_VERSION, PROTOCOL_VERSION
 from store.raft.interface import Loading
 from store.watch.hub import WatchHub
 
@@ -103,7 +104,7 @@ class StoreMachine:
         self.alarms: set[Alarm] = set()
         self.downgrade = ""  # the target version of an enabled downgrade
         self.auth = AuthTable()
-        self.version = PROTOCOL_VERSION  # the version that every member must be able to read
+        self.version = data_version.PROTOCOL_VERSION  # the version that every member must be able to read
         self.sessions = SessionTable()
         self.is_midway = False  # true between two slices of an entry
         self._retired: list[MvccStore] = []  # replaced by snapshots; large ones are freed in steps
@@ -146,7 +147,7 @@ class StoreMachine:
         keys = _split(chunks, head)
         first = next(keys, None)
         table = LeaseTable.load(head.leases)
-        if head.version >= c.CONDITIONS_VERSION:
+        if data_version.LEASE_STAMPS.is_in(head.version):
             table.agree_on_stamps(head.last_serial, head.serials)
         store = yield from snapshot.loading(_prepend(first, keys), table, self._scratch)
 
@@ -177,6 +178,9 @@ class StoreMachine:
         return True
 
     # -- commands --
+
+    def has(self, capability: Capability) -> bool:
+        return capability.is_in(self.version)
 
     def has_alarm(self, kind: c.AlarmType) -> bool:
         return any(alarm == kind for _, alarm in self.alarms)
@@ -229,8 +233,7 @@ class StoreMachine:
             if isinstance(command, PutRequest):  # nearly all are one of these two, and `match` is slow
                 return self.store.put(command)
             if isinstance(command, TxnRequest):
-                # The proposer has checked its own limit. Members of earlier releases also apply the default one.
-                max_ops = maxsize if self.version >= c.CONDITIONS_VERSION else MAX_TXN_OPS
+                max_ops = maxsize if self.has(data_version.LARGE_TRANSACTIONS) else MAX_TXN_OPS
                 return self.store.start_txn(command, max_ops)
             return self._execute(command)
         except RequestError as error:
@@ -270,7 +273,7 @@ class StoreMachine:
         if not isinstance(command, auth.As):
             if isinstance(command, _NEEDS_USER):
                 raise UserEmpty  # proposed by a member that did not know of authentication yet
-            if isinstance(command, c.LeaseRenew) and self.version >= c.CONDITIONS_VERSION:
+            if isinstance(command, c.LeaseRenew) and self.has(data_version.RENEWALS_NEED_A_USER):
                 raise UserEmpty
             return command
         inner = c.decode(command.command)
@@ -301,7 +304,7 @@ class StoreMachine:
                 if command.compact_revision == self.store.compact_revision:
                     self.alarms.add((command.member_id, "NOSPACE"))
             case c.EnableConditions():
-                self._raise_version(c.CONDITIONS_VERSION)
+                self._raise_version(data_version.CONDITIONS_VERSION)
             case c.SetDowngrade():
                 self.downgrade = command.target
             case c.SetVersion():
@@ -317,12 +320,12 @@ class StoreMachine:
         return None
 
     def _set_version(self, version: int) -> None:
-        if version > LATEST_VERSION:
+        if version > data_version.LATEST_VERSION:
             raise c.UnknownCommand(f"the cluster needs version {version}: this member is older")
         self._raise_version(version)
 
     def _raise_version(self, version: int) -> None:
-        if self.version < c.CONDITIONS_VERSION <= version:
+        if not self.has(data_version.LEASE_STAMPS) and data_version.LEASE_STAMPS.is_in(version):
             self.leases.agree_on_stamps()
         self.version = max(self.version, version)
 
@@ -343,7 +346,7 @@ class StoreMachine:
                 for id, stamp, remaining_s in command.remaining:
                     if self.leases.stamp(id) == stamp:
                         self.leases.checkpoint(id, remaining_s)
-            case _ if self.version >= c.CONDITIONS_VERSION:
+            case _ if self.has(data_version.LEASE_STAMPS):
                 pass  # a command without a stamp was proposed before the switch, and may be outdated
             case c.LeaseExpire():
                 if self.leases.is_due(command.id, command.renewals):
@@ -409,8 +412,8 @@ class StoreMachine:
     def _refuse_under_alarm(self, command: c.Command) -> None:
         if isinstance(command, _ALLOWED_UNDER_ALARM):
             return
-        if isinstance(command, auth.ManagementCommand) and self.version >= c.CONDITIONS_VERSION:
-            return  # Members of earlier releases refuse these, and all members must have the same result.
+        if isinstance(command, auth.ManagementCommand) and self.has(data_version.ACCOUNTS_UNDER_ALARM):
+            return
         if self.has_alarm("CORRUPT"):
             raise Corrupt
         if self.has_alarm("NOSPACE") and needs_space(command):
@@ -481,13 +484,13 @@ class MachineView:
                 yield _USERS + _encode(self._users)
             if self._downgrade:
                 yield _DOWNGRADE + self._downgrade.encode()
-            if self._version > PROTOCOL_VERSION:
+            if data_version.NAMED_WRITES.is_in(self._version):
                 yield _VERSION + _encode((self._version, self._session_clock))
             for session in self._sessions:
                 yield _SESSION + _encode(session)
             for leases in _lease_groups(self._leases):
                 yield _LEASES + _encode(leases)
-            if self._version >= c.CONDITIONS_VERSION:
+            if data_version.LEASE_STAMPS.is_in(self._version):
                 serials = iter(self._serials.items())
                 for _ in range(len(self._serials) // LEASES_PER_CHUNK + 1):
                     yield _SERIALS + _encode((self._last_serial, list(islice(serials, LEASES_PER_CHUNK))))
@@ -523,7 +526,7 @@ class _Head:
         self.last_serial = 0
         self.serials: list[tuple[int, int]] = []
         self.downgrade = ""
-        self.version, self.session_clock = PROTOCOL_VERSION, 0
+        self.version, self.session_clock = data_version.PROTOCOL_VERSION, 0
         self.sessions: list[Session] = []
 
 

@@ -18,16 +18,16 @@ import msgspec
 
 from component_base.program import logs
 from store.api import commands as c
-from store.api import long_answers
+from store.api import long_answers, version_switch
 from store.api.calls import Calls
 from store.api.errors import BadRequest, SessionExpired, Unimplemented
 from store.api.machine import LeaseResult
 from store.api.methods import full_name
 from store.api.service import StoreService
 from store.client import channel_codec as codec
+from store.data_version import NAMED_WRITES
 from store.mvcc import messages as kv
 from store.mvcc.errors import RequestError
-from store.raft.codec import SESSIONS_VERSION
 from store.raft.interface import Role
 
 _SESSION_IDLE_S = 300.0  # a session ends after one to two such times without a write
@@ -67,7 +67,7 @@ async def write(service: StoreService, calls: Calls, payload: bytes) -> bytes:
             "a named write needs a request that writes: a put, deletion, transaction, compaction or lease"
         )
     service.require_leader()
-    if service.machine.version < SESSIONS_VERSION and not await _is_switched_on(service):
+    if not service.machine.has(NAMED_WRITES) and not await _is_switched_on(service):
         raise SessionExpired
     result = await calls.count(row[0], row[1], service, request, (session, number, acknowledged))
     if isinstance(result, LeaseResult):
@@ -80,18 +80,17 @@ async def write(service: StoreService, calls: Calls, payload: bytes) -> bytes:
 
 
 async def _is_switched_on(service: StoreService) -> bool:
-    if service.machine.version < SESSIONS_VERSION:
+    if not service.machine.has(NAMED_WRITES):
         await service.linearize()  # this member may only be behind
-    return service.machine.version >= SESSIONS_VERSION
+    return service.machine.has(NAMED_WRITES)
 
 
 async def _switch_on(service: StoreService) -> None:
     """Enable deduplicated writes by raising the cluster's protocol version, if all members support it.
     Raises RequestError."""
-    if service.engine.common_version() < SESSIONS_VERSION:
+    if not await version_switch.enable(service, NAMED_WRITES):
         raise Unimplemented("balsa: named writes begin when all members can read them")
-    await service.propose(c.SetVersion(SESSIONS_VERSION))
-    _log.info("all members read named writes", version=SESSIONS_VERSION)
+    _log.info("all members read named writes", version=NAMED_WRITES.since)
 
 
 async def expire_sessions(service: StoreService, idle_s: float = _SESSION_IDLE_S) -> None:

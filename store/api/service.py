@@ -30,8 +30,9 @@ from typing import Any, NoReturn, TypeVar
 
 from component_base.program.histogram import Histogram, exponential
 from component_base.program.ticks import POLL_S, tick
+from store import data_version
 from store.api import commands as c
-from store.api import quota
+from store.api import quota, version_switch
 from store.api.auth import MAX_ATTEMPTS, MAX_PASSWORD_CHECKS, AuthService, Token
 from store.api.cluster import ClusterService
 from store.api.errors import (
@@ -45,7 +46,7 @@ from store.api.errors import (
     TooManyLeases,
     from_raft,
 )
-from store.api.leases import LeaseKeeper, can_enable_conditions
+from store.api.leases import LeaseKeeper
 from store.api.machine import AlarmResult, LeaseResult, StoreMachine
 from store.api.messages import (
     AlarmMember,
@@ -310,7 +311,7 @@ class StoreService:
                 return await self.paced(self.machine.store.reading_txn(request, self.limits.txn_ops))
             return self.machine.store.txn(request, self.limits.txn_ops)
         if self.limits.txn_ops > MAX_TXN_OPS:
-            await self._enable_conditions()  # until then, the state machine applies the default limit
+            await version_switch.enable(self, data_version.LARGE_TRANSACTIONS)
         response: TxnResponse = await self._write(request, name)
         return response
 
@@ -338,7 +339,7 @@ class StoreService:
             raise TooManyLeases
         ttl_s = max(ttl_s, self.limits.min_lease_ttl_s)
         if id:  # an expiry of an earlier lease with this ID may be on its way into the log
-            await self._enable_conditions()
+            await version_switch.enable(self, data_version.LEASE_STAMPS)
         command = c.LeaseGrant(id or secrets.randbits(62) + 1, ttl_s)
         result: LeaseResult = await self._write(command, name, self.auth.require_user)
         self.counters.leases_granted += 1
@@ -362,9 +363,9 @@ class StoreService:
         Return None if each lease needs `lease_keep_alive`, because authentication is on or a member is too old.
         """
         machine = self.machine
-        if machine.version < c.CONDITIONS_VERSION and machine.leases:
-            await self._enable_conditions()
-        if machine.auth.enabled or machine.version < c.CONDITIONS_VERSION:
+        if not machine.has(data_version.JOINT_RENEWALS) and machine.leases:
+            await version_switch.enable(self, data_version.JOINT_RENEWALS)
+        if machine.auth.enabled or not machine.has(data_version.JOINT_RENEWALS):
             return None
         covered = self.leases.covered()
         if covered.issuperset(ids):
@@ -566,15 +567,10 @@ class StoreService:
         member_id = self.engine.status().member_id
         if (member_id, "NOSPACE") not in self.machine.alarms:
             alarm: c.Command = c.NoSpaceUnlessCompacted(member_id, self.machine.store.compact_revision)
-            await self._enable_conditions()
-            if self.machine.version < c.CONDITIONS_VERSION:
+            if not await version_switch.enable(self, data_version.CONDITIONAL_ALARM):
                 alarm = c.SetAlarm(member_id, "NOSPACE", active=True)
             await self.as_member().propose(alarm)
         raise NoSpace
-
-    async def _enable_conditions(self) -> None:
-        if can_enable_conditions(self.engine, self.machine.leases):
-            await self.as_member().propose(c.EnableConditions())
 
     async def propose(
         self,

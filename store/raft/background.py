@@ -23,7 +23,7 @@ from typing import Any, Protocol, TypeVar, runtime_checkable
 
 from component_base.program import logs
 from component_base.program.tasks import shielded
-from store.raft.codec import SESSIONS_VERSION
+from store.data_version import COMPRESSED_SNAPSHOTS
 from store.raft.errors import Corrupted
 from store.raft.interface import StateMachine, Stopped
 from store.raft.replica import Replica
@@ -144,7 +144,7 @@ class Background:
 
     async def _write(self, meta: SnapshotMeta) -> None:
         loop, compaction = asyncio.get_running_loop(), self._replica.compaction
-        may_compress = self._replica.greeter.version() >= SESSIONS_VERSION
+        may_compress = COMPRESSED_SNAPSHOTS.is_in(self._replica.greeter.version())
         with ExitStack() as held:
             view = self._machine.snapshot()
             if isinstance(view, _ClosableView):

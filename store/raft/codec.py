@@ -18,15 +18,6 @@ import msgspec
 
 from store.raft.errors import ProtocolError
 
-PROTOCOL_VERSION = 2
-"""The protocol version that a new cluster begins with. A later version counts once every member is known to read
-it.
-"""
-SESSIONS_VERSION = 3
-"""This version has the same messages, but the log and the snapshots may hold clients' sessions."""
-CONDITIONS_VERSION = 4
-"""This version has the same messages, but the commands that a member decides on by itself have conditions."""
-LATEST_VERSION = CONDITIONS_VERSION
 MAX_FRAME_BYTES = 32 * 1024 * 1024
 """Holds the largest entry: a batch of commands, or one command of the largest size."""
 

@@ -14,7 +14,8 @@ from collections.abc import Sequence
 import msgpack
 
 from component_base.program.overload import stretched
-from store.raft.codec import PROTOCOL_VERSION, FrameReader, decode, encode
+from store.data_version import PROTOCOL_VERSION
+from store.raft.codec import FrameReader, decode, encode
 from store.raft.config import Join, RaftConfig
 from store.raft.errors import CannotJoin, ProtocolError
 from store.raft.membership import Membership

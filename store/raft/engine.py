@@ -22,8 +22,9 @@ from functools import partial
 from typing import Any
 
 from component_base.program import logs
+from store.data_version import PROTOCOL_VERSION
 from store.raft.background import Background
-from store.raft.codec import PROTOCOL_VERSION, Message
+from store.raft.codec import Message
 from store.raft.config import RaftConfig
 from store.raft.discovery import discover, who_is_there
 from store.raft.disk import Disk, FaultyDisk

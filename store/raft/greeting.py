@@ -26,8 +26,9 @@ from collections.abc import Callable, Sequence
 from enum import IntEnum
 
 from component_base.program import logs
+from store.data_version import PROTOCOL_VERSION
 from store.raft import origin
-from store.raft.codec import PROTOCOL_VERSION, Message
+from store.raft.codec import Message
 from store.raft.errors import Forgotten, Removed, StorageError
 from store.raft.identity import Identity
 from store.raft.interface import Member

@@ -27,7 +27,8 @@ from component_base.program import faults, logs
 from component_base.program.overload import stretched
 from component_base.program.ticks import IDLE_S, until_tick
 from component_base.transport import tls_layer
-from store.raft.codec import LATEST_VERSION, LENGTH, PROTOCOL_VERSION, FrameReader, Message, decode, encode
+from store.data_version import LATEST_VERSION, PROTOCOL_VERSION, is_readable
+from store.raft.codec import LENGTH, FrameReader, Message, decode, encode
 from store.raft.errors import ProtocolError
 from store.raft.greeting import Greeter, Verdict
 from store.raft.interface import Member
@@ -412,7 +413,7 @@ class PeerTransport:
             raise ProtocolError(f"{message['type']} instead of a greeting")
 
     def _check_name(self, link: _Link, hello: Message) -> None:
-        if not PROTOCOL_VERSION <= hello["version"] <= LATEST_VERSION:
+        if not is_readable(hello["version"]):
             raise ProtocolError(
                 f"version {hello['version']} of the protocol; this is version {LATEST_VERSION}"
             )

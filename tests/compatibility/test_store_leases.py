@@ -6,7 +6,7 @@ import pytest
 
 from store.api import recovery
 from store.client import StoreError
-from store.raft.codec import CONDITIONS_VERSION
+from store.data_version import CONDITIONS_VERSION
 from tests.compatibility.release import is_known, unpack
 from tests.store.conftest import BalsaCluster, tls, wait_ready  # noqa: F401 - a fixture
 from tests.support.waiting import eventually

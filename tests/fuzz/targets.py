@@ -39,9 +39,10 @@ from store.bbolt.pages import BadFile
 from store.bbolt.reader import Reader
 from store.bbolt.writer import Writer
 from store.client import Op, channel_codec, channel_frames
+from store.data_version import LATEST_VERSION
 from store.mvcc import messages as kv
 from store.mvcc.snapshot import Damaged
-from store.raft.codec import LATEST_VERSION, MAX_FRAME_BYTES, FrameReader, decode, encode
+from store.raft.codec import MAX_FRAME_BYTES, FrameReader, decode, encode
 from store.raft.errors import ProtocolError, StorageError
 from store.raft.interface import RaftStatus, Role
 from store.raft.membership import Membership

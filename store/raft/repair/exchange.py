@@ -15,7 +15,8 @@ import msgpack
 from component_base.program import logs
 from component_base.program.overload import stretched
 from component_base.transport.tls_layer import HANDSHAKE_TIMEOUT_S, TlsLayer
-from store.raft.codec import PROTOCOL_VERSION, FrameReader, Message, decode, encode
+from store.data_version import PROTOCOL_VERSION
+from store.raft.codec import FrameReader, Message, decode, encode
 from store.raft.config import RaftConfig
 from store.raft.disk import Disk
 from store.raft.errors import Corrupted, EndLost, EntriesLost, ProtocolError, StorageError

@@ -27,7 +27,7 @@ from store.api.json_gateway import JsonGateway
 from store.api.json_streams import JsonStreams
 from store.api.service import StoreService
 from store.client import channel_frames
-from store.raft.codec import LATEST_VERSION, PROTOCOL_VERSION
+from store.data_version import LATEST_VERSION, PROTOCOL_VERSION
 from store.raft.interface import RaftStatus, Stopped
 from tests.sim.store.cluster import Cluster
 from tests.sim.store.event_loop import WorldLoop

@@ -29,11 +29,11 @@ from store.client import failover
 from store.client.errors import OutcomeUnknown, SessionExpired
 from store.client.fence import Fence
 from store.client.session import Session
+from store.data_version import LATEST_VERSION
 from store.lease.table import LeaseTable
 from store.raft import adapter, applier, pending_changes, safety, watermark
 from store.raft.adapter import Core
 from store.raft.applier import Applier
-from store.raft.codec import LATEST_VERSION
 from store.raft.election import Candidacy
 from store.raft.greeting import Greeter, Verdict
 from store.raft.install import Installer

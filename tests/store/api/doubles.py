@@ -9,7 +9,7 @@ from typing import Any
 from store.api.leases import LeaseKeeper
 from store.api.machine import StoreMachine
 from store.api.service import StoreService
-from store.raft.codec import LATEST_VERSION
+from store.data_version import LATEST_VERSION
 from store.raft.interface import Member, NotLeader, RaftError, RaftStatus, Role, StateMachine
 
 MEMBER_ID = 1

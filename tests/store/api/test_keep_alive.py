@@ -11,7 +11,7 @@ from store.api import commands as c
 from store.api.errors import NoLeader, TimedOut
 from store.api.keep_alive import renewals
 from store.api.leader_check import LEADER_CHECK_S, LEADERLESS_S
-from store.raft.codec import LATEST_VERSION, SESSIONS_VERSION
+from store.data_version import LATEST_VERSION, SESSIONS_VERSION
 from store.raft.interface import OutcomeUnknown
 from tests.store.api.doubles import instant_service
 

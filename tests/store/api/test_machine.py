@@ -7,11 +7,11 @@ from store.api.leases import LeaseKeeper
 from store.api.machine import LEASES_PER_CHUNK, StoreMachine, _lease_groups
 from store.auth import errors
 from store.auth import messages as auth
+from store.data_version import CONDITIONS_VERSION, LATEST_VERSION
 from store.lease.table import Lease
 from store.mvcc import errors as kv_errors
 from store.mvcc.messages import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 from store.mvcc.snapshot import CHUNK_BYTES, Damaged
-from store.raft.codec import LATEST_VERSION
 from store.watch.stream import Spec
 from tests.store.mvcc.test_requests import ops, txn
 
@@ -185,7 +185,7 @@ def test_a_chunk_of_leases_ends_at_the_limit_of_their_size():
 
 
 def test_stamps_are_not_agreed_before_the_switch_to_conditions(machine):
-    machine._raise_version(c.CONDITIONS_VERSION - 1)
+    machine._raise_version(CONDITIONS_VERSION - 1)
     assert not machine.leases.has_agreed_stamps
     (restored := new_machine()).restore(machine.snapshot().chunks())
     assert not restored.leases.has_agreed_stamps

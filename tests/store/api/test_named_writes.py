@@ -18,8 +18,8 @@ from store.api.machine import StoreMachine
 from store.api.service import StoreService
 from store.client import Compare, Op
 from store.client import channel_codec as codec
+from store.data_version import PROTOCOL_VERSION, SESSIONS_VERSION
 from store.mvcc.messages import CompactionRequest
-from store.raft.codec import PROTOCOL_VERSION, SESSIONS_VERSION
 from store.raft.interface import ReadTimeout, Role
 from tests.support.waiting import eventually
 

@@ -9,6 +9,7 @@ from store.api.leases import LeaseKeeper
 from store.api.machine import StoreMachine
 from store.api.quota import cost_bytes
 from store.api.service import Limits, StoreService
+from store.data_version import CONDITIONS_VERSION
 from store.mvcc.errors import NoSpace
 from store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 from tests.store.api.doubles import MEMBER_ID, InstantEngine
@@ -53,7 +54,7 @@ def test_the_cost_of_a_command(command, size_bytes):
     assert cost_bytes(command) == size_bytes
 
 
-@pytest.mark.parametrize("version", [c.CONDITIONS_VERSION - 1, c.CONDITIONS_VERSION])
+@pytest.mark.parametrize("version", [CONDITIONS_VERSION - 1, CONDITIONS_VERSION])
 async def test_a_write_that_would_reach_the_quota_is_not_applied(service, version):
     service.engine.version = version
     await service.put(PUT)
@@ -98,7 +99,7 @@ async def test_an_alarm_that_a_compaction_has_overtaken_is_void(service):
         return propose(command)
 
     await service.put(PUT)
-    service.engine.version, service.engine.propose = c.CONDITIONS_VERSION, propose_late
+    service.engine.version, service.engine.propose = CONDITIONS_VERSION, propose_late
     with pytest.raises(NoSpace):
         await service.put(PUT)
     assert not service.machine.alarms

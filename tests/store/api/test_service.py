@@ -10,6 +10,7 @@ from store.api.errors import from_raft
 from store.api.leases import LeaseKeeper
 from store.api.machine import StoreMachine
 from store.api.service import Limits, StoreService
+from store.data_version import CONDITIONS_VERSION, SESSIONS_VERSION
 from store.mvcc.errors import Code, NoSpace, RequestError, TooManyOps
 from store.mvcc.messages import (
     CompactionRequest,
@@ -21,7 +22,6 @@ from store.mvcc.messages import (
     TxnRequest,
 )
 from store.raft import interface as raft
-from store.raft.codec import SESSIONS_VERSION
 
 from .doubles import MEMBER_ID, InstantEngine
 
@@ -242,7 +242,7 @@ def test_an_unknown_command_stops_the_member() -> None:
 
 
 async def test_an_expiry_from_before_the_switch_to_conditions_misses_a_lease_granted_again(fixture) -> None:
-    fixture.engine.version = c.CONDITIONS_VERSION
+    fixture.engine.version = CONDITIONS_VERSION
     await fixture.service.lease_grant(7, 60)
     await fixture.service.propose(c.LeaseExpire(7, renewals=0))
     assert fixture.machine.leases.exists(7)

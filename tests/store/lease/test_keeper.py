@@ -7,8 +7,8 @@ import pytest
 from store.api import commands as c
 from store.api.leases import QUIET_INTERVAL_S, RECONNECT_S, LeaseKeeper
 from store.api.machine import StoreMachine
+from store.data_version import CONDITIONS_VERSION, SESSIONS_VERSION
 from store.lease.clock import CHECKPOINT_INTERVAL_S
-from store.raft.codec import SESSIONS_VERSION
 from store.raft.interface import OutcomeUnknown
 from tests.store.api.doubles import InstantEngine
 from tests.support.virtual_time import now
@@ -22,7 +22,7 @@ class Member:
         self.keeper = LeaseKeeper(lambda: now() + self.paused_s)
         self.machine = StoreMachine(self.keeper)
         self.engine = InstantEngine(self.machine)
-        self.engine.version = c.CONDITIONS_VERSION
+        self.engine.version = CONDITIONS_VERSION
 
     def lead(self, leading=True):
         self.keeper.on_leadership(self.machine.leases, leading)

@@ -8,8 +8,8 @@ from store.api.leases import LeaseKeeper
 from store.api.machine import StoreMachine
 from store.api.service import Limits, StoreService
 from store.auth import messages as auth
+from store.data_version import SESSIONS_VERSION
 from store.mvcc.errors import RequestError
-from store.raft.codec import SESSIONS_VERSION
 from store.raft.interface import OutcomeUnknown, ReadTimeout, Stopped
 from tests.store.api.doubles import InstantEngine
 

@@ -10,6 +10,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from store.data_version import LATEST_VERSION, PROTOCOL_VERSION
 from store.raft import (
     CannotJoin,
     Corrupted,
@@ -28,7 +29,6 @@ from store.raft import (
     Stopped,
     engine,
 )
-from store.raft.codec import LATEST_VERSION, PROTOCOL_VERSION
 from store.raft.disk import OsDisk
 from store.raft.greeting import Verdict
 from store.raft.membership import Membership

@@ -11,8 +11,9 @@ from prometheus_client.core import HistogramMetricFamily
 
 from certs.tls import client_context, server_context
 from component_base.program import faults
+from store.data_version import LATEST_VERSION, PROTOCOL_VERSION
 from store.raft import late, transport
-from store.raft.codec import LATEST_VERSION, PROTOCOL_VERSION, encode
+from store.raft.codec import encode
 from store.raft.greeting import Verdict
 from store.raft.interface import Member
 from store.raft.transport import PeerTransport

@@ -12,10 +12,10 @@ import pytest
 
 from certs.ca import CertificateAuthority
 from certs.tls import client_context
+from store.data_version import PROTOCOL_VERSION
 from store.raft import transport
 from store.raft.codec import encode
 from store.raft.interface import Role
-from store.raft.transport import PROTOCOL_VERSION
 from tests.store.raft.cluster import Cluster, write_identity
 from tests.support.waiting import eventually, stretched
 

@@ -1,0 +1,28 @@
+"""Switches the cluster to the data version that a capability needs (see `store.data_version`)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from store.api import commands as c
+from store.data_version import CONDITIONS_VERSION, Capability
+from store.raft.interface import Engine
+
+if TYPE_CHECKING:
+    from store.api.service import StoreService
+
+
+def command_for(capability: Capability, engine: Engine) -> c.Command | None:
+    """Return the command that enables a capability, or None unless every member is known to read its version."""
+    if not capability.is_in(engine.common_version()):
+        return None
+    return c.EnableConditions() if capability.since == CONDITIONS_VERSION else c.SetVersion(capability.since)
+
+
+async def enable(service: StoreService, capability: Capability) -> bool:
+    """Enable a capability if that is necessary and possible, and return whether the cluster has it now. Raises
+    RequestError."""
+    if not service.machine.has(capability) and (command := command_for(capability, service.engine)):
+        # With authentication on, the state machine accepts `SetVersion` only from a user.
+        await (service if isinstance(command, c.SetVersion) else service.as_member()).propose(command)
+    return service.machine.has(capability)
