@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 from functools import partial
 
-from control_plane.api import errors
+from control_plane.api import errors, names
 from control_plane.api.register.routes import (
     EXTRA_PATH_SEGMENT,
     UNPUBLISHED_METHOD,
@@ -32,6 +32,7 @@ from control_plane.apiserver.routes import RequestInfo
 from control_plane.apiserver.subresources.tunnels import authorize_create
 
 _ACROSS_NAMESPACES = frozenset({"list", "watch"})
+_OF_ONE_OBJECT = frozenset({"get", "update", "patch", "delete"})
 
 Handler = Callable[[Context], Awaitable[Response]]
 
@@ -56,9 +57,15 @@ def resource_handler(ctx: Context) -> Handler:
 
 
 def _route(ctx: Context) -> Handler:
+    info = ctx.info
+    handler = _route_custom(ctx) if ctx.resource.custom else _route_built_in(ctx)
+    if (problems := names.path_segment(info.name)) and info.verb in _OF_ONE_OBJECT:
+        raise errors.bad_request(f"Name parameter invalid: {errors.quote(info.name)}: {';'.join(problems)}")
+    return handler
+
+
+def _route_built_in(ctx: Context) -> Handler:
     info, resource = ctx.info, ctx.resource
-    if resource.custom:
-        return _route_custom(ctx)
     _check_published(ctx)
     if info.subresource:
         return subresources.handler(ctx)

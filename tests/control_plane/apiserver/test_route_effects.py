@@ -126,6 +126,7 @@ def test_the_watch_option_is_ignored_for_one_object(api, site):
         ("{core}/secrets?includeObject=x", {}, 200),
         ("{core}/secrets?includeObject=x", TABLE, 400),
         ("{core}?includeObject=x", TABLE, 400),
+        ("{core}/pods/%25", {}, 400),
         ("{core}/pods/a/log", {}, 204),
         ("{core}/pods/absent/proxy", {}, 404),
         ("{core}/services/a/proxy/", {}, 404),

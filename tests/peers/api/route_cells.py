@@ -207,6 +207,42 @@ def of_queries(subject: Subject, operations: dict[tuple[str, str], set[str]]) ->
                 yield variant._replace(query=urlencode(query))
 
 
+def of_odd_names(subject: Subject) -> Iterator[Cell]:
+    """Yield every method on paths with a name or a namespace that is encoded, or that no object can have."""
+    names = ("%6Fne", f"{NAME}%2F", f"{NAME}%2Fx", "%25", "%20", ".", "..", f"{NAME}/..", NAME.upper())
+    paths = [f"{subject.collection()}/{name}" for name in names]
+    if subject.is_namespaced:
+        scopes = map(subject.collection, ("%68ome", "absent", ".", "..", "%25", HOME.upper()))
+        paths += [scope + tail for scope in scopes for tail in ("", f"/{NAME}")]
+    return (Cell(method, path) for path in paths for method in METHODS)
+
+
+def of_combinations(subject: Subject) -> Iterator[Cell]:
+    """Yield the combinations of the parameters that depend on each other."""
+    of_lists = {
+        "resourceVersion": ("0", CURRENT),
+        "resourceVersionMatch": ("Exact", "NotOlderThan"),
+        "sendInitialEvents": ("true", "false"),
+        "allowWatchBookmarks": ("true",),
+        "continue": ("x",),
+        "watch": ("true",),
+    }
+    of_deletions = {
+        "propagationPolicy": ("", "Orphan", "Foreground"),
+        "orphanDependents": ("true", "false"),
+        "dryRun": ("All",),
+    }
+    for query in _combinations(of_lists):
+        yield Cell("GET", subject.collection(), urlencode({**query, "timeoutSeconds": "1"}))
+    for query in _combinations(of_deletions):
+        yield Cell("DELETE", f"{subject.collection()}/{NAME}", urlencode(query))
+
+
+def _combinations(values: dict[str, tuple[str, ...]]) -> Iterator[dict[str, str]]:
+    for chosen in itertools.product(*((None, *each) for each in values.values())):
+        yield {name: value for name, value in zip(values, chosen, strict=True) if value is not None}
+
+
 def operations_of(document: dict[str, Any]) -> dict[tuple[str, str], set[str]]:
     """Return the query parameters of each method and path in an OpenAPI v3 document."""
     return {

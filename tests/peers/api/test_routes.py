@@ -1,5 +1,6 @@
 """Under the strict setting, each request gets kube-apiserver's status and answer, and has the same effect."""
 
+import re
 import shutil
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -9,11 +10,12 @@ import pytest
 from tests.control_plane.apiserver.harness import SharedHarness
 from tests.peers.api import route_cells
 from tests.peers.api.route_cells import SUBJECTS
-from tests.peers.api.route_site import Site, prepare
+from tests.peers.api.route_site import Outcome, Site, prepare
 from tests.peers.api.sides import FLAGS, Kubernetes, Sides
 
 ROUTE_FLAGS = (*FLAGS, "--disable-admission-plugins=ServiceAccount")
 SHOWN_DIFFERENCES = 40
+IMPOSSIBLE_NAMESPACE = re.compile(r"/namespaces/(\.|\.\.|%25)/")
 
 
 class SharedKubernetes(SharedHarness, Kubernetes):
@@ -40,11 +42,22 @@ def operations(server, subject):
     return route_cells.operations_of(server.get(f"/openapi/v3{subject.root}"))
 
 
+def is_alike(cell, real, ours):
+    """Kubernetes fails with 500 for a namespace that cannot exist, where Balsa answers 404."""
+    is_known = IMPOSSIBLE_NAMESPACE.search(cell.path) and (real, ours) == (
+        Outcome(500, "", ()),
+        Outcome(404, "", ()),
+    )
+    return real == ours or is_known
+
+
 def assert_same_outcomes(servers, subject, cells):
     assert cells
     with ThreadPoolExecutor(len(servers)) as pool:
         real, ours = pool.map(lambda server: Site(server, subject).outcomes(cells), servers)
-    lines = [f"{cell}: {real[cell]} ≠ {ours[cell]}" for cell in cells if real[cell] != ours[cell]]
+    lines = [
+        f"{cell}: {real[cell]} ≠ {ours[cell]}" for cell in cells if not is_alike(cell, real[cell], ours[cell])
+    ]
     assert not lines, "\n".join([f"{len(lines)} of {len(cells)} cells differ", *lines[:SHOWN_DIFFERENCES]])
 
 
@@ -63,6 +76,12 @@ def test_every_value_of_every_documented_parameter(servers, name):
     assert_same_outcomes(
         servers, subject, list(route_cells.of_queries(subject, operations(servers.real, subject)))
     )
+
+
+@pytest.mark.parametrize("name", ["configmaps", "nodes", "notes"])
+@pytest.mark.parametrize("cells_of", [route_cells.of_odd_names, route_cells.of_combinations])
+def test_odd_names_and_combined_parameters(servers, name, cells_of):
+    assert_same_outcomes(servers, SUBJECTS[name], list(cells_of(SUBJECTS[name])))
 
 
 @pytest.mark.parametrize("name", ["pods", "deployments", "runtimeclasses", "notes", "reviews"])
