@@ -251,7 +251,8 @@ def _obstacle(row: health.Row, fault: str) -> str:
     if fault == "kill" and fault in faults:
         return ""  # A repeated `kill --for` sets a new end.
     if not row["pid"]:
-        return f"{name} is not running ({absences.HELD_DOWN if 'kill' in faults else row['state']})"
+        is_held = row.get("held", "kill" in faults)
+        return f"{name} is not running ({absences.HELD_DOWN if is_held else row['state']})"
     is_paused = fault in faults and row["state"] == absences.PAUSED
     return f"{name} is paused already; run `balsa resume {name}` to resume it" if is_paused else ""
 

@@ -158,8 +158,15 @@ class Leases:
         for name in list(self._unhealed):
             self._try_heal_process(name)
         for lease in list(self._held.values()):
-            if everything or lease.is_over(time.monotonic()):
+            if everything or lease.is_over(time.monotonic()) or self._has_nothing_to_hold_down(lease):
                 self._end_lease(lease)
+
+    def _has_nothing_to_hold_down(self, lease: Lease) -> bool:
+        """Tell whether the processes that a fault has killed have left the cluster, as after `balsa cloud rm`.
+
+        A later process of the same name would otherwise start with the rest of that fault, such as a cut network.
+        """
+        return KINDS[lease.fault.kind].kills and self._children().keys().isdisjoint(lease.processes)
 
     def _start_lease(self, asked: Injection) -> int:
         if asked.fault.kind in KINDS and KINDS[asked.fault.kind].component == MACHINE:

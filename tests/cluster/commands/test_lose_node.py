@@ -1,5 +1,7 @@
 """`balsa kill NODE --whole-node`, on a simulated machine. tests/e2e/test_lost_node.py follows real pods."""
 
+import json
+
 import pytest
 
 from tests.cluster.simulated.cluster import SMALL
@@ -40,6 +42,21 @@ def test_each_lost_node_stays_down_until_it_is_resumed(cluster):
     assert cluster.balsa("resume node-2") == "resumed node-2\n"
     cluster.clock.sleep(1)
     assert [name for name in cluster.processes.names() if name.startswith("node")] == ["node-2"]
+
+
+def test_a_lost_node_is_not_reported_as_restarting(cluster):
+    cluster.balsa("kill node-2 --whole-node --no-wait")
+    for command in ("kill node-2", "kill node-2 --for 5s", "pause node-2"):
+        assert "node-2 is not running (held down)" in cluster.balsa(command), command
+
+
+@pytest.mark.parametrize("flags", ["--whole-node", "--for 1h"])
+def test_a_new_instance_does_not_inherit_the_fault_that_held_its_node_down(cluster, flags):
+    cluster.balsa(f"kill node-2 {flags} --no-wait")
+    cluster.balsa("cloud stop node-2")
+    assert cluster.balsa("cloud start node-2").endswith("node-2 is on\n")
+    rows = json.loads(cluster.balsa("status -o json"))["processes"]
+    assert [row["faults"] for row in rows if row["name"] == "node-2"] == [[]]
 
 
 def test_the_report_ends_when_the_node_is_back(cluster):
