@@ -25,7 +25,7 @@ from pathlib import Path
 import pytest
 
 from tests.compatibility import release
-from tests.compatibility.release import FIFTH, FIRST, FOURTH, LAST, RELEASES, SEVENTH, SIXTH
+from tests.compatibility.release import FIRST, LAST, RELEASES, SECOND, THIRD
 from tests.support import leftovers
 
 HERE = Path(__file__).parent
@@ -74,7 +74,7 @@ def test_every_name_imports_and_takes_its_arguments(sources: dict[str, Path], co
     offered = run("offers.py", sources[commit], "list")
     assert len(offered) > 700
     # Constants count too.
-    assert "DEFAULT_PORT" in offered["node.agent.main"] or commit in (FOURTH, FIFTH, SIXTH, SEVENTH, LAST)
+    assert "DEFAULT_PORT" in offered["node.agent.main"] or commit not in (FIRST, SECOND, THIRD)
     given = {"offered": offered, "by_name_from": BY_NAME_FROM if commit == FIRST else {}}
     assert run("offers.py", release.ROOT, "check", given=given) == {}
 
