@@ -881,6 +881,7 @@ NAMES = {
         "MAX_LINES_WAITING": "store.api.json_streams:MAX_MESSAGES_WAITING",
     },
     "store.api.leases": {"can_enable_conditions": "balsa_compat.store"},
+    "store.api.machine": {"LEASES_PER_CHUNK": "store.api.machine_snapshot"},
     "store.api.metrics": {"Metrics.look_at_leader": "balsa_compat.store"},
     "store.client.codec": {
         "ErrorBody": "store.client.refusals",
@@ -915,11 +916,15 @@ NAMES = {
     },
     "store.raft.compaction": {"LOOKED_AT_ONCE": "store.raft.compaction:SCANNED_AT_ONCE"},
     "store.raft.disk": {"OsFile.reserve": "balsa_compat.store"},
+    "store.raft.engine": {"AWAITED_S": "store.raft.member_chores"},
     "store.raft.greeting": {"Greeter.judge": "store.raft.greeting:Greeter.verdict_on"},
     "store.raft.identity": {"TEMPORARY_SUFFIX": "store.raft.small_file"},
     "store.raft.replica": {"Replica.can_apply": "balsa_compat.store"},
     "store.raft.replication": {"COMMIT_DELAY_S": "balsa_compat.constants"},
-    "store.raft.transport": {"PeerTransport.sent": "balsa_compat.store"},
+    "store.raft.transport": {
+        "PeerTransport.sent": "balsa_compat.store",
+        "check_member": "store.raft.peer_requests",
+    },
     "store.client.watch": {"PROBE_TIMEOUT_S": "store.client.endpoints"},
     "control_plane.apiserver.storage.migration": {
         "LOOK_DELAY_S": "control_plane.apiserver.storage.migration:POLL_DELAY_S"

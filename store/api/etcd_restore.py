@@ -12,7 +12,8 @@ from store.api.commands import AlarmType
 from store.api.etcd_buckets import NUMBER, REVISION, TOMBSTONE
 from store.api.grpc.protobuf import declare, read
 from store.api.leases import LeaseKeeper
-from store.api.machine import Alarm, StoreMachine
+from store.api.machine import StoreMachine
+from store.api.machine_snapshot import Alarm
 from store.auth import messages as auth
 from store.auth.table import AuthTable
 from store.bbolt.reader import Reader

@@ -2,8 +2,8 @@
 
 Writes are proposed to the engine; linearizable reads wait for the read index and are answered from the
 local state machine, serializable ones at once. Requests are checked before they are proposed, so that a
-malformed one costs no log entry. Every failure is a `RequestError`. Leases' time is kept in `leases`,
-membership in `cluster`, users in `auth`.
+malformed one costs no log entry. Every failure is a `RequestError`. Leases are served in `lease_calls`,
+membership in `cluster`, and users in `auth`. `quota_guard` enforces the quota.
 
 A range is read in slices, as of the moment of the first (see `paced`).
 
@@ -18,21 +18,18 @@ from __future__ import annotations
 
 import asyncio
 import copy
-import secrets
 import time
 import zlib
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from functools import lru_cache, partial
-from itertools import chain
-from typing import Any, NoReturn, TypeVar
+from typing import Any, TypeVar
 
 from component_base.program.histogram import Histogram, exponential
-from component_base.program.ticks import POLL_S, tick
 from store import data_version
 from store.api import commands as c
-from store.api import quota, version_switch
+from store.api import lease_calls, quota, quota_guard, version_switch
 from store.api.auth import MAX_ATTEMPTS, MAX_PASSWORD_CHECKS, AuthService, Token
 from store.api.cluster import ClusterService
 from store.api.errors import (
@@ -42,8 +39,6 @@ from store.api.errors import (
     NeedsVoter,
     NoLeader,
     RequestTooLarge,
-    TimedOut,
-    TooManyLeases,
     from_raft,
 )
 from store.api.leases import LeaseKeeper
@@ -61,9 +56,7 @@ from store.api.messages import (
 from store.auth import authorize
 from store.auth.errors import OldRevision, UserEmpty
 from store.auth.messages import As
-from store.lease.table import MAX_LEASES, MAX_TTL_S
-from store.mvcc import slices
-from store.mvcc.errors import Compacted, LeaseTtlTooLarge, NoSpace, RequestError
+from store.mvcc.errors import Compacted, RequestError
 from store.mvcc.messages import (
     CompactionRequest,
     CompactionResponse,
@@ -92,7 +85,6 @@ _MIDWAY_POLL_S = 0.01
 # A write needs several rounds of the event loop. Without a real pause, it would wait for one step in each round.
 _RELEASE_PAUSE_S = 0.002
 _CATCH_UP_WITHOUT_USERS_S = 1.0  # This is short, since authentication is very probably off.
-_QUOTA_INTERVAL_S = POLL_S
 _CACHED_CERTIFICATES = 256
 _LEARNER = Role.LEARNER  # members of an enumeration are slow to look up
 _RANGE_BOUNDS_S = exponential(0.0001, 2, 20)  # etcd's buckets
@@ -288,14 +280,14 @@ class StoreService:
     def put(self, request: PutRequest, name: c.Name | None = None) -> Awaitable[PutResponse]:
         check_put(request)
         self.counters.put += 1
-        return self._write(request, name)
+        return self.write(request, name)
 
     def delete_range(
         self, request: DeleteRangeRequest, name: c.Name | None = None
     ) -> Awaitable[DeleteRangeResponse]:
         check_delete(request)
         self.counters.delete += 1
-        return self._write(request, name)
+        return self.write(request, name)
 
     async def txn(self, request: TxnRequest, name: c.Name | None = None) -> TxnResponse:
         has_ranges = check_txn(request, self.limits.txn_ops, MAX_NESTING)
@@ -312,7 +304,7 @@ class StoreService:
             return self.machine.store.txn(request, self.limits.txn_ops)
         if self.limits.txn_ops > MAX_TXN_OPS:
             await version_switch.enable(self, data_version.LARGE_TRANSACTIONS)
-        response: TxnResponse = await self._write(request, name)
+        response: TxnResponse = await self.write(request, name)
         return response
 
     async def compact(self, request: CompactionRequest, name: c.Name | None = None) -> CompactionResponse:
@@ -328,100 +320,28 @@ class StoreService:
             await self.release()
         return response
 
-    # -- leases --
+    # -- leases and the quota --
 
     async def lease_grant(self, id: int, ttl_s: int, name: c.Name | None = None) -> LeaseResult:
-        if self.machine.auth.enabled:
-            await self.auth.admit(self.auth.require_user)
-        if ttl_s > MAX_TTL_S:
-            raise LeaseTtlTooLarge
-        if len(self.machine.leases) >= MAX_LEASES:
-            raise TooManyLeases
-        ttl_s = max(ttl_s, self.limits.min_lease_ttl_s)
-        if id:  # an expiry of an earlier lease with this ID may be on its way into the log
-            await version_switch.enable(self, data_version.LEASE_STAMPS)
-        command = c.LeaseGrant(id or secrets.randbits(62) + 1, ttl_s)
-        result: LeaseResult = await self._write(command, name, self.auth.require_user)
-        self.counters.leases_granted += 1
-        return result
+        return await lease_calls.grant(self, id, ttl_s, name)
 
     async def lease_revoke(self, id: int, name: c.Name | None = None) -> LeaseResult:
-        result: LeaseResult = await self.propose(c.LeaseRevoke(id), name, self.auth.require_user)
-        self.counters.leases_revoked += 1
-        return result
+        return await lease_calls.revoke(self, id, name)
 
     async def lease_keep_alive(self, id: int) -> LeaseResult:
-        """Renew a lease through the log, so that every member knows of it and a new leader cannot have missed
-        it."""
-        result: LeaseResult = await self.propose(c.LeaseRenew(id), None, partial(self._authorize_renewal, id))
-        self.counters.leases_renewed += 1
-        return result
+        return await lease_calls.renew(self, id)
 
     async def renew_together(self, ids: list[int]) -> list[LeaseResult] | None:
-        """Renew leases with at most one command. A lease that does not exist gets a TTL of 0.
-
-        Return None if each lease needs `lease_keep_alive`, because authentication is on or a member is too old.
-        """
-        machine = self.machine
-        if not machine.has(data_version.JOINT_RENEWALS) and machine.leases:
-            await version_switch.enable(self, data_version.JOINT_RENEWALS)
-        if machine.auth.enabled or not machine.has(data_version.JOINT_RENEWALS):
-            return None
-        covered = self.leases.covered()
-        if covered.issuperset(ids):
-            await self.linearize()  # This shows any revocation, and fails without a quorum.
-            if machine.auth.enabled:
-                return None
-            leases = list(filter(None, map(machine.leases.find, ids)))
-            if len(leases) == len(ids) and covered is self.leases.covered():
-                self.counters.leases_renewed += len(ids)
-                return [LeaseResult(machine.store.revision, lease.id, lease.ttl_s) for lease in leases]
-            covered = self.leases.covered()
-        try:
-            results: list[LeaseResult] = await self.propose(c.RenewLeases(ids), attempts=1)
-        except (UserEmpty, RequestTooLarge):
-            return None
-        renewed = [result.id for result in results if result.ttl_s]
-        covered.update(renewed)
-        self.counters.leases_renewed += len(renewed)
-        return results
-
-    def _authorize_renewal(self, id: int) -> None:
-        self.auth.require_user()
-        if (caller := self.caller) is not None:
-            authorize.check_lease(self.machine.auth, caller, self.machine.leases.keys_of(id))
+        return await lease_calls.renew_together(self, ids)
 
     async def lease_time_to_live(self, id: int, keys: bool) -> LeaseTimeToLiveResponse:
-        try:
-            await self.linearize()
-        except TimedOut:
-            self.require_leader()  # etcd asks the leader, and reports that there is none.
-            raise
-        await self.between_entries()
-        self.auth.require_user()
-        lease = self.machine.leases.find(id)
-        if lease is None:
-            return LeaseTimeToLiveResponse(id, -1, 0, [])
-        remaining_s = self.leases.remaining_s(id)
-        bound = await self.paced(slices.sorting(list(lease.keys), bytes)) if keys else []
-        if self.machine.auth.enabled:
-            await self.paced(slices.mapping(self._authorize_reading, bound))
-        return LeaseTimeToLiveResponse(id, remaining_s, lease.ttl_s, bound)
-
-    def _authorize_reading(self, keys: Iterable[bytes]) -> list[None]:
-        if (caller := self.caller) is not None:
-            for key in keys:
-                self.machine.auth.check_range(caller, key, b"", write=False)
-        return []
+        return await lease_calls.time_to_live(self, id, keys)
 
     async def lease_list(self) -> LeasesResponse:
-        await self.linearize()
-        self.auth.require_user()
-        ids = self.machine.leases.ids()
-        if self.machine.auth.enabled:
-            keys = list(chain.from_iterable(lease.keys for lease in self.machine.leases))
-            await self.paced(slices.mapping(self._authorize_reading, keys))
-        return LeasesResponse(ids)
+        return await lease_calls.list_all(self)
+
+    async def guard_quota(self) -> None:
+        await quota_guard.watch_size(self)
 
     # -- maintenance --
 
@@ -526,51 +446,12 @@ class StoreService:
         while self.machine.is_midway:  # noqa: ASYNC110  # the state machine is pure, and has no event to wait for
             await asyncio.sleep(_MIDWAY_POLL_S)
 
-    def _write(self, command: c.Command, name: c.Name | None, check: _Check | None = None) -> Awaitable[Any]:
+    def write(self, command: c.Command, name: c.Name | None, check: _Check | None = None) -> Awaitable[Any]:
         """Propose a write, or raise the NOSPACE alarm instead if it would reach the quota, as etcd does."""
         cost_bytes = quota.cost_bytes(command)
         if cost_bytes and self.machine.store.size_bytes + cost_bytes >= self.limits.full_at_bytes:
-            return self._write_near_quota(command, name, check)
+            return quota_guard.write_near_quota(self, command, name, check)
         return self.propose(command, name, check)
-
-    async def _write_near_quota(self, command: c.Command, name: c.Name | None, check: _Check | None) -> Any:
-        await self._update_size()
-        self.auth.require_user()
-        if self.machine.store.size_bytes + quota.cost_bytes(command) >= self.limits.full_at_bytes:
-            if self.machine.store.holds_compacted_history:
-                raise NoSpace  # An alarm would outlast the snapshot or read that keeps this space in use.
-            await self._raise_no_space()
-        return await self.propose(command, name, check)
-
-    async def guard_quota(self) -> None:
-        """Check the store's size periodically, and raise the NOSPACE alarm when writes through other members have
-        taken this one to its quota.
-        """
-        while True:
-            before_bytes = self.machine.store.size_bytes
-            await tick(_QUOTA_INTERVAL_S)
-            if self.machine.store.size_bytes > max(before_bytes, self.limits.full_at_bytes - 1):
-                with suppress(RequestError):  # without a leader nothing grows, and the next write tries again
-                    await self._raise_no_space_if_full()
-
-    async def _raise_no_space_if_full(self) -> None:
-        await self._update_size()
-        if self.machine.store.size_bytes >= self.limits.full_at_bytes and not self.machine.store.is_in_use:
-            await self._raise_no_space()
-
-    async def _update_size(self) -> None:
-        """Catch up and free compacted history, since a member that lags or replays its log has an old size."""
-        await self.linearize()
-        await self.release()
-
-    async def _raise_no_space(self) -> NoReturn:
-        member_id = self.engine.status().member_id
-        if (member_id, "NOSPACE") not in self.machine.alarms:
-            alarm: c.Command = c.NoSpaceUnlessCompacted(member_id, self.machine.store.compact_revision)
-            if not await version_switch.enable(self, data_version.CONDITIONAL_ALARM):
-                alarm = c.SetAlarm(member_id, "NOSPACE", active=True)
-            await self.as_member().propose(alarm)
-        raise NoSpace
 
     async def propose(
         self,

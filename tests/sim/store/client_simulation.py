@@ -9,7 +9,7 @@ from unittest.mock import patch
 
 from component_base.program import overload
 from component_base.transport import tls_layer
-from store.api import named_writes, service, sessions
+from store.api import lease_calls, named_writes, sessions
 from store.client import endpoints, failover
 from tests.sim.store.api_clients import ApiClient, Write, check_exactly_once
 from tests.sim.store.event_loop import WorldLoop
@@ -56,7 +56,7 @@ class ClientSimulation(Simulation):
             patch.object(failover, "random", rng),
             patch.object(endpoints, "random", rng),
             patch.object(named_writes, "secrets", secrets),
-            patch.object(service, "secrets", secrets),
+            patch.object(lease_calls, "secrets", secrets),
             patch.object(overload, "slowdown", lambda: 1.0),
             patch.object(sessions, "MAX_SESSIONS", most_sessions),
         ):

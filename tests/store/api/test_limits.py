@@ -11,8 +11,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from component_base.transport import http2_frames as f
-from store.api import json_gateway, json_streams
-from store.api import service as service_module
+from store.api import json_gateway, json_streams, lease_calls
 from store.api.auth import TokenKeeper
 from store.api.calls import Calls
 from store.api.errors import BadRequest, TooManyLeases, TooManyRequests
@@ -91,7 +90,7 @@ def test_messages_of_a_json_stream(flood: bytes) -> None:
 
 
 async def test_leases(service: StoreService, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(service_module, "MAX_LEASES", 1)
+    monkeypatch.setattr(lease_calls, "MAX_LEASES", 1)
     await service.lease_grant(1, 10)
     with pytest.raises(TooManyLeases):
         await service.lease_grant(2, 10)

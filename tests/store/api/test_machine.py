@@ -4,7 +4,8 @@ import pytest
 
 from store.api import commands as c
 from store.api.leases import LeaseKeeper
-from store.api.machine import LEASES_PER_CHUNK, StoreMachine, _lease_groups
+from store.api.machine import StoreMachine
+from store.api.machine_snapshot import LEASES_PER_CHUNK, _lease_groups
 from store.auth import errors
 from store.auth import messages as auth
 from store.data_version import CONDITIONS_VERSION, LATEST_VERSION
