@@ -8,11 +8,11 @@ the engine     interface, config, errors, engine, turns (the event loop's side),
 pysyncobj      adapter, stock, safety (corrections of its defects)
 elections      election, prevote, leadership, stretch (longer timeouts under load)
 requests       requests, proposals, read_index, replication, applier
-membership     membership, pending_changes, discovery, identity, origin, greeting, history_check
+membership     membership, pending_changes, discovery, identity, origin, greeting, history_check, member_chores
 the log        log, entry, packed_entries; on disk: wal, record, segment_file, watermark
 snapshots      snapshot, install, compaction, background
 the directory  storage, ownership, disk, power_loss, small_file, offline (reading a stopped member's), repair/
-the network    transport, codec, late (injected delay)
+the network    transport, peer_requests, codec, late (injected delay)
 observation    view, events, measured
 """
 

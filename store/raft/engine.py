@@ -1,7 +1,7 @@
 """`RaftNode`: a replica driven by asyncio, with real connections, a real clock and a real disk.
 
-`turns` runs the replica in the event loop, and `background` writes and installs its snapshots. This module starts
-and stops it, and has its public methods.
+`turns` runs the replica in the event loop, `background` writes and installs its snapshots, and `member_chores`
+looks after its membership. This module starts and stops it, and has its public methods.
 
 An error in a turn or in the background (the disk failed, an invariant broke, the state machine raised) ends the
 member: waiting callers get an error, and `wait_stopped` returns the error for the process to exit with. Nothing is
@@ -15,7 +15,7 @@ import asyncio
 import os
 import random
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -26,7 +26,7 @@ from store.data_version import PROTOCOL_VERSION
 from store.raft.background import Background
 from store.raft.codec import Message
 from store.raft.config import RaftConfig
-from store.raft.discovery import discover, who_is_there
+from store.raft.discovery import discover
 from store.raft.disk import Disk, FaultyDisk
 from store.raft.errors import Corrupted, EndLost, NewerFormat, Removed, StorageError
 from store.raft.history_check import HistoryCheck
@@ -41,20 +41,20 @@ from store.raft.interface import (
     StateMachine,
     Stopped,
 )
+from store.raft.member_chores import MemberChores
 from store.raft.membership import Change, Membership, Operation
 from store.raft.packed_entries import BlockFiles
+from store.raft.peer_requests import AnswerHash
 from store.raft.repair import answers, exchange, scrub
 from store.raft.replica import Replica
 from store.raft.storage import Storage, has_log, lock_directory, open_storage
-from store.raft.transport import AnswerHash, PeerTransport, Transport
+from store.raft.transport import PeerTransport, Transport
 from store.raft.turns import Turns
 
 DRAIN_S = 1.0
 """How long `stop` waits for what is in flight."""
 PARTING_S = 10.0
 """How long a removed member stays for those who may not know yet: of two, the other needs its vote until then."""
-AWAITED_S = 5.0
-"""The interval between two warnings that this member waits for others."""
 
 _log = logs.get("store.raft")
 
@@ -91,8 +91,6 @@ class RaftNode:
         self._stop_lock = asyncio.Lock()
         self._stopped = asyncio.Event()
         self._lock: int | None = None
-        self._tasks: list[asyncio.Task[None]] = []
-        self._inquiries: dict[int, asyncio.Task[None]] = {}  # the latest one for each refusing peer
         self._leadership: list[Callable[[bool], None]] = []
 
     # Starting and stopping
@@ -124,10 +122,7 @@ class RaftNode:
         except BaseException:
             self._storage.log.wal.close()
             raise
-        self._tasks = [
-            asyncio.ensure_future(each)
-            for each in (self._publish(), self._warn_of_missing_members(), self._remind_of_loss())
-        ]
+        self._chores.start()
         self._turns.wake()
 
     async def _load_or_repair(self) -> None:
@@ -169,9 +164,8 @@ class RaftNode:
         self._storage.log.block_files = self._block_files
         replica.on_members = self._members_changed
         replica.greeter.on_expelled = self._expel
-        replica.greeter.on_doubt = partial(self._begin_inquiry, self._inquire)
-        replica.greeter.on_deferred = partial(self._begin_inquiry, self._hand_over_if_unknown)
         replica.greeter.version = self._version
+        self._chores = MemberChores(self, replica, self._config, self._storage, self._clock)
         self._turns = Turns(replica, self._config, self._clock, lambda: self._background.look(), self._fail)
         self._background = Background(
             replica,
@@ -204,10 +198,7 @@ class RaftNode:
         self._stopping = True
         await self._turns.stop()
         await self._background.stop()
-        tasks = [*self._tasks, *self._inquiries.values()]
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await self._chores.stop()
         await self.transport.stop()
         if self._failure is None:
             self._replica.abandon(Stopped("the member is stopping"), OutcomeUnknown("the member is stopping"))
@@ -364,89 +355,9 @@ class RaftNode:
         if self._replica.removed:
             self._expel(self._replica.greeter.removed())
 
-    def _begin_inquiry(self, inquire: Callable[[Member], Awaitable[None]], peer: Member) -> None:
-        latest = self._inquiries.get(peer.id)
-        if not self._stopping and (latest is None or latest.done()):
-            self._inquiries[peer.id] = asyncio.ensure_future(inquire(peer))
-
-    async def _inquire(self, peer: Member) -> None:
-        """Ask a peer that has refused this member for its members. Its next refusal repeats a failed attempt."""
-        if (tls := self._config.client_tls) is not None:
-            with suppress(OSError):
-                found = await who_is_there(peer.peer_urls, tls)
-                self._replica.greeter.reconsider(peer.id, found.members)
-
-    async def _hand_over_if_unknown(self, peer: Member) -> None:
-        """Hand leadership to a voter that `peer` knows, if the peer has missed this leader's addition.
-
-        The peer accepts entries only from members that it knows, so it would otherwise never catch up. Its next
-        refusal repeats a failed attempt.
-        """
-        replica, tls, timeout_s = self._replica, self._config.client_tls, self._config.election_timeout_s
-        core = replica.core
-        if tls is None or not core.is_leader:
-            return
-        await asyncio.sleep(timeout_s)  # a peer that has just started may find the addition in its own log
-        with suppress(OSError, RaftError):
-            found = await who_is_there(peer.peer_urls, tls)
-            known = {member.id for member in found.members}
-            if self._storage.member_id in known or replica.leadership.transferring:
-                return
-            heirs = [
-                voter
-                for voter in known & replica.membership.voters
-                if replica.is_connected(voter) and self._clock() - core.heard_from(voter) < timeout_s
-            ]
-            if heirs and core.is_leader:
-                _log.info("handing over, because a member does not know this leader yet", member=peer.name)
-                await self.transfer_leadership(max(heirs, key=core.match))
-
     async def _wait_until_parted(self) -> None:
         while not self._replica.greeter.has_parted:
             await self._turns.next()
-
-    async def _warn_of_missing_members(self) -> None:
-        while self._replica.greeter.awaited:
-            await asyncio.sleep(AWAITED_S)
-            if awaited := self._replica.greeter.awaited:
-                _log.warning(
-                    "a new cluster begins when all its first members have met once",
-                    missing=", ".join(awaited),
-                )
-
-    async def _remind_of_loss(self) -> None:
-        log = self._storage.log
-        while log.has_lost_entries:
-            _log.warning(
-                "waiting for a leader that has the entries which the disk lost: start the other members, "
-                "or see docs/guides/store-recovery.md if none has them",
-                has_up_to=log.last_index,
-                had_up_to=log.wal.floor[1],
-            )
-            await asyncio.sleep(AWAITED_S)
-
-    async def _publish(self) -> None:
-        """Propose this member's name, client URLs and data ID as a membership change, and retry until the
-        membership has them.
-        """
-        urls, data_id = tuple(self._config.advertise_client_urls), self._storage.identity.data_id
-        is_current = False  # At the start the membership is the snapshot's, which later entries may change.
-        while True:
-            member = self._replica.membership.members.get(self._storage.member_id)
-            if member is None:
-                return
-            published = replace(member, name=self._config.name, client_urls=urls, data_id=data_id)
-            if member == published and is_current:
-                return
-            try:
-                if member == published:
-                    await self.read_index()
-                else:
-                    await self.propose(b"", change=Change(Operation.PUBLISH, published))
-                is_current = True
-            except RaftError as error:
-                _log.debug("cannot publish the client URLs yet", why=str(error))
-                await asyncio.sleep(self._config.heartbeat_interval_s)
 
     def _make_transport(self, storage: Storage) -> Transport:
         config = self._config

@@ -16,12 +16,10 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Protocol
 from urllib.parse import urlsplit
-
-import msgpack
 
 from component_base.program import faults, logs
 from component_base.program.overload import stretched
@@ -34,7 +32,7 @@ from store.raft.greeting import Greeter, Verdict
 from store.raft.interface import Member
 from store.raft.late import LateMessages
 from store.raft.measured import PeerStats
-from store.raft.membership import Membership
+from store.raft.peer_requests import REQUESTS, AnswerHash, PeerRequests, common_name
 
 DIAL_TIMEOUT_S = 3.0
 REDIAL_S = 0.1
@@ -50,9 +48,6 @@ MAX_STRANGERS = 64
 """Connections that have not greeted yet; more are closed at once."""
 
 _log = logs.get("store.raft.transport")
-
-AnswerHash = Callable[[int, bool], Awaitable[int | None]]
-"""It gets a revision and whether this member is suspected, and returns its hash, or None if it cannot tell."""
 
 
 class Receiver(Protocol):
@@ -164,7 +159,7 @@ class _Link(asyncio.Protocol):
             self.transport.abort()
 
     def common_name(self) -> str:
-        return _common_name(self.transport)
+        return common_name(self.transport)
 
     def _receive(self, message: Message) -> None:
         if self.peer is None:
@@ -237,8 +232,7 @@ class PeerTransport:
         self._receiver: Receiver | None = None
         self._last_frame: tuple[Message, bytes] | None = None
         self._pings = 0
-        self._answer_repair = answer_repair
-        self._answer_hash = answer_hash
+        self._requests = PeerRequests(member_id, cluster_id, answer_repair, answer_hash)
         self._pinging: asyncio.TimerHandle | None = None
         self.stats: dict[int, PeerStats] = {}
         """The statistics of the members that are there, by id."""
@@ -383,18 +377,12 @@ class PeerTransport:
 
     def _introduce(self, link: _Link, message: Message) -> None:
         """Handle a message from a peer that has not completed the handshake: a hello, a verdict on this member's
-        hello, or a request for the member list, repair data or the store's hash. Raises ProtocolError.
+        hello, or one of the `peer_requests`. Raises ProtocolError.
         """
         if self._receiver is None:
             return
-        if message["type"] == "members_request":
-            self._tell_members(link)
-        elif message["type"] == "repair_request":
-            self._help_repair(link, message)
-        elif message["type"] == "hash_request" and link.hashing is None:
-            self._check_member(link, message)
-            link.greeted()
-            link.hashing = asyncio.create_task(self._send_hash_reply(link, message))
+        if message["type"] in REQUESTS:
+            self._requests.answer(link, message, self._members, self._receiver.greeter.applied)
         elif message["type"] == "hello":
             self._check_name(link, message)
             link.hello = message
@@ -470,34 +458,6 @@ class PeerTransport:
         link.write({**receiver.greeter.hello(), "version": LATEST_VERSION})
         receiver.on_connected(member.id)
 
-    def _tell_members(self, link: _Link) -> None:
-        """Send the list of members to a peer that wants to join. Its certificate from the store's CA authorizes
-        it."""
-        members: bytes = msgpack.packb(Membership(self._members).pack())
-        index = self._receiver.greeter.applied if self._receiver is not None else 0
-        reply = {"type": "members_reply", "cluster_id": self._cluster_id, "members": members, "index": index}
-        assert link.transport is not None
-        link.transport.write(encode(reply))
-
-    def _help_repair(self, link: _Link, request: Message) -> None:
-        """Send a damaged member the log entries or snapshot data that it requests. Raises ProtocolError."""
-        self._check_member(link, request)
-        if self._answer_repair is not None:
-            link.write(self._answer_repair(request))
-
-    async def _send_hash_reply(self, link: _Link, request: Message) -> None:
-        try:
-            if self._answer_hash is not None:
-                checksum = await self._answer_hash(request["revision"], request["is_suspected"])
-                if checksum is not None:
-                    link.write({"type": "hash_reply", "member_id": self._member_id, "hash": checksum})
-        finally:
-            link.close()
-
-    def _check_member(self, link: _Link, request: Message) -> None:
-        names = [each.name for each in self._members.values()]
-        check_member(link.transport, request, names, self._cluster_id)
-
     def _is_anothers(self, name: str, member_id: int) -> bool:
         return any(each.name == name and each.id != member_id for each in self._members.values())
 
@@ -521,23 +481,6 @@ _REFUSALS = {
     Verdict.FORGOTTEN: "its data is gone: remove it from the cluster, and add it as a new member",
     Verdict.REMOVED: "it was removed from the cluster",
 }
-
-
-def check_member(
-    connection: asyncio.BaseTransport | None, request: Message, names: Collection[str], cluster_id: int
-) -> None:
-    """Refuse a request for data unless it is from one of the named members of this cluster: the certificates of
-    clients may have the same authority. Raises ProtocolError."""
-    name = _common_name(connection)
-    is_member = name and name in names
-    if not is_member or request["cluster_id"] != cluster_id:
-        raise ProtocolError(f"a {request['type']} that is not from a member of this cluster")
-
-
-def _common_name(connection: asyncio.BaseTransport | None) -> str:
-    certificate = connection.get_extra_info("peercert") if connection is not None else None
-    pairs = [pair for part in (certificate or {}).get("subject", ()) for pair in part]
-    return str(dict(pairs).get("commonName", ""))
 
 
 def _has_data(link: _Link, member: Member) -> bool:

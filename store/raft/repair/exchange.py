@@ -22,8 +22,9 @@ from store.raft.disk import Disk
 from store.raft.errors import Corrupted, EndLost, EntriesLost, ProtocolError, StorageError
 from store.raft.interface import Member
 from store.raft.membership import Membership
+from store.raft.peer_requests import check_member
 from store.raft.repair.repairer import Repairer
-from store.raft.transport import address, check_member, listen_places
+from store.raft.transport import address, listen_places
 
 PAUSE_S = 0.5
 HOPELESS_ATTEMPTS = 20  # counted once all members have answered; they may elect a leader meanwhile

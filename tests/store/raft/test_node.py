@@ -28,6 +28,7 @@ from store.raft import (
     Removed,
     Stopped,
     engine,
+    member_chores,
 )
 from store.raft.disk import OsDisk
 from store.raft.greeting import Verdict
@@ -238,9 +239,9 @@ async def test_a_leader_that_was_removed_meanwhile_is_not_asked_for_its_entries(
 
 async def test_a_first_member_says_whom_it_waits_for(directory, caplog):
     node = await directory.start("AB")
-    await asyncio.sleep(engine.AWAITED_S + 1)
+    await asyncio.sleep(member_chores.AWAITED_S + 1)
     node.transport.receiver.greeter.told(ident("B"), Verdict.KNOWN)
-    await asyncio.sleep(2 * engine.AWAITED_S)
+    await asyncio.sleep(2 * member_chores.AWAITED_S)
     assert caplog.text.count("have met once") == 1
 
 
@@ -356,7 +357,7 @@ A, B, C = (Member(ident(name), name, tuple(url(name)), ()) for name in "ABC")
 @pytest.fixture
 def who_is_there(monkeypatch):
     """Replace the request for a peer's members. The peer lists only B."""
-    monkeypatch.setattr(engine, "who_is_there", request := AsyncMock(return_value=Join(7, [B])))
+    monkeypatch.setattr(member_chores, "who_is_there", request := AsyncMock(return_value=Join(7, [B])))
     return request
 
 
@@ -387,7 +388,7 @@ async def test_no_peer_is_asked_for_its_members_without_tls(directory, who_is_th
 
 async def test_a_follower_does_not_ask_a_peer_that_does_not_know_it(directory, who_is_there):
     node = await directory.start("ABC", client_tls=CLIENT_TLS)
-    await node._hand_over_if_unknown(C)
+    await node._chores._hand_over_if_unknown(C)
     who_is_there.assert_not_called()
 
 
@@ -415,6 +416,6 @@ async def test_an_unknown_leader_hands_over_unless_there_is_an_obstacle(director
         return Join(7, [B])
 
     who_is_there.side_effect = answer
-    await node._hand_over_if_unknown(C)
+    await node._chores._hand_over_if_unknown(C)
     heirs = [call.args[0] for call in node.transfer_leadership.await_args_list]
     assert heirs == ([] if obstacle else [B.id])

@@ -314,8 +314,8 @@ async def test_a_malformed_url_does_not_keep_the_next_from_being_dialled(pair, m
 
 
 async def test_a_member_that_has_never_started_needs_no_name_in_its_certificate(pair, monkeypatch) -> None:
-    common_name = transport._common_name
-    monkeypatch.setattr(transport, "_common_name", lambda link: common_name(link).replace("m2", ""))
+    common_name = transport.common_name
+    monkeypatch.setattr(transport, "common_name", lambda link: common_name(link).replace("m2", ""))
     pair.low.transport.set_members(pair.members | {2000: replace(pair.high.member, name="")})
     await pair.start()
     assert pair.low.heard == ["+2000"]

@@ -6,7 +6,7 @@ from contextlib import suppress
 
 import pytest
 
-from store.raft import transport
+from store.raft import peer_requests, transport
 from store.raft.codec import FrameReader, decode, encode
 from store.raft.greeting import Verdict
 from store.raft.interface import Member
@@ -27,8 +27,8 @@ class Caller:
         self.tls, self.pair, self.writers = tls, Pair(tls), []
         self.member, self.hello, self.hashed = self.pair.high, self.pair.low.hello(), []
         self.member.applied = 33
-        self.member.transport._answer_repair = lambda _: ENTRIES
-        self.member.transport._answer_hash = self._hash
+        self.member.transport._requests._answer_repair = lambda _: ENTRIES
+        self.member.transport._requests._answer_hash = self._hash
 
     async def _hash(self, revision, _):
         await asyncio.sleep(0.1)
@@ -74,12 +74,12 @@ async def test_only_a_member_of_this_cluster_is_told_of_the_data(caller, request
 
 def test_a_certificate_without_a_name_is_not_that_of_a_member_that_has_none_yet():
     with pytest.raises(transport.ProtocolError):
-        transport.check_member(None, HASH, ["m1", ""], CLUSTER)
+        peer_requests.check_member(None, HASH, ["m1", ""], CLUSTER)
 
 
 async def test_a_member_that_cannot_answer_says_nothing(caller):
     assert await caller.say("m1", HASH | {"revision": 0}) == ["closed"]
-    caller.member.transport._answer_repair = caller.member.transport._answer_hash = None
+    caller.member.transport._requests._answer_repair = caller.member.transport._requests._answer_hash = None
     assert (await caller.say("m1", HASH), await caller.say("m1", REPAIR)) == (["closed"], [])
 
 
