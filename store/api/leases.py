@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 
 from component_base.program import logs
-from component_base.program.ticks import tick, until_tick
+from component_base.program.ticks import until_tick
 from store.api import commands as c
 from store.api import version_switch
 from store.data_version import LEASE_STAMPS
@@ -109,14 +109,17 @@ class LeaseKeeper:
         cancelled. `table` is a function because a snapshot replaces the table."""
         checkpoint_at = self._now() + CHECKPOINT_INTERVAL_S
         while True:
-            await (tick(EXPIRY_INTERVAL_S - _GRACE_S) if self._is_due_soon() else self._wait_while_quiet())
+            if self._is_due_soon():
+                await asyncio.sleep(until_tick(EXPIRY_INTERVAL_S - _GRACE_S, self._now()))
+            else:
+                await self._wait_while_quiet()
             self._note_leader(engine.status().leader_id != 0)
             if not self._leading:
                 continue
             needs_stamps = table() and not table().has_agreed_stamps
             if needs_stamps and (switch := version_switch.command_for(LEASE_STAMPS, engine)):
                 await _propose(engine, switch)
-            await self._expire(self._for_this_term(engine), table(), with_stamps=table().has_agreed_stamps)
+            await self._expire(self._for_this_term(engine), table())
             if self._now() >= checkpoint_at:
                 checkpoint_at = self._now() + CHECKPOINT_INTERVAL_S
                 if table().has_agreed_stamps:
@@ -135,19 +138,16 @@ class LeaseKeeper:
 
     def due(self, table: LeaseTable) -> list[c.Command]:
         """Return the commands that expire the leases whose time is up, or none if this member does not lead."""
-        return self._expiries(table, table.has_agreed_stamps)
-
-    def _expiries(self, table: LeaseTable, with_stamps: bool) -> list[c.Command]:
         if not self._leading:
             return []
         due_by = self._now() - (_GRACE_S if table.has_agreed_stamps else 0)
         expired = [(id, stamp) for id in self._clock.expired(due_by) if (stamp := table.stamp(id))]
-        if with_stamps:
+        if table.has_agreed_stamps:
             return [c.ExpireIfUnchanged(id, stamp) for id, stamp in expired]
         return [c.LeaseExpire(id, renewals) for id, (_, renewals) in expired]
 
-    async def _expire(self, proposer: _TermProposer, table: LeaseTable, with_stamps: bool = True) -> None:
-        due = self._expiries(table, with_stamps)
+    async def _expire(self, proposer: _TermProposer, table: LeaseTable) -> None:
+        due = self.due(table)
         for start in range(0, len(due), MAX_EXPIRIES_IN_FLIGHT):
             commands = due[start : start + MAX_EXPIRIES_IN_FLIGHT]
             await asyncio.gather(*(_propose(proposer, command) for command in commands))

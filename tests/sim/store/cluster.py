@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Sequence
 
+from store.data_version import LATEST_VERSION, SESSIONS_VERSION
 from store.raft import Join, Limits, Member
 from tests.sim.store.disk import SimDisk
 from tests.sim.store.invariants import Invariants
@@ -46,7 +47,7 @@ class Cluster:
         self.on_booted: list[Callable[[SimMember], None]] = []
         self.on_died: list[Callable[[SimMember, bool], None]] = []
         self.old: set[str] = set()  # the members that run an earlier release
-        self.old_expiries_s = math.inf  # until then the leader expires leases as earlier releases do
+        self.old_expiries_s = math.inf  # until then the members say that they read only data version 3
         self.served_at = 0.0
         self.faults_to_come = True
         self._first = [chr(ord("A") + number) for number in range(size)]
@@ -84,8 +85,8 @@ class Cluster:
         return self.world.now - self.served_at
 
     @property
-    def may_enable_conditions(self) -> bool:
-        return not self.old and self.world.now > self.old_expiries_s
+    def readable_version(self) -> int:
+        return LATEST_VERSION if self.world.now > self.old_expiries_s else SESSIONS_VERSION
 
     @property
     def alive(self) -> list[SimMember]:

@@ -5,9 +5,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from tests.sim.store.world import World
+
+if TYPE_CHECKING:
+    from tests.sim.store.member import SimMember
 
 _EPOCH_S = 1000.0  # the product takes 0 for long ago
 
@@ -17,16 +20,18 @@ class WorldLoop(asyncio.AbstractEventLoop):
 
     def __init__(self, world: World) -> None:
         self._world = world
+        self._rate = 1.0  # of `time` against the world's
         self._errors: list[BaseException] = []
         self._tasks: dict[asyncio.Task[Any], None] = {}
 
     @contextmanager
     def running(self) -> Iterator[None]:
+        outer = asyncio._get_running_loop()
         asyncio._set_running_loop(self)
         try:
             yield
         finally:
-            asyncio._set_running_loop(None)
+            asyncio._set_running_loop(outer)
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Start a task whose failure ends the simulation."""
@@ -51,7 +56,7 @@ class WorldLoop(asyncio.AbstractEventLoop):
 
     def call_at(self, when: float, callback: Callable[..., Any], *args: Any, context: Any = None) -> Any:
         handle = asyncio.TimerHandle(when, callback, args, self, context)
-        self._world.after(max(0.0, when - self.time()) + 1e-6, self._run, handle)  # never early by rounding
+        self._world.after(max(0.0, when - self.time()) / self._rate + 1e-6, self._run, handle)  # never early
         return handle
 
     def create_future(self) -> asyncio.Future[Any]:
@@ -77,3 +82,35 @@ class WorldLoop(asyncio.AbstractEventLoop):
             handle._run()
         if self._errors:
             raise self._errors.pop(0)
+
+
+class MemberLoop(WorldLoop):
+    """Runs the tasks of one life of a member. It follows the member's clock, and stands still during a pause."""
+
+    def __init__(self, member: SimMember) -> None:
+        super().__init__(member.world)
+        self._member, self._rate = member, member.clock_rate
+        self._held: list[asyncio.Handle] = []
+        self._is_ended = False
+
+    def time(self) -> float:
+        return self._member.clock()
+
+    def resume(self) -> None:
+        while self._held:
+            self._world.after(0.0, self._run, self._held.pop(0))
+
+    def end(self) -> None:
+        """End the tasks where they are, as the death of a process does."""
+        self._is_ended = True
+        for task in list(self._tasks):
+            task.get_coro().close()
+
+    def _run(self, handle: asyncio.Handle) -> None:
+        if self._is_ended:
+            return
+        if self._member.paused:
+            self._held.append(handle)
+            return
+        with self.running():
+            super()._run(handle)

@@ -27,9 +27,8 @@ from store.api.json_gateway import JsonGateway
 from store.api.json_streams import JsonStreams
 from store.api.service import StoreService
 from store.client import channel_frames
-from store.data_version import LATEST_VERSION, PROTOCOL_VERSION
-from store.raft.interface import RaftStatus, Stopped
 from tests.sim.store.cluster import Cluster
+from tests.sim.store.engine import SimEngine
 from tests.sim.store.event_loop import WorldLoop
 from tests.sim.store.member import SimMember
 from tests.sim.store.network import POWER_LOSS_NOTICED_S
@@ -85,14 +84,12 @@ class Hop:
 
 
 class _Front:
-    """What `store.api.main` builds around the engine, for one life of a member. It is that engine, too."""
+    """What `store.api.main` builds around the engine, for one life of a member."""
 
     def __init__(self, hop: Hop, member: SimMember) -> None:
-        self._hop, self._member, self._replica = hop, member, member.replica
-        self._waiting: dict[asyncio.Future[Any], None] = {}
+        self._hop, self._member, self._engine = hop, member, SimEngine(member, hop.loop)
         self._sockets: list[_Socket] = []
-        self._is_closed = False
-        service = StoreService(self, member.machine, member.keeper, now=member.clock)
+        service = StoreService(self._engine, member.machine, member.keeper, now=member.clock)
         tokens, calls = TokenKeeper(member.clock), Calls()
         gateway = (_OldGateway if member.name in hop.old else JsonGateway)(
             service, tokens, _Probes(), JsonStreams(service, tokens).handlers(), calls
@@ -116,54 +113,15 @@ class _Front:
             each.protocol.connection_made(each)
 
     def close(self, noticed_after_s: float) -> None:
-        self._is_closed = True
         for each in self._sockets:
             each.end(noticed_after_s)
         self._expiry.cancel()
-        for future in list(self._waiting):
-            self._answer(future, None, Stopped("the member has died"))
+        self._engine.close()
 
     def _apply_as_old(self, apply: Any, index: int, commands: Sequence[bytes]) -> Any:
         if any(each[0] > _LAST_OLD_KIND for each in commands):
             self._hop.cluster.invariants.fail(f"versions: {self._member.name} is too old for entry {index}")
         return apply(index, commands)
-
-    # The engine
-
-    def status(self) -> RaftStatus:
-        return self._replica.status()
-
-    def common_version(self) -> int:
-        others = self._replica.membership.members.keys() - {self._member.id}
-        names = {self._member.name, *(self._hop.cluster.name_of.get(peer) for peer in others)}
-        reads_it = all(map(self._replica.is_connected, others)) and self._hop.old.isdisjoint(names)
-        return LATEST_VERSION if reads_it else PROTOCOL_VERSION
-
-    def propose(self, command: bytes, timeout_s: float) -> asyncio.Future[Any]:
-        future = self._future()
-        self._member.submit(command, None, partial(self._answer, future))
-        return future
-
-    def read_index(self, timeout_s: float) -> asyncio.Future[Any]:
-        future = self._future()
-        self._member.read_index(partial(self._answer, future))
-        return future
-
-    def _future(self) -> asyncio.Future[Any]:
-        if self._is_closed or not self._member.serves:
-            raise Stopped("the member has ended")
-        future = self._hop.loop.create_future()
-        self._waiting[future] = None
-        return future
-
-    def _answer(self, future: asyncio.Future[Any], result: Any, error: Exception | None) -> None:
-        self._waiting.pop(future, None)
-        if future.done():
-            return
-        if error is None:
-            future.set_result(result)
-        else:
-            future.set_exception(error)
 
 
 class _OldGateway(JsonGateway):

@@ -4,7 +4,8 @@ The duties are those of `RaftNode`, in its order: a turn when something arrived 
 as long as the disk takes and during which inputs only gather, then what the sync allowed. Snapshots are
 written a piece at a time between turns. A member that is told that the cluster does without it ends as there:
 for its clients at once, for its peers when they can do without it. What the store's API does for its clients
-(`store/api/service`) is `write` and `read`.
+(`store/api/service`) is `write` and `read`. The product's `LeaseKeeper.run` expires leases and switches the data
+version.
 """
 
 from __future__ import annotations
@@ -30,6 +31,8 @@ from store.raft.replica import Replica
 from store.raft.snapshot import SnapshotMeta, SnapshotWriter
 from store.raft.storage import open_storage
 from tests.sim.store.disk import PowerLoss, SimDisk
+from tests.sim.store.engine import SimEngine
+from tests.sim.store.event_loop import MemberLoop
 from tests.sim.store.invariants import Violation
 
 if TYPE_CHECKING:
@@ -37,7 +40,6 @@ if TYPE_CHECKING:
 
 TOKEN = "simulated"
 REQUEST_TIMEOUT_S = 3.0
-LEASE_LOOK_S = 0.5
 RELEASE_CHANGES = 40
 PUBLISH_S = 0.3
 
@@ -122,7 +124,8 @@ class SimMember:
         self.alive, self.paused = True, False
         self._syncing = self._turn_due = False
         self._timer, self._turn_at = 0, 0.0
-        self._lease_at = self.clock() + LEASE_LOOK_S
+        self.loop = MemberLoop(self)
+        self.loop.spawn(self.keeper.run(SimEngine(self, self.loop), lambda: self.machine.leases))
         self._loading: Iterator[None] | None = None
         self._writing: tuple[SnapshotMeta, SnapshotWriter, Iterator[bytes]] | None = None
         self._cleaning: Iterator[None] | None = None
@@ -151,6 +154,7 @@ class SimMember:
 
     def _stop(self, machine_too: bool) -> None:
         self.alive = False
+        self.loop.end()
         self.crash_after = None
         if machine_too:
             self.disk.power_lost()
@@ -166,6 +170,7 @@ class SimMember:
     def resume(self) -> None:
         self.world.trace(self.name, "goes on")
         self.paused = False
+        self.loop.resume()
         if self.alive and not self._syncing:
             self._turn_due = False
             self._wake()
@@ -301,16 +306,6 @@ class SimMember:
             self._wake()
 
     def _between_turns(self) -> None:
-        if self.clock() >= self._lease_at:
-            self._lease_at = self.clock() + LEASE_LOOK_S
-            if (
-                self.leads
-                and not self.machine.leases.has_agreed_stamps
-                and self.cluster.may_enable_conditions
-            ):
-                self._propose(c.EnableConditions(), lambda result, error: None)
-            for command in self.keeper.due(self.machine.leases):
-                self._propose(command, lambda result, error: None)
         self._publish()
         replica = self.replica
         if self._writing is not None or self._cleaning is not None:

@@ -8,12 +8,13 @@ the product knows of it.
 
 from __future__ import annotations
 
+import asyncio
 import inspect
 import math
 import textwrap
 from collections import deque
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from typing import Any
 from unittest.mock import patch
 
@@ -22,14 +23,14 @@ from msgspec.structs import replace
 import tests.sim.store.disk as sim_disk
 import tests.sim.store.member as sim_member
 from store.api import commands as c
-from store.api import named_writes
+from store.api import named_writes, version_switch
 from store.api.leases import LeaseKeeper
 from store.api.sessions import SessionTable
 from store.client import failover
 from store.client.errors import OutcomeUnknown, SessionExpired
 from store.client.fence import Fence
 from store.client.session import Session
-from store.data_version import LATEST_VERSION
+from store.data_version import LATEST_VERSION, LEASE_STAMPS
 from store.lease.table import LeaseTable
 from store.raft import adapter, applier, pending_changes, safety, watermark
 from store.raft.adapter import Core
@@ -37,6 +38,7 @@ from store.raft.applier import Applier
 from store.raft.election import Candidacy
 from store.raft.greeting import Greeter, Verdict
 from store.raft.install import Installer
+from store.raft.interface import RaftError
 from store.raft.log import RaftLog
 from store.raft.proposals import Proposals
 from store.raft.read_index import Reads, Rounds
@@ -121,6 +123,8 @@ def _rewritten(where: Any, attribute: str, right: str, wrong: str) -> tuple[Any,
 
 def scenario(name: str) -> str:
     """Return the scenario in which this defect can show."""
+    if name == "lease-switched-beside-an-old-member":  # it needs both leases and old members
+        return "client"
     return "hop" if name.startswith("client-") else "raft"
 
 
@@ -577,15 +581,25 @@ def _answer_early(right: Any) -> Any:
 # Leases and watches
 
 
-@mutation("lease-expired-by-a-follower", LeaseKeeper, "due")
+@mutation("lease-expired-by-a-follower", LeaseKeeper, "run")
 def _follower_expires(right: Any) -> Any:
     """Any member's clock ends a lease, whatever it missed."""
 
-    def due(self: LeaseKeeper, table: LeaseTable) -> Any:
-        expired = [table.find(id) for id in self._clock.expired(self._now())]
-        return [c.LeaseRevoke(lease.id) for lease in expired if lease is not None]
+    async def run(self: LeaseKeeper, engine: Any, table: Any) -> None:
+        while True:
+            await asyncio.sleep(0.5)
+            for id in self._clock.expired(self._now()):
+                with suppress(RaftError):
+                    await engine.propose(c.encode(c.LeaseRevoke(id)))
 
-    return due
+    return run
+
+
+@mutation("lease-switched-beside-an-old-member", version_switch, "command_for")
+def _leases_switched_early(right: Any) -> Any:
+    return lambda capability, engine: (
+        c.EnableConditions() if capability is LEASE_STAMPS else right(capability, engine)
+    )
 
 
 @mutation("lease-expiry-ignores-renewals", LeaseTable, "is_due")

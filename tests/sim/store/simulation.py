@@ -95,6 +95,9 @@ class Simulation:
             frame = traceback.extract_tb(error.__traceback__)[-1]
             where = f"{frame.filename.rsplit('/', 1)[-1]}:{frame.lineno}"
             report.violation = f"{type(error).__name__}: {error} ({where})"
+        finally:
+            for member in self.cluster.alive:
+                member.loop.end()
         self._fill(report)
         return report
 

@@ -47,6 +47,7 @@ FOUND_BY = {
     "proposal-queued-twice": 0,
     "answered-before-the-commit": 0,
     "lease-expired-by-a-follower": 2,
+    "lease-switched-beside-an-old-member": 0,
     "lease-expiry-ignores-renewals": 104,
     "watch-resumed-off-by-one": 0,
     "watch-forgotten-by-a-snapshot": 0,
