@@ -22,6 +22,7 @@ from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers import body, lifecycle, managers, respond, write
 from control_plane.apiserver.handlers.options import write_options
 from control_plane.apiserver.messages import Response
+from control_plane.apiserver.selection import selection
 from control_plane.apiserver.subresources import binding
 
 Handler = Callable[[Context], Awaitable[Response]]
@@ -175,11 +176,18 @@ async def component_statuses(ctx: Context) -> Response:
             raise errors.not_found("", "componentstatuses", ctx.info.name)
         return respond.served_object(ctx, store)
     target = respond.target_of(ctx)
+    chosen = selection(ctx, ctx.request.first("labelSelector"), ctx.request.first("fieldSelector"))
+    is_selected = (
+        chosen.covers("etcd-0")
+        and chosen.labels.matches({})
+        and chosen.fields.matches(chosen.fields_of(store))
+    )
+    items = [store] if is_selected else []
     if target.transform == "Table":
         include = ctx.request.first("includeObject") or "Metadata"
-        shown = tables.table(ctx.resource, [store], {}, target.version, include, ctx.core.clock())
+        shown = tables.table(ctx.resource, items, {}, target.version, include, ctx.core.clock())
     else:
-        shown = {"kind": "ComponentStatusList", "apiVersion": "v1", "metadata": {}, "items": [store]}
+        shown = {"kind": "ComponentStatusList", "apiVersion": "v1", "metadata": {}, "items": items}
     return respond.encoded(ctx, target, shown)
 
 

@@ -216,3 +216,17 @@ def test_a_version_that_no_store_can_reach_is_too_large(api: Harness) -> None:
 def test_a_malformed_continue_token_is_reported_before_a_resource_version(api: Harness) -> None:
     refused = api.request("GET", "/api/v1/nodes?continue=x&resourceVersion=1")
     assert "continue key is not valid" in refused.body["message"]
+
+
+@pytest.mark.parametrize(
+    ("query", "count"),
+    [
+        ("labelSelector=a", 0),
+        ("labelSelector=!a", 1),
+        ("fieldSelector=metadata.name=etcd-0", 1),
+        ("fieldSelector=metadata.name=scheduler", 0),
+        ("fieldSelector=metadata.name!=etcd-0", 0),
+    ],
+)
+def test_component_statuses_can_be_selected(api: Harness, query: str, count: int) -> None:
+    assert len(api.get(f"/api/v1/componentstatuses?{query}")["items"]) == count
