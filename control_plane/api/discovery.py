@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import base64
 import hashlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -104,6 +104,8 @@ class Discovery:
         self._rendered: dict[tuple[str, ...], Rendered] = {}
         self.others: Sequence[Document] = ()  # the groups of aggregated servers, in the aggregated form
         self.other_groups: Sequence[Document] = ()  # the same groups as APIGroup objects
+        self.other_priorities: Mapping[str, int] = {}  # the groupPriorityMinimum of each of these groups
+        self.local_priority: Callable[[Resource], int] = lambda resource: 0
 
     @property
     def _registry(self) -> Registry:
@@ -113,7 +115,9 @@ class Discovery:
         return self._render(("api",), api_versions)
 
     def legacy_groups(self) -> Rendered:
-        return self._render(("apis",), lambda: api_groups(self._registry, self.other_groups))
+        return self._render(
+            ("apis",), lambda: self._ranked(api_groups(self._registry, self.other_groups), "groups")
+        )
 
     def group(self, group: str) -> Rendered | None:
         other = next((each for each in self.other_groups if each["name"] == group), None)
@@ -138,8 +142,23 @@ class Discovery:
         """Return the aggregated discovery document of the core group, or of all other groups."""
         return self._render(
             ("aggregated", str(core), api_version),
-            lambda: aggregated_groups(self._registry, core, api_version, self.others),
+            lambda: self._ranked(aggregated_groups(self._registry, core, api_version, self.others), "items"),
         )
+
+    def _ranked(self, document: Document, key: str) -> Document:
+        """Move each group that only aggregated servers have to the place that its priority gives it.
+
+        The first local group, that of APIServices, stays first.
+        """
+        local = {each.group: self.local_priority(each) for each in self._registry}
+        groups = [each for each in document[key] if _name_of(each) in local]
+        ranks = [(-local[_name_of(each)], _name_of(each)) for each in groups]
+        for group in (each for each in document[key] if _name_of(each) not in local):
+            rank = -self.other_priorities.get(_name_of(group), 0), _name_of(group)
+            place = next((index for index, other in enumerate(ranks) if index and other > rank), len(ranks))
+            groups.insert(place, group)
+            ranks.insert(place, rank)
+        return {**document, key: groups}
 
     def invalidate(self) -> None:
         """Drop the cached discovery documents. Call this after the groups of aggregated servers have changed."""
@@ -157,15 +176,20 @@ class Discovery:
 def _merged(local: Sequence[Document], others: Sequence[Document]) -> list[Document]:
     """Join the local groups and those of aggregated servers, in either form of discovery.
 
-    A group that both serve is listed once, with its local versions first.
+    A group that both serve is listed once, with its local versions first. If both have a version, the aggregated
+    server's entry counts, since that server gets the requests.
     """
     groups: dict[str, Document] = {}
     for group in (*local, *others):
-        name = group.get("metadata", group)["name"]
-        versions = groups.setdefault(name, {**group, "versions": []})["versions"]
-        listed = {entry["version"] for entry in versions}
-        versions.extend(entry for entry in group["versions"] if entry["version"] not in listed)
+        merged = groups.setdefault(_name_of(group), {**group, "versions": []})
+        versions = {entry["version"]: entry for entry in (*merged["versions"], *group["versions"])}
+        merged["versions"] = list(versions.values())
     return list(groups.values())
+
+
+def _name_of(group: Document) -> str:
+    """Return the name of a group in either form of discovery."""
+    return str(group.get("metadata", group).get("name", ""))
 
 
 def _api_group(registry: Registry, group: str) -> Document:

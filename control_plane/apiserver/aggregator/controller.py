@@ -166,7 +166,7 @@ class Controller:
         servers write its conditions too."""
         services = self._cache(registration.GROUP, registration.RESOURCE)
         while True:
-            if self._known:
+            if self._known or self.remotes.current():
                 self._publish_discovery()
             await services.wait(RESYNC_S)
 

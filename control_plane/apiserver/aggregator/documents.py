@@ -21,7 +21,8 @@ from control_plane.api.discovery import Discovery, Rendered
 from control_plane.api.meta import Object
 from control_plane.api.openapi.additions import Additions, Piece
 from control_plane.api.openapi.served import built_in_definitions
-from control_plane.api.registry import version_priority
+from control_plane.api.registry import Resource, version_priority
+from control_plane.apiserver.aggregator import priorities
 from control_plane.apiserver.aggregator.remote import AGGREGATOR, Remote, RemoteClient, Unusable, user_headers
 from control_plane.apiserver.dial_errors import describe
 from control_plane.apiserver.messages import JSON
@@ -211,9 +212,19 @@ def publish(
     """Add the API groups of aggregated servers to this server's discovery, except those in `local`."""
     others = [remote for remote in remotes if remote.group not in local]
     items, groups = discovery_items(others, known), api_groups(others)
-    if items != list(discovery.others) or groups != list(discovery.other_groups):
-        discovery.others, discovery.other_groups = items, groups
+    ranks = {group: max(each.group_priority for each in versions) for group, versions in by_group(others)}
+    if (items, groups, ranks) != (
+        list(discovery.others),
+        list(discovery.other_groups),
+        discovery.other_priorities,
+    ):
+        discovery.others, discovery.other_groups, discovery.other_priorities = items, groups, ranks
+        discovery.local_priority = _local_priority
         discovery.invalidate()
+
+
+def _local_priority(resource: Resource) -> int:
+    return priorities.CUSTOM_GROUP_PRIORITY if resource.custom else priorities.group_priority(resource.group)
 
 
 class OpenAPIAdditions:
