@@ -113,6 +113,8 @@ class Pipeline:
             info = request_info(request.method, request.path, request.query)
             if info.has_extra_slash:
                 info = with_empty_segments(info, request.method, request.query, self._core.registry)
+            if request.is_strict and info.watches_object_path:
+                info = info.but(verb="get")
             response = await self._serve(request, info)
         except ConnectionError:
             raise  # the client went away before its request was complete

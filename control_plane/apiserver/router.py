@@ -15,6 +15,7 @@ from control_plane.api import errors, names
 from control_plane.api.register.routes import (
     EXTRA_PATH_SEGMENT,
     UNPUBLISHED_METHOD,
+    WATCH_OF_OBJECT_PATH,
     WATCH_WITHOUT_NAMESPACE,
 )
 from control_plane.api.registry import Resource
@@ -28,7 +29,6 @@ from control_plane.apiserver.handlers.patch import patch
 from control_plane.apiserver.handlers.update import update
 from control_plane.apiserver.handlers.watch import watch
 from control_plane.apiserver.messages import Response
-from control_plane.apiserver.routes import RequestInfo
 from control_plane.apiserver.subresources.tunnels import authorize_create
 
 _ACROSS_NAMESPACES = frozenset({"list", "watch"})
@@ -61,6 +61,8 @@ def _route(ctx: Context) -> Handler:
     handler = _route_custom(ctx) if ctx.resource.custom else _route_built_in(ctx)
     if (problems := names.path_segment(info.name)) and info.verb in _OF_ONE_OBJECT:
         raise errors.bad_request(f"Name parameter invalid: {errors.quote(info.name)}: {';'.join(problems)}")
+    if info.watches_object_path:
+        ctx.warn(WATCH_OF_OBJECT_PATH.warning())
     return handler
 
 
@@ -87,9 +89,9 @@ def _check_published(ctx: Context) -> None:
     info, resource, method = ctx.info, ctx.resource, ctx.request.method
     # A request for a Namespace has that namespace, although its path has no scope.
     is_scoped = info.has_odd_scope or (info.namespace != "" and info.resource != "namespaces")
-    is_named = info.subresource != "" or _has_name_in_path(info)
+    is_named = info.subresource != "" or info.has_name_in_path
     methods = resource.routes.get((is_scoped, is_named, info.subresource))
-    if info.has_verb_prefix:
+    if info.has_verb_prefix or info.watches_object_path:
         _check_watch_path(ctx, is_scoped)
     elif methods is None:
         _check_nested_namespace(ctx)
@@ -103,13 +105,8 @@ def _check_published(ctx: Context) -> None:
         ctx.warn(UNPUBLISHED_METHOD.warning(method=method))
     if info.has_odd_scope and not info.namespace and info.verb not in _ACROSS_NAMESPACES:
         raise _missing_namespace(ctx)
-    if info.subresource and not _has_name_in_path(info):
+    if info.subresource and not info.has_name_in_path:
         raise _missing_name()
-
-
-def _has_name_in_path(info: RequestInfo) -> bool:
-    """Tell whether the path names an object. A list or a watch can instead get its name from the field selector."""
-    return info.name != "" and not info.field_selector
 
 
 def _is_served(ctx: Context, methods: frozenset[str]) -> bool:
@@ -119,14 +116,14 @@ def _is_served(ctx: Context, methods: frozenset[str]) -> bool:
 
 
 def _check_watch_path(ctx: Context, is_scoped: bool) -> None:
-    """Check a path with a verb as its prefix. Only `/watch/` is served, and it changes nothing with any method."""
+    """Check a watch of one object, or a path with a verb as its prefix. A watch changes nothing with any method."""
     info, resource = ctx.info, ctx.resource
     is_watchable = info.verb == "watch" and "watch" in resource.verbs and not info.subresource
     if not is_watchable:
         raise errors.path_not_found()
     if is_scoped and not resource.namespaced:
         _check_nested_namespace(ctx)
-    if resource.namespaced and not is_scoped and _has_name_in_path(info):
+    if resource.namespaced and not is_scoped and info.has_name_in_path:
         ctx.warn(WATCH_WITHOUT_NAMESPACE.warning())
     if ctx.request.method != "GET":
         ctx.warn(UNPUBLISHED_METHOD.warning(method=ctx.request.method))

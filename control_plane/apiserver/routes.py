@@ -57,6 +57,16 @@ class RequestInfo(msgspec.Struct, frozen=True):
         return msgspec.structs.replace(self, **others)
 
     @property
+    def has_name_in_path(self) -> bool:
+        """Tell whether the path names an object. A list or a watch can instead get its name from the selector."""
+        return self.name != "" and not self.field_selector
+
+    @property
+    def watches_object_path(self) -> bool:
+        """Tell whether the path of one object has `?watch=true`, which Kubernetes ignores there."""
+        return self.verb == "watch" and self.has_name_in_path and not self.has_verb_prefix
+
+    @property
     def is_long_running(self) -> bool:
         return self.verb in ("watch", "proxy") or self.subresource in _LONG_RUNNING_SUBRESOURCES
 
@@ -128,6 +138,8 @@ def _resource_info(
         verb = "deletecollection"
         field_selector = (query.get("fieldSelector") or [""])[0]
         label_selector = (query.get("labelSelector") or [""])[0]
+    elif verb == "get" and not subresource and query.get("watch") and parse_flag(query["watch"][0]):
+        verb = "watch"
     return RequestInfo(
         path=path,
         verb=verb,

@@ -27,6 +27,12 @@ WATCH_WITHOUT_NAMESPACE = Difference(
     text="Kubernetes does not serve this path, because it has a name but no namespace",
     refusal=HTTPStatus.NOT_FOUND,
 )
+WATCH_OF_OBJECT_PATH = Difference(
+    "watch-of-object-path",
+    kubernetes="ignores `?watch=true` on the path of one object, and returns the object",
+    balsa="watches the object, but returns it under the strict setting",
+    text="Kubernetes ignores the option watch for one object; use fieldSelector=metadata.name=NAME on its collection",
+)
 UNPUBLISHED_METHOD = Difference(
     "unpublished-method",
     kubernetes=(

@@ -187,6 +187,16 @@ async def test_json_is_indented_on_request_unless_it_comes_from_a_backend(target
     assert (await server.send(target)).body == (b'{\n  "a": 1\n}' if is_indented else b'{"a":1}')
 
 
+@pytest.mark.parametrize(
+    ("tail", "is_strict", "verb"), [("/a", True, "get"), ("/a", False, "watch"), ("", True, "watch")]
+)
+async def test_the_strict_setting_ignores_the_watch_option_for_one_object(tail, is_strict, verb):
+    server = Server()
+    server.core.is_strict = is_strict
+    await server.send(f"{PODS}{tail}?watch=true")
+    assert [each.verb for each in server.asked] == [verb]
+
+
 @pytest.mark.parametrize("pretty", ["true", "false"])
 async def test_an_error_is_indented_on_request(pretty):
     answer = await Server().send(f"{PODS}?pretty={pretty}", user="")

@@ -113,8 +113,9 @@ def test_an_unchanged_csi_node_is_not_written(api, site):
     assert api.request("PUT", f"{path}?fieldManager=other", stored).body == stored
 
 
-def test_the_watch_option_is_ignored_for_one_object(api, site):
-    assert api.get(f"{site.core}?watch=true")["kind"] == "Namespace"
+def test_the_watch_option_watches_one_object_with_a_warning(api, site):
+    answer = api.request("GET", f"{site.core}?watch=true&timeoutSeconds=1")
+    assert (answer.body["type"], len(answer.warnings)) == ("ADDED", 1)
 
 
 @pytest.mark.parametrize(
