@@ -94,9 +94,11 @@ class CloudUser:
         self._cluster.kill(node, FOR_GOOD_S, loses_power=rng.random() < 0.4)
         self._cluster.lost.add(node)
         await asyncio.sleep(rng.choice(_STAYS_S[2:]))
-        deadline_s = now.time_s + _PROGRESS_S + (MAX_WAIT_FOR_UNMOUNT_S if is_patient else 0)
+        deadline_s = now.time_s + _PROGRESS_S
         while not self._is_missed(node) or any(self._stuck()):
-            if now.time_s > deadline_s:
+            # A deleted Node cannot be marked as out of service, so its disks wait for the unmount too.
+            waits_for_unmount = is_patient or self._history.get(gvr.NODES, node) is None
+            if now.time_s > deadline_s + (MAX_WAIT_FOR_UNMOUNT_S if waits_for_unmount else 0):
                 detail = next(self._stuck(), f"{node} is still ready")
                 self._facts.violate("pods and claims make progress", f"while {node} is lost, {detail}")
             for request in (*self._give_up(node, is_patient), *self._clean_up()):
