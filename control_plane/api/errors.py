@@ -335,7 +335,7 @@ def unsupported_media_type(accepted: Sequence[str]) -> StatusError:
 
 
 def too_large(limit_bytes: int) -> StatusError:
-    return StatusError(413, "RequestEntityTooLarge", f"Request entity is too large: limit is {limit_bytes}")
+    return StatusError(413, "RequestEntityTooLarge", f"Request entity too large: limit is {limit_bytes}")
 
 
 def gone(message: str) -> StatusError:

@@ -102,3 +102,10 @@ def test_sloppy_versions_in_a_new_object(
 ) -> None:
     obj = {"apiVersion": api_version, "metadata": {"name": "a", "resourceVersion": resource_version}}
     assert api.request("POST", f"/api/v1/namespaces/{namespace}/configmaps", obj).status == status
+
+
+def test_a_body_above_the_limit_is_refused_in_the_words_of_kubernetes(api: Harness, namespace: str) -> None:
+    refused = api.request(
+        "POST", f"/api/v1/namespaces/{namespace}/configmaps", config_map("a", {"k": "v" * (3 << 20)})
+    )
+    assert (refused.status, refused.body["message"]) == (413, "Request entity too large: limit is 3145728")
