@@ -121,7 +121,10 @@ class CustomVersion:
         """Decode a custom object's metadata and prune its unknown fields, in place, and return it with a message
         for each of them. Raises DecodeError."""
         parsed = self._parsed
-        unknown = [*objectmeta.coerce(obj, parsed.with_embedded), *prune(obj, parsed.schema)]
+        in_metadata, unknown = objectmeta.coerce(obj, parsed.with_embedded), prune(obj, parsed.schema)
+        if in_metadata:  # Kubernetes names those in the metadata of embedded resources last.
+            own = [path for path in in_metadata if path.startswith("metadata.")]
+            unknown = [*own, *unknown, *in_metadata[len(own) :]]
         return Decoded(obj, [f"unknown field {errors.quote(path)}" for path in unknown])
 
     def default(self, obj: Object, keeps_nulls: bool = False) -> None:

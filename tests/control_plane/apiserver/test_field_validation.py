@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import json
+
+from tests.control_plane.apiserver import refused as cases
 from tests.control_plane.apiserver.harness import Answer, Harness
 
 YAML = b"""apiVersion: v1
@@ -53,3 +56,24 @@ def test_the_operations_of_a_json_patch_are_checked(api: Harness, namespace: str
     refused = send(api, namespace, "PATCH", "/a?fieldValidation=Strict", body, "json-patch+json")
     assert refused.body["message"].endswith(", ".join(expected))
     assert send(api, namespace, "PATCH", "/a", body, "json-patch+json").warnings == as_headers(expected)
+
+
+def test_a_custom_object_names_duplicates_first_and_embedded_metadata_last(api: Harness) -> None:
+    site = cases.Site(api)
+    path, thing = site.define(
+        {
+            "inner": {
+                "type": "object",
+                "x-kubernetes-embedded-resource": True,
+                "x-kubernetes-preserve-unknown-fields": True,
+            }
+        }
+    )
+    inner = {"apiVersion": "v1", "kind": "Pod", "metadata": {"odd": 1}}
+    body = json.dumps({"inner": inner, "odd": 1, **thing, "metadata": {"name": "a", "odd": 1}})
+    answer = api.request(
+        "POST", path, body.removesuffix("}") + ', "odd": 2}', {"Content-Type": "application/json"}
+    )
+    api.request("DELETE", f"{cases.DEFINITIONS}/things.{site.name}.example.com")
+    unknown = [f'unknown field "{field}"' for field in ("metadata.odd", "odd", "inner.metadata.odd")]
+    assert answer.warnings == as_headers(['duplicate field "odd"', *unknown])
