@@ -21,7 +21,7 @@ PODS_OF_SILENT_NODE = Difference(
 PARALLEL_STATEFUL_SET_UPDATE = Difference(
     "parallel-stateful-set-update",
     kubernetes=(
-        "since 1.37, updates no healthy pod of a `Parallel` StatefulSet while another is unavailable, also "
+        "after 1.36, updates no healthy pod of a `Parallel` StatefulSet while another is unavailable, also "
         "if `rollingUpdate` is left out"
     ),
     balsa="then waits only for pods with higher ordinals",

@@ -50,7 +50,7 @@ NODE_WITHOUT_SWAP_CAPACITY = Difference(
 )
 IMAGE_VOLUME_WITHOUT_REFERENCE = Difference(
     "image-volume-without-reference",
-    kubernetes="since 1.37, refuses a template whose image volume has no reference",
+    kubernetes="after 1.36, refuses a template whose image volume has no reference",
     balsa="refuses only the pod",
     text="Kubernetes refuses a pod template whose image volume has no reference",
     refusal=HTTPStatus.UNPROCESSABLE_ENTITY,
