@@ -99,7 +99,7 @@ async def test_a_connection_is_verified_once_and_again_when_its_certificate_has_
     monkeypatch.setattr(ClientAuthorities, "verify", lambda _, shown, now_s: verified.append(now_s) or 2000)
     authenticator = X509Authenticator([], clock)
     for clock.now_s in (1000, 1500, 2000, 2001):
-        assert (await authenticator.authenticate(sent)).name == "ann"
+        assert (await authenticator.authenticate(sent)).name == "bob"  # as in Go, the last name counts
     assert verified == [1000, 2001]
 
 
