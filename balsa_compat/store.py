@@ -18,6 +18,7 @@ from store.api.metrics import Metrics
 from store.client.types import MemberInfo
 from store.data_version import LEASE_STAMPS
 from store.lease.table import LeaseTable
+from store.mvcc.slices import Steps
 from store.raft import disk
 from store.raft.config import Join, RaftConfig
 from store.raft.election import Electorate
@@ -38,6 +39,12 @@ async def ask_cluster(
 ) -> Join:
     join: Join = await today(endpoints, tls, peer_urls)
     return replace(join, members=find_own(join.members, name, peer_urls))
+
+
+def joining(pieces: list[bytes]) -> Steps[bytes]:
+    """Join pieces into one gRPC message for `framed`."""
+    yield
+    return b"".join(pieces)
 
 
 def can_enable_conditions(engine: Engine, table: LeaseTable) -> bool:

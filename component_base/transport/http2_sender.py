@@ -84,12 +84,20 @@ class Sender:
             return 0
         if ends:
             stream.trailers = b""
-        stream.queue.append(memoryview(data))
+        self._enqueue(stream, [memoryview(data)], size)
+        return stream.queued_bytes
+
+    def pieces(self, stream_id: int, pieces: list[bytes]) -> None:
+        """Queue long data without joining its pieces. Each piece is freed as soon as it is sent."""
+        if (stream := self._streams.get(stream_id)) is not None and (size := sum(map(len, pieces))):
+            self._enqueue(stream, [memoryview(each) for each in pieces if each], size)
+
+    def _enqueue(self, stream: Outgoing, views: list[memoryview], size: int) -> None:
+        stream.queue += views
         stream.queued_bytes += size
         self.queued_bytes += size
-        self._waiting[stream_id] = stream
+        self._waiting[stream.id] = stream
         self.flush()
-        return stream.queued_bytes
 
     def end(self, stream_id: int, trailers: bytes) -> None:
         """End a stream with trailers, which follow its queued data."""

@@ -8,12 +8,11 @@ from __future__ import annotations
 import asyncio
 import re
 from struct import Struct
-from typing import Protocol, cast
+from typing import Protocol
 
 from store.api.errors import MessageTooLarge, TextError
 from store.api.grpc.header_block import RESPONSE, TRAILERS_OK, Head, trailers
 from store.mvcc.errors import Code, RequestError
-from store.mvcc.slices import Steps
 
 _PREFIX = Struct(">BI")
 PREFIX_BYTES = _PREFIX.size
@@ -23,29 +22,21 @@ _TIMEOUT = re.compile(rb"(\d{1,8})([HMSmun])")
 _UNITS_S = {b"H": 3600.0, b"M": 60.0, b"S": 1.0, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
 
 
-class _Framed(bytearray):
-    """A long message that has its prefix already."""
+Answer = bytes | list[bytes]
+"""The message of a unary call. A long one stays in pieces, since joining them would double its memory."""
 
 
 def prefix(size_bytes: int) -> bytes:
     return _PREFIX.pack(0, size_bytes)
 
 
-def joining(pieces: list[bytes]) -> Steps[bytes]:
-    """Join pieces into one length-prefixed gRPC message, yielding after each piece. The result is only good for
-    `framed`, which does not copy it.
-    """
-    message = _Framed(prefix(sum(map(len, pieces))))
-    pieces.reverse()
-    while pieces:
-        message += pieces.pop()
-        yield
-    return cast(bytes, message)
-
-
 def framed(message: bytes) -> bytes:
-    if isinstance(message, _Framed):
-        return message
+    return _PREFIX.pack(0, len(message)) + message
+
+
+def framed_answer(message: Answer) -> Answer:
+    if isinstance(message, list):
+        return [prefix(sum(map(len, message))), *message]
     return _PREFIX.pack(0, len(message)) + message
 
 
@@ -76,7 +67,7 @@ class _Connection(Protocol):
     def send_headers(self, stream_id: int, block: bytes) -> None: ...
     def send(self, stream_id: int, data: bytes) -> int: ...
     def end(self, stream_id: int, trailers: bytes) -> None: ...
-    def answer(self, stream_id: int, start: bytes, message: bytes, trailers: bytes) -> None: ...
+    def answer(self, stream_id: int, start: bytes, message: Answer, trailers: bytes) -> None: ...
 
 
 class Call:
@@ -174,11 +165,11 @@ class Call:
 
     # -- answering --
 
-    def answer(self, message: bytes) -> None:
+    def answer(self, message: Answer) -> None:
         """Send the whole answer of a unary call."""
         start = b"" if self._started else RESPONSE
         self._started = True
-        self._connection.answer(self.stream_id, start, framed(message), TRAILERS_OK)
+        self._connection.answer(self.stream_id, start, framed_answer(message), TRAILERS_OK)
 
     async def send(self, message: bytes) -> None:
         """Send one message of a stream, and wait while the client is slow. Raises CallReset."""

@@ -14,7 +14,7 @@ from component_base.transport import http2_frames as f
 from component_base.transport.hpack_decoder import TABLE_BYTES
 from component_base.transport.http2_endpoint import Http2Endpoint
 from component_base.transport.http2_frames import ErrorCode, Http2Error
-from store.api.grpc.call import MAX_MESSAGE_BYTES, PREFIX_BYTES
+from store.api.grpc.call import MAX_MESSAGE_BYTES, PREFIX_BYTES, Answer
 from store.api.grpc.events import (
     ConnectionFailed,
     DataReceived,
@@ -149,16 +149,20 @@ class Connection(Http2Endpoint):
                 self.reset_stream(stream_id, ErrorCode.NO_ERROR)  # the client need not send the rest
         super()._settle()
 
-    def answer(self, stream_id: int, start: bytes, data: bytes, trailers: bytes) -> None:
+    def answer(self, stream_id: int, start: bytes, data: Answer, trailers: bytes) -> None:
         """Send an answer's headers (`start`), data and trailers. `start` is empty if the headers are sent
         already."""
         stream = self._streams.get(stream_id)
-        if start and stream and stream.remote_ended and self.sender.whole(stream_id, start, data, trailers):
+        is_ready = start and stream and stream.remote_ended
+        if is_ready and not isinstance(data, list) and self.sender.whole(stream_id, start, data, trailers):
             del self._streams[stream_id]
             return
         if start:
             self.sender.headers(stream_id, start)
-        self.sender.data(stream_id, data)
+        if isinstance(data, list):
+            self.sender.pieces(stream_id, data)
+        else:
+            self.sender.data(stream_id, data)
         self.end(stream_id, trailers)
 
     def end(self, stream_id: int, trailers: bytes) -> None:

@@ -19,7 +19,7 @@ from store.api.auth import Token, TokenKeeper
 from store.api.calls import Calls
 from store.api.grpc import streams
 from store.api.grpc.auth_rows import MAY_BLOCK
-from store.api.grpc.call import Call
+from store.api.grpc.call import Answer, Call
 from store.api.grpc.header_block import Head
 from store.api.grpc.server import GrpcConnection, Method, ShortMethod
 from store.api.grpc.unary import UNARY, answer_to, serve_unary
@@ -80,7 +80,7 @@ class GrpcMethods:
             path: partial(calls.count, path[1:].decode(), self._short, UNARY[path]) for path in SHORT
         }
 
-    def _short(self, row: Row, head: Head, peer_name: str, message: bytes) -> Awaitable[bytes]:
+    def _short(self, row: Row, head: Head, peer_name: str, message: bytes) -> Awaitable[Answer]:
         return answer_to(self._for_caller(head, peer_name), row, head, message)
 
     async def _unary(self, row: Row, call: Call) -> None:

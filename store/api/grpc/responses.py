@@ -137,7 +137,7 @@ def kv(header: bytes, response: KvResponse) -> bytes:
 
 def range_message(header: bytes, kvs: bytes, response: RangeResponse) -> bytes:
     """Encode a RangeResponse as protobuf, from its header and its key-values, both encoded already."""
-    return header + kvs + number_field(3, response.more) + number_field(4, response.count)
+    return b"".join((header, kvs, number_field(3, response.more), number_field(4, response.count)))
 
 
 OPERATIONS: dict[type, int] = {RangeResponse: 1, PutResponse: 2, DeleteRangeResponse: 3, TxnResponse: 4}

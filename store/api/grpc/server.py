@@ -17,7 +17,7 @@ from component_base.program import eager, logs
 from component_base.transport.http2_frames import ErrorCode
 from store.api.errors import ServerStopped, TextError, TooManyRequests
 from store.api.grpc import compression
-from store.api.grpc.call import PREFIX_BYTES, Call, CallReset, framed, is_one_message
+from store.api.grpc.call import PREFIX_BYTES, Answer, Call, CallReset, framed_answer, is_one_message
 from store.api.grpc.connection import Connection
 from store.api.grpc.events import (
     ConnectionFailed,
@@ -47,7 +47,7 @@ _PONG_DELAY_S = 0.02  # for a ping that only measures; its client sends no other
 log = logs.get("grpc")
 
 Method = Callable[[Call], Awaitable[None]]
-ShortMethod = Callable[[Head, str, bytes], Awaitable[bytes]]  # (head, client's name, message) → response
+ShortMethod = Callable[[Head, str, bytes], Awaitable[Answer]]  # (head, client's name, message) → response
 
 
 class Unknown(TextError):
@@ -179,7 +179,7 @@ class GrpcConnection(asyncio.Protocol):
             log.exception("a call failed", path=head.path.decode("latin-1"))
             self.end(stream_id, RESPONSE + trailers(Internal.code, Internal.message))
         else:
-            self.answer(stream_id, RESPONSE, framed(answer), TRAILERS_OK)
+            self.answer(stream_id, RESPONSE, framed_answer(answer), TRAILERS_OK)
         self._http.running -= 1
         if self._server.stopping:
             self._schedule()
@@ -261,7 +261,7 @@ class GrpcConnection(asyncio.Protocol):
         self._http.end(stream_id, trailers)
         self._schedule()
 
-    def answer(self, stream_id: int, start: bytes, message: bytes, trailers: bytes) -> None:
+    def answer(self, stream_id: int, start: bytes, message: Answer, trailers: bytes) -> None:
         """Send a whole answer. Flush it at once if no other call is running whose answer could share the write."""
         self._http.answer(stream_id, start, message, trailers)
         if self._http.running == 1 and not self._flushing:

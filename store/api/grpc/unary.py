@@ -10,7 +10,7 @@ from store.api import messages as m
 from store.api.grpc import requests as _requests  # noqa: F401  (declares the field numbers)
 from store.api.grpc import responses as encode
 from store.api.grpc.auth_rows import response as auth_response
-from store.api.grpc.call import Call, MessageError, joining, wants_leader
+from store.api.grpc.call import Answer, Call, MessageError, wants_leader
 from store.api.grpc.header_block import Head
 from store.api.grpc.protobuf import read
 from store.api.methods import METHODS, Encoder, Row, full_name
@@ -81,7 +81,7 @@ async def serve_unary(service: StoreService, row: Row, call: Call) -> None:
     call.answer(await answer_to(service, row, call.head, message))
 
 
-async def answer_to(service: StoreService, row: Row, head: Head, message: bytes) -> bytes:
+async def answer_to(service: StoreService, row: Row, head: Head, message: bytes) -> Answer:
     kind, handler, encoder = row
     request = read_message(kind, message)
     if wants_leader(head):
@@ -92,6 +92,5 @@ async def answer_to(service: StoreService, row: Row, head: Head, message: bytes)
     revision = 0 if isinstance(response, m.MembersResponse) else getattr(response, "revision", None)
     header = encode.header_field(service.header(revision))  # None means the current revision
     if long_answers.is_long(response):
-        pieces = await service.paced(long_answers.as_protobuf(header, response))
-        return await service.paced(joining(pieces))
+        return await service.paced(long_answers.as_protobuf(header, response))
     return encoder(header, response)

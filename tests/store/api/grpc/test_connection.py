@@ -120,13 +120,14 @@ def test_equal_and_changing_headers_are_all_understood(pair: Pair) -> None:
         assert started.head.headers == expected
 
 
-def test_a_long_answer_waits_for_windows(pair: Pair) -> None:
+@pytest.mark.parametrize("is_in_pieces", [False, True])
+def test_a_long_answer_waits_for_windows(pair: Pair, is_in_pieces: bool) -> None:
     stream_id = pair.request(b"x")
     pair.exchange()
     body = bytes(range(256)) * 4096  # 1 MiB
-    pair.server.sender.headers(stream_id, RESPONSE)
-    assert pair.server.sender.data(stream_id, body) > 0
-    pair.server.end(stream_id, TRAILERS_OK)
+    pieces = [b"", body[:5], b"", body[5:70_000], body[70_000:], b""]
+    pair.server.answer(stream_id, RESPONSE, pieces if is_in_pieces else body, TRAILERS_OK)
+    assert pair.server.sender.queued_bytes > 0
     received, ended = b"", False
     while not ended:
         _, answer = pair.exchange()
