@@ -861,6 +861,7 @@ NAMES = {
         "message_field": "component_base.encodings.protobuf",
     },
     "store.api.commands": {"CONDITIONS_VERSION": "store.data_version"},
+    "store.api.grpc.call": {"joining": "balsa_compat.store"},
     "store.api.housekeeping": {
         "LEADER_INTERVAL_S": "balsa_compat.constants",
         "count_leaders": "balsa_compat.store",
@@ -883,6 +884,10 @@ NAMES = {
     "store.api.leases": {"can_enable_conditions": "balsa_compat.store"},
     "store.api.machine": {"LEASES_PER_CHUNK": "store.api.machine_snapshot"},
     "store.api.metrics": {"Metrics.look_at_leader": "balsa_compat.store"},
+    "store.api.service": {
+        "MAX_REQUEST_BYTES": "store.api.service_parts",
+        "QUOTA_BYTES": "store.api.service_parts",
+    },
     "store.client.codec": {
         "ErrorBody": "store.client.refusals",
         "error_of": "store.client.refusals",

@@ -78,7 +78,7 @@ class OwnData:
     def fit_under_quota(self, new: list[Record], quota_bytes: int, used_bytes: int = 0) -> list[Record]:
         """Return the `new` keys if a store has room for them. Otherwise drop them, because a full store refuses the
         writes of all its clients. As in etcd's flag, a quota of 0 is the default, and a negative quota is off."""
-        from store.api.service import QUOTA_BYTES  # `balsa save` does without this slow import.
+        from store.api.service_parts import QUOTA_BYTES  # `balsa save` does without this slow import.
 
         size_bytes = sum(RECORD_OVERHEAD_BYTES + len(each.key) + len(each.value) for each in new)
         quota_bytes = quota_bytes or QUOTA_BYTES

@@ -15,7 +15,7 @@ from component_base.program.flags import Parser, parse_duration
 from component_base.program.process import FatalError
 from store.api import hash_check
 from store.api.grpc.keepalive import MIN_TIME_S
-from store.api.service import MAX_REQUEST_BYTES, QUOTA_BYTES
+from store.api.service_parts import MAX_REQUEST_BYTES, QUOTA_BYTES
 from store.auth.tokens import TOKEN_TTL_S
 from store.mvcc.txn import MAX_TXN_OPS
 from store.raft.disk import OsDisk

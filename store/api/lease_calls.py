@@ -6,7 +6,6 @@ import secrets
 from collections.abc import Iterable
 from functools import partial
 from itertools import chain
-from typing import TYPE_CHECKING
 
 from store import data_version
 from store.api import commands as c
@@ -21,17 +20,15 @@ from store.api.messages import (
     LeasesResponse,
     LeaseTimeToLiveResponse,
 )
+from store.api.service_parts import Service
 from store.auth import authorize
 from store.auth.errors import UserEmpty
 from store.lease.table import MAX_LEASES, MAX_TTL_S
 from store.mvcc import slices
 from store.mvcc.errors import LeaseTtlTooLarge
 
-if TYPE_CHECKING:
-    from store.api.service import StoreService
 
-
-async def grant(service: StoreService, id: int, ttl_s: int, name: c.Name | None = None) -> LeaseResult:
+async def grant(service: Service, id: int, ttl_s: int, name: c.Name | None = None) -> LeaseResult:
     if service.machine.auth.enabled:
         await service.auth.admit(service.auth.require_user)
     if ttl_s > MAX_TTL_S:
@@ -47,13 +44,13 @@ async def grant(service: StoreService, id: int, ttl_s: int, name: c.Name | None 
     return result
 
 
-async def revoke(service: StoreService, id: int, name: c.Name | None = None) -> LeaseResult:
+async def revoke(service: Service, id: int, name: c.Name | None = None) -> LeaseResult:
     result: LeaseResult = await service.propose(c.LeaseRevoke(id), name, service.auth.require_user)
     service.counters.leases_revoked += 1
     return result
 
 
-async def renew(service: StoreService, id: int) -> LeaseResult:
+async def renew(service: Service, id: int) -> LeaseResult:
     """Renew a lease through the log, so that every member knows of it and a new leader cannot have missed
     it."""
     result: LeaseResult = await service.propose(
@@ -63,7 +60,7 @@ async def renew(service: StoreService, id: int) -> LeaseResult:
     return result
 
 
-async def renew_together(service: StoreService, ids: list[int]) -> list[LeaseResult] | None:
+async def renew_together(service: Service, ids: list[int]) -> list[LeaseResult] | None:
     """Renew leases with at most one command. A lease that does not exist gets a TTL of 0.
 
     Return None if each lease needs `renew`, because authentication is on or a member is too old.
@@ -93,13 +90,13 @@ async def renew_together(service: StoreService, ids: list[int]) -> list[LeaseRes
     return results
 
 
-def _authorize_renewal(service: StoreService, id: int) -> None:
+def _authorize_renewal(service: Service, id: int) -> None:
     service.auth.require_user()
     if (caller := service.caller) is not None:
         authorize.check_lease(service.machine.auth, caller, service.machine.leases.keys_of(id))
 
 
-async def time_to_live(service: StoreService, id: int, keys: bool) -> LeaseTimeToLiveResponse:
+async def time_to_live(service: Service, id: int, keys: bool) -> LeaseTimeToLiveResponse:
     try:
         await service.linearize()
     except TimedOut:
@@ -117,14 +114,14 @@ async def time_to_live(service: StoreService, id: int, keys: bool) -> LeaseTimeT
     return LeaseTimeToLiveResponse(id, remaining_s, lease.ttl_s, bound)
 
 
-def _authorize_reading(service: StoreService, keys: Iterable[bytes]) -> list[None]:
+def _authorize_reading(service: Service, keys: Iterable[bytes]) -> list[None]:
     if (caller := service.caller) is not None:
         for key in keys:
             service.machine.auth.check_range(caller, key, b"", write=False)
     return []
 
 
-async def list_all(service: StoreService) -> LeasesResponse:
+async def list_all(service: Service) -> LeasesResponse:
     await service.linearize()
     service.auth.require_user()
     ids = service.machine.leases.ids()

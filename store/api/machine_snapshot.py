@@ -9,19 +9,18 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from itertools import chain, islice
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 import msgspec
 
 from store import data_version
 from store.api import commands as c
-from store.api.sessions import Session
+from store.api.sessions import Session, SessionTable
 from store.auth import messages as auth
-from store.lease.table import Lease
+from store.auth.table import AuthTable
+from store.lease.table import Lease, LeaseTable
 from store.mvcc import snapshot
-
-if TYPE_CHECKING:
-    from store.api.machine import StoreMachine
+from store.mvcc.store import MvccStore
 
 LEASES_PER_CHUNK = 1000
 
@@ -38,10 +37,22 @@ _decode_version = msgspec.msgpack.Decoder(tuple[int, int]).decode  # (version, t
 _decode_session = msgspec.msgpack.Decoder(Session).decode
 
 
+class State(Protocol):
+    """The parts of the state machine that a snapshot holds."""
+
+    alarms: set[Alarm]
+    auth: AuthTable
+    downgrade: str
+    version: int
+    sessions: SessionTable
+    leases: LeaseTable
+    store: MvccStore
+
+
 class MachineView:
     """The state at one moment, in chunks; see `MvccView` for why that costs nothing."""
 
-    def __init__(self, machine: StoreMachine) -> None:
+    def __init__(self, machine: State) -> None:
         self._alarms = sorted(machine.alarms)
         self._users = None if machine.auth.is_pristine else machine.auth.dump()
         self._downgrade = machine.downgrade

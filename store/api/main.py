@@ -48,7 +48,8 @@ from store.api.leases import LeaseKeeper
 from store.api.machine import StoreMachine
 from store.api.metrics import Metrics
 from store.api.probes import Probes
-from store.api.service import VERSION, Limits, StoreService
+from store.api.service import VERSION, StoreService
+from store.api.service_parts import Limits
 from store.raft import Corrupted, Forgotten, RaftConfig, RaftNode, StorageError, power_loss
 from store.raft.config import Limits as RaftLimits
 from store.raft.errors import Differs, Diverged, Foreign, Incomplete

@@ -4,20 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import Any, NoReturn
 
 from component_base.program.ticks import POLL_S, tick
 from store import data_version
 from store.api import commands as c
 from store.api import quota, version_switch
+from store.api.service_parts import Service
 from store.mvcc.errors import NoSpace, RequestError
-
-if TYPE_CHECKING:
-    from store.api.service import StoreService
 
 
 async def write_near_quota(
-    service: StoreService, command: c.Command, name: c.Name | None, check: Callable[[], object] | None
+    service: Service, command: c.Command, name: c.Name | None, check: Callable[[], object] | None
 ) -> Any:
     """Propose a write that seems to reach the quota, unless it still does with an up-to-date size. Raises
     RequestError."""
@@ -30,7 +28,7 @@ async def write_near_quota(
     return await service.propose(command, name, check)
 
 
-async def watch_size(service: StoreService) -> None:
+async def watch_size(service: Service) -> None:
     """Check the store's size periodically, and raise the NOSPACE alarm when writes through other members have
     taken this one to its quota.
     """
@@ -42,7 +40,7 @@ async def watch_size(service: StoreService) -> None:
                 await _raise_no_space_if_full(service)
 
 
-async def _raise_no_space_if_full(service: StoreService) -> None:
+async def _raise_no_space_if_full(service: Service) -> None:
     await _update_size(service)
     if (
         service.machine.store.size_bytes >= service.limits.full_at_bytes
@@ -51,13 +49,13 @@ async def _raise_no_space_if_full(service: StoreService) -> None:
         await _raise_no_space(service)
 
 
-async def _update_size(service: StoreService) -> None:
+async def _update_size(service: Service) -> None:
     """Catch up and free compacted history, since a member that lags or replays its log has an old size."""
     await service.linearize()
     await service.release()
 
 
-async def _raise_no_space(service: StoreService) -> NoReturn:
+async def _raise_no_space(service: Service) -> NoReturn:
     member_id = service.engine.status().member_id
     if (member_id, "NOSPACE") not in service.machine.alarms:
         alarm: c.Command = c.NoSpaceUnlessCompacted(member_id, service.machine.store.compact_revision)

@@ -22,11 +22,9 @@ import time
 import zlib
 from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
-from dataclasses import dataclass, field
 from functools import lru_cache, partial
 from typing import Any, TypeVar
 
-from component_base.program.histogram import Histogram, exponential
 from store import data_version
 from store.api import commands as c
 from store.api import lease_calls, quota, quota_guard, version_switch
@@ -53,6 +51,7 @@ from store.api.messages import (
     LeaseTimeToLiveResponse,
     StatusResponse,
 )
+from store.api.service_parts import Counters, Limits
 from store.auth import authorize
 from store.auth.errors import OldRevision, UserEmpty
 from store.auth.messages import As
@@ -77,8 +76,6 @@ from store.raft.interface import Engine, RaftError, RaftStatus, Role
 
 VERSION = "3.6.0"  # the etcd API that this store presents
 CLUSTER_VERSION = "3.6"
-MAX_REQUEST_BYTES = 3 * 512 * 1024  # 1.5 MiB, etcd's default
-QUOTA_BYTES = 2 * 1024**3  # etcd's default
 STATUS_AGE_S = 0.02
 NEVER_COMPACTED = -1  # etcd reports this value
 _MIDWAY_POLL_S = 0.01
@@ -87,44 +84,9 @@ _RELEASE_PAUSE_S = 0.002
 _CATCH_UP_WITHOUT_USERS_S = 1.0  # This is short, since authentication is very probably off.
 _CACHED_CERTIFICATES = 256
 _LEARNER = Role.LEARNER  # members of an enumeration are slow to look up
-_RANGE_BOUNDS_S = exponential(0.0001, 2, 20)  # etcd's buckets
 
 _T = TypeVar("_T")
 _Check = Callable[[], object]  # raises AuthError if the caller lacks a permission
-
-
-@dataclass(slots=True)
-class Limits:
-    request_bytes: int = MAX_REQUEST_BYTES
-    txn_ops: int = MAX_TXN_OPS
-    quota_bytes: int = QUOTA_BYTES
-    request_timeout_s: float = 7.0  # as in etcd: 5 s and two election timeouts
-    min_lease_ttl_s: int = 2
-
-    @property
-    def full_at_bytes(self) -> int:
-        """Return the size at which writes are refused. A negative quota turns the limit off, as in etcd."""
-        return self.quota_bytes if self.quota_bytes >= 0 else 2**63
-
-
-@dataclass(slots=True)
-class Counters:
-    """What the service counts for /metrics; plain numbers, since they are on the hot path."""
-
-    put: int = 0
-    range: int = 0
-    delete: int = 0
-    txn: int = 0
-    leases_granted: int = 0
-    leases_revoked: int = 0
-    leases_renewed: int = 0
-    read_indexes_failed: int = 0
-    proposals_failed: int = 0
-    proposals_pending: int = 0
-    health_successes: int = 0
-    health_failures: int = 0
-    range_times: Histogram = field(default_factory=partial(Histogram, _RANGE_BOUNDS_S))
-    failed_range_times: Histogram = field(default_factory=partial(Histogram, _RANGE_BOUNDS_S))
 
 
 class StoreService:

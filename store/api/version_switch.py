@@ -2,14 +2,30 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
+from typing import Any, Protocol
 
 from store.api import commands as c
+from store.api.machine import StoreMachine
 from store.data_version import CONDITIONS_VERSION, Capability
 from store.raft.interface import Engine
 
-if TYPE_CHECKING:
-    from store.api.service import StoreService
+
+class Switcher(Protocol):
+    """The part of the service that a switch needs."""
+
+    engine: Engine
+    machine: StoreMachine
+
+    def as_member(self) -> Switcher: ...
+
+    async def propose(
+        self,
+        command: c.Command,
+        name: c.Name | None = ...,
+        check: Callable[[], object] | None = ...,
+        attempts: int = ...,
+    ) -> Any: ...
 
 
 def command_for(capability: Capability, engine: Engine) -> c.Command | None:
@@ -19,7 +35,7 @@ def command_for(capability: Capability, engine: Engine) -> c.Command | None:
     return c.EnableConditions() if capability.since == CONDITIONS_VERSION else c.SetVersion(capability.since)
 
 
-async def enable(service: StoreService, capability: Capability) -> bool:
+async def enable(service: Switcher, capability: Capability) -> bool:
     """Enable a capability if that is necessary and possible, and return whether the cluster has it now. Raises
     RequestError."""
     if not service.machine.has(capability) and (command := command_for(capability, service.engine)):

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import Any, Protocol
 
 from component_base.program import logs
 from store.raft.config import RaftConfig
@@ -21,19 +21,26 @@ from store.raft.membership import Change, Operation
 from store.raft.replica import Replica
 from store.raft.storage import Storage
 
-if TYPE_CHECKING:
-    from store.raft.engine import RaftNode
-
 AWAITED_S = 5.0
 """The interval between two warnings that this member waits for others."""
 
 _log = logs.get("store.raft")
 
 
+class Node(Protocol):
+    """The requests of the engine that the chores make."""
+
+    def propose(self, command: bytes, *, change: Change) -> Awaitable[Any]: ...
+
+    async def read_index(self) -> int: ...
+
+    async def transfer_leadership(self, to_member_id: int) -> None: ...
+
+
 class MemberChores:
     def __init__(
         self,
-        node: RaftNode,
+        node: Node,
         replica: Replica,
         config: RaftConfig,
         storage: Storage,

@@ -26,7 +26,7 @@ from cluster.why import probe, urls
 from component_base.program.overload import MOST_SLOWDOWN
 from control_plane.api import machines, skipped_time
 from node.network.links import MTU_BYTES
-from store.api.service import MAX_REQUEST_BYTES, QUOTA_BYTES
+from store.api.service_parts import MAX_REQUEST_BYTES, QUOTA_BYTES
 from store.raft import late
 from tests.store.limits_page import figures, misfits
 

@@ -47,7 +47,7 @@ from control_plane.journal import catch_up, encoder, format, writer
 from control_plane.scheduler import extenders, waiting
 from control_plane.scheduler.dynamic_resources import allocator
 from control_plane.scheduler.dynamic_resources.requests import MAX_RESULTS
-from store.api.service import MAX_REQUEST_BYTES
+from store.api.service_parts import MAX_REQUEST_BYTES
 from store.client import pages
 from store.client.client import REQUEST_TIMEOUT_S
 from tests.store.limits_page import figures, misfits

@@ -22,6 +22,7 @@ from store.api import (
     json_gateway,
     json_streams,
     service,
+    service_parts,
     sessions,
     snapshot_file,
     watch_session,
@@ -45,8 +46,8 @@ PROMISED = {
         service.Limits().request_timeout_s,
     ],
     "speed at which a snapshot is written": [RAFT.snapshot_bytes_per_s],
-    "Total data size": [service.QUOTA_BYTES],
-    "Store request size": [service.MAX_REQUEST_BYTES],
+    "Total data size": [service_parts.QUOTA_BYTES],
+    "Store request size": [service_parts.MAX_REQUEST_BYTES],
     "Total size of the members' peer URLs": [cluster.MAX_URL_BYTES],
     "Operations per transaction": [MAX_TXN_OPS],
     "writes that wait at a member": [RAFT.in_flight, RAFT.in_flight_bytes],
@@ -77,7 +78,7 @@ def test_the_page_of_limits_is_true(what: str) -> None:
     assert figures(what) == PROMISED[what]
 
 
-REQUEST = service.MAX_REQUEST_BYTES
+REQUEST = service_parts.MAX_REQUEST_BYTES
 NESTED = {
     "a request by gRPC": [
         REQUEST,
@@ -116,7 +117,7 @@ NESTED = {
         snapshot.MAX_META_BYTES,
         snapshot.SYNC_EVERY_BYTES,
         snapshot.CUT_BYTES,
-        service.QUOTA_BYTES,
+        service_parts.QUOTA_BYTES,
     ],
     "a snapshot on its way to a client": [
         pages.PAGE_BYTES,
@@ -168,4 +169,4 @@ def test_what_one_layer_lets_pass_fits_into_the_next(way: str) -> None:
 
 def test_the_log_is_written_in_whole_blocks() -> None:
     sizes = [segment_file.BUFFER_BYTES, segment_file.ZEROS_BYTES, disk.BULK_BYTES, RAFT.segment_bytes]
-    assert [each for each in sizes if each % 4096 or not 4096 <= each <= service.QUOTA_BYTES] == []
+    assert [each for each in sizes if each % 4096 or not 4096 <= each <= service_parts.QUOTA_BYTES] == []

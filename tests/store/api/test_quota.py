@@ -8,7 +8,8 @@ from store.api import commands as c
 from store.api.leases import LeaseKeeper
 from store.api.machine import StoreMachine
 from store.api.quota import cost_bytes
-from store.api.service import Limits, StoreService
+from store.api.service import StoreService
+from store.api.service_parts import Limits
 from store.data_version import CONDITIONS_VERSION
 from store.mvcc.errors import NoSpace
 from store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest

@@ -9,7 +9,8 @@ from store.api import messages as m
 from store.api.errors import from_raft
 from store.api.leases import LeaseKeeper
 from store.api.machine import StoreMachine
-from store.api.service import Limits, StoreService
+from store.api.service import StoreService
+from store.api.service_parts import Limits
 from store.data_version import CONDITIONS_VERSION, SESSIONS_VERSION
 from store.mvcc.errors import Code, NoSpace, RequestError, TooManyOps
 from store.mvcc.messages import (

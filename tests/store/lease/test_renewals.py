@@ -6,7 +6,8 @@ from store.api import commands as c
 from store.api.errors import NoLeader, ServerStopped, TimedOut
 from store.api.leases import LeaseKeeper
 from store.api.machine import StoreMachine
-from store.api.service import Limits, StoreService
+from store.api.service import StoreService
+from store.api.service_parts import Limits
 from store.auth import messages as auth
 from store.data_version import SESSIONS_VERSION
 from store.mvcc.errors import RequestError
