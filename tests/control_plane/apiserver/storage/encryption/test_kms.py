@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import Callable, Iterator
 from concurrent import futures
 from contextlib import suppress
@@ -141,7 +142,7 @@ def test_no_messages(raw: bytes) -> None:
 class Plugin:
     """A plugin as its author would run it."""
 
-    def __init__(self, socket: Path) -> None:
+    def __init__(self, socket: Path, scheme: str = "unix://") -> None:
         self.key_id = "outside-1"
         self.decrypted = 0
         self._keys = {name: AESGCM(name.encode() * 3 + b"xxxxx") for name in ("outside-1", "outside-2")}
@@ -155,7 +156,7 @@ class Plugin:
         self._server.add_generic_rpc_handlers(
             (grpc.method_handlers_generic_handler("v2.KeyManagementService", handlers),)
         )
-        self._server.add_insecure_port(f"unix://{socket}")
+        self._server.add_insecure_port(f"{scheme}{socket}")
         self._server.start()
 
     def _status(self, request: bytes, _: Any) -> bytes:
@@ -204,6 +205,15 @@ def test_over_http(plugin: Plugin, tmp_path: Path) -> None:
         assert plugin.decrypted == 1
         assert api.request("PUT", SECRETS + "/a", made).status == 200
         assert b"outside-2" in api.stored("secrets/default/a"), "an update that changes nothing rewrites it"
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has abstract sockets")
+async def test_a_plugin_on_an_abstract_socket(tmp_path: Path) -> None:
+    plugin = Plugin(tmp_path, "unix-abstract:")
+    try:
+        assert await GrpcService(f"unix:///@{tmp_path}", 60).status() == ("v2", "ok", "outside-1")
+    finally:
+        plugin.stop()
 
 
 async def test_the_plugins_messages(plugin: Plugin, tmp_path: Path) -> None:
