@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from control_plane.api import meta
+from control_plane.api import feature_gates, meta
 from control_plane.api.conversion import convert
 from control_plane.api.meta import Object
 from control_plane.api.tables.layout import Cells, table
@@ -21,6 +21,9 @@ _ROLE_LABEL, _OLD_ROLE_LABEL = "node-role.kubernetes.io/", "kubernetes.io/role"
 def node(obj: Object, now_s: float) -> Cells:
     status = obj.get("status") or {}
     info = status.get("nodeInfo") or {}
+    kernel = info.get("kernelVersion") or UNKNOWN
+    if info.get("architecture") and feature_gates.is_at_least(36):
+        kernel += f" ({info['architecture']})"
     return [
         name_of(obj),
         _node_status(obj),
@@ -30,7 +33,7 @@ def node(obj: Object, now_s: float) -> Cells:
         _first_address(status, "InternalIP"),
         _first_address(status, "ExternalIP"),
         info.get("osImage") or UNKNOWN,
-        info.get("kernelVersion") or UNKNOWN,
+        kernel,
         info.get("containerRuntimeVersion") or UNKNOWN,
     ]
 
@@ -76,6 +79,11 @@ def secret(obj: Object, now_s: float) -> Cells:
 @table("v1", "serviceaccounts", "Name, Secrets, Age")
 def service_account(obj: Object, now_s: float) -> Cells:
     return [name_of(obj), len(obj.get("secrets") or ()), age_of(obj, now_s)]
+
+
+@table("v1", "serviceaccounts", "Name, Age", since=35)
+def _service_account_without_secrets(obj: Object, now_s: float) -> Cells:
+    return [name_of(obj), age_of(obj, now_s)]
 
 
 def _event(obj: Object, now_s: float) -> Cells:

@@ -4,7 +4,8 @@
     def deployment(obj, now_s): return [...]
 
 Columns after the bar are wide ones, as is one with a plus before it. `Desired:integer` gives a column
-another type than string.
+another type than string. If Kubernetes has changed a kind's columns, the kind has several tables, and `since`
+names the minor version from which each newer table applies.
 """
 
 from __future__ import annotations
@@ -13,13 +14,16 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
+from control_plane.api import feature_gates
 from control_plane.api.meta import Object
 from control_plane.api.registry import Resource
 
 Cells = list[Any]
 Printer = Callable[[Object, float], Cells]
 
-_TABLES: dict[str, tuple[list[dict[str, Any]], Printer]] = {}
+_Table = tuple[list[dict[str, Any]], Printer]
+
+_TABLES: dict[str, dict[int, _Table]] = {}  # by resource, then by the first minor version
 _CONDITIONS: dict[str, Callable[[Object], list[dict[str, str]]]] = {}
 _READ: dict[str, Object] = {}
 
@@ -30,13 +34,14 @@ class Row:
     conditions: list[dict[str, str]] = field(default_factory=list)
 
 
-def table(api_version: str, resource: str, layout: str) -> Callable[[Printer], Printer]:
+def table(api_version: str, resource: str, layout: str, since: int = 0) -> Callable[[Printer], Printer]:
     group = api_version.rpartition("/")[0]
     name = f"{resource}.{group}" if group else resource
 
     def register(printer: Printer) -> Printer:
-        assert name not in _TABLES, f"{name} has a table already"
-        _TABLES[name] = (parse_layout(layout), printer)
+        versions = _TABLES.setdefault(name, {})
+        assert all(other < since for other in versions), f"{name} has a table for 1.{since} or later already"
+        versions[since] = (parse_layout(layout), printer)
         return printer
 
     return register
@@ -96,15 +101,24 @@ def columns(resource: Resource) -> list[dict[str, Any]]:
     """Return a resource's column definitions. They are shared and must not be modified."""
     if resource.custom_kind is not None:
         return resource.custom_kind.columns
-    return _TABLES.get(resource.group_resource, _DEFAULT)[0]
+    return _table_of(resource)[0]
 
 
 def row(resource: Resource, obj: Object, now_s: float) -> Row:
     if resource.custom_kind is not None:
         return Row(resource.custom_kind.cells(obj, now_s))
-    printer = _TABLES.get(resource.group_resource, _DEFAULT)[1]
+    printer = _table_of(resource)[1]
     finished = _CONDITIONS.get(resource.group_resource)
     return Row(printer(obj, now_s), finished(obj) if finished else [])
+
+
+def _table_of(resource: Resource) -> _Table:
+    """Return the resource's table in the emulated release."""
+    found = _DEFAULT
+    for since, each in _TABLES.get(resource.group_resource, {}).items():
+        if feature_gates.is_at_least(since):
+            found = each
+    return found
 
 
 def _default_cells(obj: Object, now_s: float) -> Cells:
@@ -112,4 +126,4 @@ def _default_cells(obj: Object, now_s: float) -> Cells:
     return [metadata.get("name", ""), metadata.get("creationTimestamp") or ""]
 
 
-_DEFAULT: tuple[list[dict[str, Any]], Printer] = (parse_layout("Name, Created At:date"), _default_cells)
+_DEFAULT: _Table = (parse_layout("Name, Created At:date"), _default_cells)

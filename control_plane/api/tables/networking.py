@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from control_plane.api import ingress_status, meta
+from control_plane.api import feature_gates, ingress_classes, ingress_status, meta
 from control_plane.api.meta import Object
 from control_plane.api.tables.layout import Cells, table
 from control_plane.api.tables.text import (
@@ -123,7 +123,9 @@ def ingress_class(obj: Object, now_s: float) -> Cells:
     if parameters:
         group = f".{parameters['apiGroup']}" if parameters.get("apiGroup") else ""
         shown = f"{parameters.get('kind', '')}{group}/{parameters.get('name', '')}"
-    return [name_of(obj), spec.get("controller", ""), shown, age_of(obj, now_s)]
+    is_default = meta.annotations(obj).get(ingress_classes.DEFAULT_ANNOTATION) == "true"
+    name = name_of(obj) + (" (default)" if is_default and feature_gates.is_at_least(36) else "")
+    return [name, spec.get("controller", ""), shown, age_of(obj, now_s)]
 
 
 @table("networking.k8s.io/v1", "networkpolicies", "Name, Pod-Selector, Age")

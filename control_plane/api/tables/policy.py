@@ -274,3 +274,25 @@ def resource_slice(obj: Object, now_s: float) -> Cells:
     spec = _spec(obj)
     pool = (spec.get("pool") or {}).get("name", "")
     return [name_of(obj), spec.get("nodeName") or UNSET, spec.get("driver", ""), pool, age_of(obj, now_s)]
+
+
+@table(
+    "apiextensions.k8s.io/v1",
+    "customresourcedefinitions",
+    "Name, Scope, Versions, Created At:date | Group, Kind, ShortNames, Established:boolean",
+    since=37,
+)
+def _definition(obj: Object, now_s: float) -> Cells:
+    spec = _spec(obj)
+    names = spec.get("names") or {}
+    served = [each for each in spec.get("versions") or () if each.get("served")]
+    return [
+        name_of(obj),
+        spec.get("scope", ""),
+        ",".join(sorted(each["name"] + ("(storage)" if each.get("storage") else "") for each in served)),
+        meta.metadata(obj).get("creationTimestamp") or "",
+        spec.get("group", ""),
+        names.get("kind", ""),
+        ",".join(names.get("shortNames") or ()),
+        meta.condition_is_true(obj, "Established"),
+    ]

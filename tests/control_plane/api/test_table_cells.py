@@ -127,7 +127,7 @@ CORE = {
             => NotReady | <none> | 5m | | <none> | <none> | <unknown> | <unknown> | <unknown>
     """,
     "configmaps": "data: {a: '', b: '', c: ''}, binaryData: {d: '', e: ''} => 5 | 5m",
-    "serviceaccounts": "secrets: [{}, {}] => 2 | 5m",
+    "serviceaccounts": "secrets: [{}, {}] => 5m",
     "events": """
         involvedObject: {kind: Node}, reportingComponent: c, reportingInstance: i
             => <unknown> | | | node | | c, i | | <unknown> | 1

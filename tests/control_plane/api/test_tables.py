@@ -265,7 +265,7 @@ ROWS: list[Any] = [
     pytest.param("namespaces", {"status": {"phase": "Active"}}, ["x", "Active", "5m"], id="namespace"),
     pytest.param("configmaps", {"data": {"a": ""}, "binaryData": {"b": ""}}, ["x", 2, "5m"], id="configmap"),
     pytest.param("secrets", {"type": "Opaque", "data": {"a": ""}}, ["x", "Opaque", 1, "5m"], id="secret"),
-    pytest.param("serviceaccounts", {}, ["x", 0, "5m"], id="serviceaccount"),
+    pytest.param("serviceaccounts", {}, ["x", "5m"], id="serviceaccount"),
     pytest.param(
         "events",
         {
@@ -370,3 +370,52 @@ def test_every_kind_prints_even_when_it_is_empty(kind: Resource) -> None:
     row = tables.row(kind, {"metadata": {"name": "x"}}, NOW_S)
     assert len(row.cells) == len(tables.columns(kind))
     assert all(column["name"] for column in tables.columns(kind))
+
+
+DEFINITION = {
+    "spec": {
+        "group": "example.com",
+        "scope": "Namespaced",
+        "names": {"kind": "Thing", "shortNames": ["t", "th"]},
+        "versions": [
+            {"name": "v2", "served": True},
+            {"name": "v1", "served": True, "storage": True},
+            {"name": "v3", "served": False},
+        ],
+    },
+    "status": {"conditions": [{"type": "Established", "status": "True"}]},
+}
+DEFAULT_CLASS = {"metadata": {"annotations": {"ingressclass.kubernetes.io/is-default-class": "true"}}}
+
+
+@pytest.mark.parametrize(
+    ("name", "obj", "since", "before", "after"),
+    [
+        ("serviceaccounts", {"secrets": [{}]}, 35, ["x", 1, "5m"], ["x", "5m"]),
+        (
+            "ingressclasses.networking.k8s.io",
+            DEFAULT_CLASS,
+            36,
+            ["x", "", "<none>", "5m"],
+            ["x (default)", "", "<none>", "5m"],
+        ),
+        (
+            "customresourcedefinitions.apiextensions.k8s.io",
+            DEFINITION,
+            37,
+            ["x", CREATED],
+            ["x", "Namespaced", "v1(storage),v2", CREATED, "example.com", "Thing", "t,th", True],
+        ),
+    ],
+)
+def test_a_table_follows_the_release(gates, name: str, obj: Object, since: int, before, after) -> None:
+    for minor, cells in ((since - 1, before), (since, after)):
+        gates("", minor)
+        assert shown(name, deepcopy(obj), wide=True) == cells
+
+
+@pytest.mark.parametrize(("minor", "kernel"), [(35, "6.1"), (36, "6.1 (arm64)")])
+def test_the_kernel_of_a_node_has_its_architecture(gates, minor: int, kernel: str) -> None:
+    gates("", minor)
+    node = {"status": {"nodeInfo": {"kernelVersion": "6.1", "architecture": "arm64"}}}
+    assert shown("nodes", node, wide=True)[-2] == kernel

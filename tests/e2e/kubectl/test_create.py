@@ -47,9 +47,9 @@ def test_access(kubectl: Kubectl) -> None:
 $ create serviceaccount robot
 serviceaccount/robot created
 $ get serviceaccounts
-NAME      SECRETS   AGE
-default   0         <age>
-robot     0         <age>
+NAME      AGE
+default   <age>
+robot     <age>
 $ create role reader --verb=get,list --resource=pods,pods/log
 role.rbac.authorization.k8s.io/reader created
 $ create rolebinding readers --role=reader --user=jane --serviceaccount={name}:robot
