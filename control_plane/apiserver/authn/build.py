@@ -10,6 +10,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from certs.serviceaccount import PublicKey, load_private_key, load_public_keys
+from component_base.program.process import FatalError
+from control_plane.api import feature_gates
 from control_plane.apiserver.admission.interface import Reader, Writer
 from control_plane.apiserver.authn.anonymous import AnonymousAuthenticator, AnonymousConfig
 from control_plane.apiserver.authn.audiences import ForAPIAudiences
@@ -87,6 +89,7 @@ def build_authenticator(
     The order is kube-apiserver's: front proxy, certificate, tokens, anonymous. `writer` is used to record which
     tokens in Secrets are in use.
     """
+    _check_front_proxy(options)
     keys = _public_keys(options)
     config_file = options.token_webhook_config_file
     webhook = ReviewClient.load(config_file) if config_file is not None else None
@@ -156,6 +159,20 @@ def _token_authenticators(
         version, ttl_s = options.token_webhook_version, options.token_webhook_cache_ttl_s
         found.append(WebhookAuthenticator(webhook, audiences, version, ttl_s))
     return found
+
+
+def _check_front_proxy(options: AuthenticationOptions) -> None:
+    """Raise FatalError if any client certificate would pass as a front proxy's, which can name any user."""
+    proxy_file, client_file = options.requestheader_client_ca_file, options.client_ca_file
+    if proxy_file is None or client_file is None:
+        return
+    if options.requestheader_allowed_names or not feature_gates.is_at_least(35):
+        return
+    if set(load_authorities(proxy_file.read_bytes())) & set(load_authorities(client_file.read_bytes())):
+        raise FatalError(
+            "--requestheader-client-ca-file and --client-ca-file share a CA, so any client could act as any user; "
+            "name the front proxies with --requestheader-allowed-names"
+        )
 
 
 def _public_keys(options: AuthenticationOptions) -> list[PublicKey]:

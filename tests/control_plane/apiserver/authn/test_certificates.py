@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import ssl
 import time
+from dataclasses import replace
 from http.client import HTTPSConnection
 from pathlib import Path
 
@@ -12,6 +13,7 @@ import pytest
 from cryptography import x509
 
 from certs.ca import CertificateAuthority
+from component_base.program.process import FatalError
 from control_plane.apiserver.authn.build import AuthenticationOptions, build_authenticator
 from control_plane.apiserver.authn.front_proxy import FrontProxyAuthenticator, FrontProxyHeaders
 from control_plane.apiserver.authn.interface import Unauthenticated
@@ -292,3 +294,16 @@ async def test_a_proxy_is_heard_only_in_the_configured_headers() -> None:
     proxy = issued(FRONT_PROXY, "proxy")
     assert await authenticator.authenticate(request(HEADERS, proxy)) is None
     assert (await authenticator.authenticate(request([*HEADERS, ("Who", "bob")], proxy))).name == "bob"
+
+
+def test_a_ca_for_both_clients_and_front_proxies_needs_allowed_names(
+    options: AuthenticationOptions, gates
+) -> None:
+    options.requestheader_client_ca_file.write_bytes(FRONT_PROXY.cert_pem + CLUSTER.cert_pem)
+    gates("", 35)
+    with pytest.raises(FatalError, match="--requestheader-allowed-names"):
+        build_authenticator(options, FakeReader())
+    build_authenticator(replace(options, requestheader_allowed_names=["proxy"]), FakeReader())
+    build_authenticator(replace(options, client_ca_file=None), FakeReader())
+    gates("", 34)
+    build_authenticator(options, FakeReader())
