@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from control_plane.api import feature_gates
 from control_plane.api.schema_extensions import EMBEDDED, INT_OR_STRING
 from control_plane.cel.escaping import escape
 from control_plane.cel.schemas import META_SCHEMAS
@@ -21,6 +22,7 @@ _UTF8_BYTES = 4  # the most bytes of one character
 _BRACKETS = 2
 _LONGEST = {"duration": 32, "date": 12, "date-time": 32}
 _SHORTEST = {"duration": 3, "date": 12, "date-time": 21}
+_MAX_NAME_LENGTHS = {"name": 253, "generateName": 252}
 
 
 class Sizes:
@@ -115,10 +117,25 @@ def _child_schema(schema: Schema, step: str, has_meta: bool) -> Any:
         return schema.get("items") if schema.get("type") == "array" else None
     if _is_map(schema):
         return schema["additionalProperties"] if step == "@values" else None
+    if has_meta and step == "metadata" and feature_gates.is_at_least(37):
+        return _bounded_metadata(schema)
     if has_meta and step in META_SCHEMAS:
         return META_SCHEMAS[step]
     properties = schema.get("properties") or {}
     return next((child for name, child in properties.items() if escape(name) == step), None)
+
+
+def _bounded_metadata(schema: Schema) -> Schema:
+    """Return the schema of a resource's metadata, with the maximum lengths of its names.
+
+    A lower `maxLength` in the resource's own schema applies instead.
+    """
+    declared = ((schema.get("properties") or {}).get("metadata") or {}).get("properties") or {}
+    properties = {
+        name: {"type": "string", "maxLength": min(most, (declared.get(name) or {}).get("maxLength", most))}
+        for name, most in _MAX_NAME_LENGTHS.items()
+    }
+    return {"type": "object", "properties": properties}
 
 
 def _max_elements(schema: Schema, limit: str, smallest: int) -> int:

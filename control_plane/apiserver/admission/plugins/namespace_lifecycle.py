@@ -1,12 +1,12 @@
-"""NamespaceLifecycle: rejects writes in a missing namespace and new objects in a terminating one, and protects
-three system namespaces from deletion.
+"""NamespaceLifecycle: rejects new objects in a missing or terminating namespace, and protects three system
+namespaces from deletion. Before Kubernetes 1.37, it also rejects updates in a missing namespace.
 """
 
 from __future__ import annotations
 
 from functools import partial
 
-from control_plane.api import errors, meta
+from control_plane.api import errors, feature_gates, meta
 from control_plane.api.meta import Object
 from control_plane.apiserver.admission.interface import AdmissionRequest, Operation
 from control_plane.apiserver.admission.plugin import Dependencies, Plugin, forbidden
@@ -31,9 +31,11 @@ class NamespaceLifecycle(Plugin):
             return
         if (request.group, request.resource) == ("authorization.k8s.io", "localsubjectaccessreviews"):
             return  # An error would reveal which namespaces exist.
-        namespace = await self._namespace(request.namespace)
         if request.operation is Operation.UPDATE:
+            if not feature_gates.is_at_least(37):
+                await self._namespace(request.namespace)
             return  # Only new objects need a living namespace.
+        namespace = await self._namespace(request.namespace)
         if _is_terminating(namespace):
             raise _terminating_error(request)
         if request.namespace_parent is None:  # a reinvocation keeps the namespace that the first run saw

@@ -39,6 +39,7 @@ KUBELET_LABEL_DOMAINS = ("kubelet.kubernetes.io", "node.kubernetes.io")
 KUBERNETES_DOMAINS = ("kubernetes.io", "k8s.io")
 UPDATABLE_CLAIM_STATUS = ("capacity", "conditions", "allocatedResources", "allocatedResourceStatuses")
 _REQUEST_AUDIENCE = "request-serviceaccounts-token-audience"
+_REQUEST_SIGNER = "request-serviceaccounts-podcertificate-signer"
 
 
 class NodeRestriction(Plugin):
@@ -52,7 +53,6 @@ class NodeRestriction(Plugin):
             ("", "pods"): self._admit_pod_request,
             ("", "nodes"): self._admit_node,
             ("", "persistentvolumeclaims"): _admit_claim_status,
-            ("certificates.k8s.io", "podcertificaterequests"): self._certificate_request,
             ("coordination.k8s.io", "leases"): _admit_lease,
             ("storage.k8s.io", "csinodes"): _admit_csi_node,
             ("resource.k8s.io", "resourceslices"): _admit_resource_slice,
@@ -71,6 +71,8 @@ class NodeRestriction(Plugin):
             check(node, request)
         elif (request.group, request.resource) == ("", "serviceaccounts"):
             await self._admit_token_request(node, request)
+        elif (request.group, request.resource) == ("certificates.k8s.io", "podcertificaterequests"):
+            await self._certificate_request(node, request)
 
     def _admit_node(self, node: str, request: AdmissionRequest) -> None:
         _check_own_node(node, request)
@@ -161,9 +163,11 @@ class NodeRestriction(Plugin):
                 request, f"node {node} UID mismatch: expected {owner.get('uid')} got {meta.uid_of(known)}"
             )
 
-    def _certificate_request(self, node: str, request: AdmissionRequest) -> None:
-        """Reject a node's PodCertificateRequest unless it correctly names a pod on that node which mounts a
-        certificate of that signer."""
+    async def _certificate_request(self, node: str, request: AdmissionRequest) -> None:
+        """Reject a node's PodCertificateRequest unless it correctly names a pod on that node.
+
+        The pod must mount a certificate of the signer, or a role must grant the node that signer.
+        """
         if request.operation is not Operation.CREATE or request.subresource:
             raise forbidden(request, f'node "{node}" can only create PodCertificateRequests')
         spec = (request.object or {}).get("spec") or {}
@@ -188,7 +192,20 @@ class NodeRestriction(Plugin):
                     request, f'spec.{key} is "{spec.get(key, "")}", and the running pod has "{value}"'
                 )
         signer = spec.get("signerName", "")
-        if signer not in (each.get("signerName") for each in _projected(pod["spec"], "podCertificate")):
+        if signer in (each.get("signerName") for each in _projected(pod["spec"], "podCertificate")):
+            return
+        resource = signer.replace("/", ":") or "*"  # An empty resource would stand for a request for a path.
+        asked = Attributes(
+            request.user,
+            _REQUEST_SIGNER,
+            request.group,
+            "v1",
+            resource,
+            namespace=request.namespace,
+            name=account,
+        )
+        decision, _ = await self._authorizer.authorize(asked)
+        if decision is not Decision.ALLOW:
             why = f'pod "{meta.key_of(pod)}" does not mount a podCertificate projected volume for signer "{signer}"'
             raise forbidden(request, why)
 

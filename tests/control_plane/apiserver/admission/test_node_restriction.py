@@ -356,6 +356,33 @@ async def test_a_request_for_a_pods_certificate(
 
 
 @pytest.mark.parametrize(
+    ("signer", "granted", "is_allowed"),
+    [
+        ("a.b/c", "a.b:c robot", True),
+        ("a.b/d", "a.b:c robot", False),
+        ("a.b/c", "a.b:c other", False),
+        ("", "* robot", True),
+    ],
+)
+async def test_a_role_can_grant_a_signer_that_the_pod_does_not_mount(signer, granted, is_allowed) -> None:
+    reader = FakeReader(
+        pods=[pod(serviceAccountName="robot")], nodes=[obj("n1")], serviceaccounts=[obj("robot", "ns")]
+    )
+    authorizer = FakeAuthorizer(f"request-serviceaccounts-podcertificate-signer {granted}")
+    spec = {"signerName": signer, "serviceAccountName": "robot", "serviceAccountUID": "uid-of-robot"}
+    spec |= {"podName": "mine", "podUID": "uid-of-mine", "nodeName": "n1", "nodeUID": "uid-of-n1"}
+    admission = asked("podcertificaterequests.certificates.k8s.io", obj("r", spec=spec))
+    found = await awaited(
+        StatusError, NodeRestriction(dependencies(reader, authorizer=authorizer)).mutate(admission)
+    )
+    assert found is None if is_allowed else "does not mount" in found
+
+
+async def test_pod_certificate_requests_of_another_group_are_not_restricted() -> None:
+    assert await plugin().mutate(asked("podcertificaterequests.example.com", obj("r"))) is None
+
+
+@pytest.mark.parametrize(
     ("resource", "is_read"),
     [
         ("certificatesigningrequests.certificates.k8s.io", True),

@@ -55,8 +55,14 @@ async def test_only_a_new_image_forces_pulls(images: str, policy: str) -> None:
     assert new["spec"]["volumes"][1]["image"] == {"pullPolicy": policy}
 
 
-@pytest.mark.parametrize(("operation", "expected"), [(UPDATE, 'namespaces "ns" not found'), (DELETE, "")])
-async def test_what_outlived_its_namespace_can_only_be_deleted(operation: Any, expected: str) -> None:
+@pytest.mark.parametrize(
+    ("minor", "operation", "expected"),
+    [(36, UPDATE, 'namespaces "ns" not found'), (36, DELETE, ""), (37, UPDATE, "")],
+)
+async def test_an_object_that_outlived_its_namespace(
+    gates, minor: int, operation: Any, expected: str
+) -> None:
+    gates("", minor)
     asked = request("configmaps", named("c"), operation, old=named("c"))
     assert await refusal(NamespaceLifecycle(dependencies()), asked) == expected
 

@@ -70,7 +70,7 @@ def test_sizes_inside() -> None:
     assert sizes.at(("oldSelf", "b", "@values")) == REQUEST - 2
     assert sizes.at(("self", "b", "@keys")) == 0
     assert sizes.at(("self", "x__dash__y")) == REQUEST - 2
-    assert sizes.at(("self", "metadata", "name")) == REQUEST - 2
+    assert sizes.at(("self", "metadata", "name")) == 4 * 253
     assert sizes.at(("self", "nothing")) is None
 
 
@@ -184,3 +184,19 @@ def test_what_expressions_cannot_see_has_no_rules() -> None:
     assert str(found).startswith(
         "s.properties[a].x-kubernetes-validations: Internal error: internal error: failed to"
     )
+
+
+@pytest.mark.parametrize(
+    ("minor", "field", "declared", "size"),
+    [
+        (36, "name", {}, 3 * 1024 * 1024 - 2),
+        (37, "name", {}, 4 * 253),
+        (37, "generateName", {}, 4 * 252),
+        (37, "name", {"maxLength": 10}, 4 * 10),
+        (37, "name", {"maxLength": 1000}, 4 * 253),
+    ],
+)
+def test_the_size_of_a_name(gates, minor: int, field: str, declared: dict, size: int) -> None:
+    gates("", minor)
+    schema = fields(metadata=fields(name={"type": "string", **declared}))
+    assert Sizes(schema, is_root=True).at(("self", "metadata", field)) == size
