@@ -129,10 +129,12 @@ def _all_indexes_ended(job: Object, counted: Counted) -> bool:
 
 def deadline_in_s(job: Object, now: float) -> float | None:
     """Return the seconds until a Job's active deadline, or None if it has none or is suspended.
-    A Job without a start time starts now."""
+    A Job without a start time starts now, and so does a Job that is being resumed."""
     limit = job["spec"].get("activeDeadlineSeconds")
     if limit is None or job["spec"].get("suspend"):
         return None
+    if meta.condition_is_true(job, "Suspended"):
+        return float(limit)
     return (skipped_time.began_s(meta.nested(job, "status", "startTime")) or now) + float(limit) - now
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from control_plane.api import meta
+from control_plane.api import feature_gates, meta
 from control_plane.api.meta import Object
 from control_plane.controllers import pods
 from control_plane.controllers.garbage_collector.graph import ORPHAN
@@ -24,7 +24,10 @@ def status(
     started = old.get("startTime") or (None if suspended else meta.rfc3339(now))
     if over is None and not meta.is_deleting(job):
         _set_suspended(conditions, suspended, now)
-        started = None if suspended else started
+        if suspended and feature_gates.is_switched_on("MutableSchedulingDirectivesForSuspendedJobs"):
+            started = None
+        elif _is_resuming(job):
+            started = meta.rfc3339(now)
     elif over is not None and not started and job["spec"].get("completions") != 0:
         # Suspending has removed the start time, but the API refuses a finished Job without one.
         started = min([meta.rfc3339(now), *(pod["metadata"]["creationTimestamp"] for pod in owned)])
@@ -46,6 +49,10 @@ def status(
     if per_index.limit(job) is not None:
         kept["failedIndexes"] = made["failedIndexes"]
     return {**kept, "ready": made["ready"], "terminating": made["terminating"]}
+
+
+def _is_resuming(job: Object) -> bool:
+    return not job["spec"].get("suspend") and meta.condition_is_true(job, "Suspended")
 
 
 def _end(status: dict[str, Any], job: Object, over: Object, now: float) -> None:

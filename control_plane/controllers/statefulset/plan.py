@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import Any
 
-from control_plane.api import meta
+from control_plane.api import feature_gates, meta
 from control_plane.api.meta import Object
 from control_plane.controllers import batch, pods, revisions
 from control_plane.controllers.deployment.rolling import resolve
@@ -207,9 +207,9 @@ def status(
 
 def _is_rolled_out(stateful_set: Object, made: dict[str, Any], updated: int) -> bool:
     total = len(identity.ordinals(stateful_set))
+    strategy = meta.nested(stateful_set, "spec", "updateStrategy", "type", default="RollingUpdate")
     return bool(
-        meta.nested(stateful_set, "spec", "updateStrategy", "type", default="RollingUpdate")
-        == "RollingUpdate"
+        (strategy == "RollingUpdate" or feature_gates.is_at_least(37))
         and updated == total == made["replicas"] == made.get("readyReplicas", 0)
         and made["currentRevision"] != made["updateRevision"]
     )

@@ -277,3 +277,18 @@ def test_a_job_that_ends_while_it_is_suspended_has_a_start_time(counts: Object) 
     made = statuses.status(suspended, [], counted, plan.plan(suspended, [], counted, NOW).over, NOW)
     assert plan.is_over({"status": made})
     assert made["startTime"] == rfc3339(NOW)
+
+
+@pytest.mark.parametrize(("minor", "kept"), [(35, rfc3339(NOW - 100)), (36, None)])
+def test_the_start_time_of_a_job_that_is_suspended_and_resumed(gates, minor: int, kept: str | None) -> None:
+    gates("", minor)
+
+    def synced(made: Object) -> Object:
+        counted = counting.count(made, [])
+        return statuses.status(made, [], counted, plan.plan(made, [], counted, NOW).over, NOW)
+
+    suspended = synced(job({"startTime": rfc3339(NOW - 100)}, suspend=True, activeDeadlineSeconds=10))
+    assert suspended.get("startTime") == kept
+    resumed = synced(job(suspended, activeDeadlineSeconds=10))
+    assert resumed["startTime"] == rfc3339(NOW)
+    assert [(each["type"], each["status"]) for each in resumed["conditions"]] == [("Suspended", "False")]

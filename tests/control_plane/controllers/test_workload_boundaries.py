@@ -120,7 +120,8 @@ def test_the_next_step_of_a_stateful_set_update(
         ("NNO", {}, ("o", 1)),
         ("NNN", {}, ("o", None)),
         ("NN", {"rollingUpdate": {"partition": 1}}, ("n", 2)),
-        ("NN", {"type": "OnDelete"}, ("o", None)),
+        ("NN", {"type": "OnDelete"}, ("n", 2)),
+        ("ON", {"type": "OnDelete"}, ("o", 1)),
     ],
 )
 def test_the_new_revision_becomes_current_when_all_pods_have_it_and_are_ready(
@@ -135,6 +136,15 @@ def test_the_new_revision_becomes_current_when_all_pods_have_it_and_are_ready(
         NOW,
     )
     assert (found["currentRevision"], found.get("currentReplicas"), found["collisionCount"]) == (*current, 0)
+
+
+def test_on_delete_keeps_the_old_revision_current_before_1_37(gates) -> None:
+    gates("", 36)
+    stateful_set = owner("StatefulSet", replicas=1, updateStrategy={"type": "OnDelete"})
+    found = stateful_plan.status(
+        stateful_set, [revised("web-0", "N")], object_named("n"), object_named("o"), NOW
+    )
+    assert found["currentRevision"] == "o"
 
 
 def cost(text: str) -> Object:

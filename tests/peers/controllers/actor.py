@@ -209,13 +209,18 @@ class Actor:
         found: Object = {"answer": self.answer}
         # In a foreground deletion, a StatefulSet's revisions are collected and made again, in any order.
         is_ending = ("StatefulSet", "Foreground") in self._deletions
-        hidden = ("Event", "ControllerRevision") if is_ending else ("Event",)
+        # With OnDelete, the current revision advances only since 1.37, and decides which revisions are kept.
+        strategies = [
+            meta.nested(each, "spec", "updateStrategy", "type") for each in self._objects("StatefulSet")
+        ]
+        hides_revisions = is_ending or "OnDelete" in strategies
+        hidden = ("Event", "ControllerRevision") if hides_revisions else ("Event",)
         objects = [each for each in self.mirror.objects(self.namespace) if each["kind"] not in hidden]
         for obj in map(self._plain, self._sorted(objects)):
             key = f"{obj['kind']}/{meta.name_of(obj)}"
             while key in found:
                 key += "'"
-            if is_ending and obj["kind"] == "StatefulSet":
+            if hides_revisions and obj["kind"] == "StatefulSet":
                 obj["status"] = {
                     name: each
                     for name, each in obj.get("status", {}).items()
