@@ -145,7 +145,7 @@ class _Search:
             (pool, device)
             for pool, device in self.devices
             if self._matches_cached(claim, wanted, device)
-            and self._consumption(alternative, device) is not None
+            and _demand(alternative, device) is not None  # A device that is used up makes the request fail.
         ]
         wanted.count = len(wanted.all_devices)
         return wanted
@@ -324,15 +324,12 @@ class _Search:
 
     def _consumption(self, alternative: Alternative, device: Device) -> Mapping[str, int] | None:
         """Return how much of each capacity of a device the request would use, or None if too little is left."""
-        if not device.capacity.keys() >= alternative.capacity.keys():
+        if (consumed := _demand(alternative, device)) is None:
             return None
         used = self.usage.consumed.get(device.id) or Counter()
         using = self.consuming.get(device.id) or Counter()
-        consumed: dict[str, int] = {}
         for name, capacity in device.capacity.items():
-            consumed[name] = capacity.consumed(alternative.capacity.get(name))
-            total = consumed[name] + used[name] + using[name]
-            if not capacity.allows(consumed[name]) or total > capacity.value:
+            if consumed[name] + used[name] + using[name] > capacity.value:
                 return None
         return consumed
 
@@ -372,6 +369,18 @@ class _Search:
         for name, counters in device.consumes:
             for counter, amount in counters.items():
                 left[name][counter] += sign * amount
+
+
+def _demand(alternative: Alternative, device: Device) -> Mapping[str, int] | None:
+    """Return how much of each capacity a request would use, or None if even the unused device cannot serve it."""
+    if not device.capacity.keys() >= alternative.capacity.keys():
+        return None
+    consumed: dict[str, int] = {}
+    for name, capacity in device.capacity.items():
+        consumed[name] = capacity.consumed(alternative.capacity.get(name))
+        if not capacity.allows(consumed[name]) or consumed[name] > capacity.value:
+            return None
+    return consumed
 
 
 def _selector_matches(expression: str, device: Device, of: str) -> bool:

@@ -64,6 +64,8 @@ def is_stand_in(claim: Object) -> bool:
 
 def claim_for(pod: Object, requests: list[Object]) -> Object:
     """Build a pod's claim for extended resources. It has a placeholder uid until it is created."""
+    owner = meta.controller_reference({"apiVersion": "v1", "kind": "Pod", **pod})
+    owner.pop("blockOwnerDeletion", None)  # It would need the permission to update the pod's finalizers.
     return {
         "apiVersion": "resource.k8s.io/v1",
         "kind": "ResourceClaim",
@@ -72,7 +74,7 @@ def claim_for(pod: Object, requests: list[Object]) -> Object:
             "namespace": meta.namespace_of(pod),
             "uid": stand_in(meta.uid_of(pod)),
             "annotations": {MARK: "true"},
-            "ownerReferences": [meta.controller_reference({"apiVersion": "v1", "kind": "Pod", **pod})],
+            "ownerReferences": [owner],
         },
         "spec": {"devices": {"requests": requests}},
     }

@@ -48,7 +48,11 @@ class DefaultPreemption(PostFilterPlugin):
         for other in self.handle.nominator.on(chosen.node_name):
             if not self._leaves_room_for(self._claims(pod), other):
                 self.handle.nominator.forget(other.uid)
-        return PostFilterResult(chosen.node_name), Status(Code.SUCCESS)
+        message = (
+            f"preemption: found a potential placement for pod on node {chosen.node_name}, "
+            f"preempting {len(chosen.victims)} victims"
+        )
+        return PostFilterResult(chosen.node_name), Status(Code.SUCCESS, (message,))
 
     def candidates(
         self, state: CycleState, pod: PodInfo, statuses: Mapping[str, Status]

@@ -1,5 +1,5 @@
 """Prefers nodes that have the pod's images already, those of its volumes included; an image that is on few nodes
-counts less, so that one node does not draw all pods of that image. The ceiling is that of the containers alone."""
+counts less, so that one node does not draw all pods of that image."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class ImageLocality(ScorePlugin):
             name = normalized(image)
             if size := node.images.get(name):
                 held += int(size * (nodes.image_spread(name) / total))
-        return priority(held, len(pod.images))
+        return priority(held, len(pod.images) + len(pod.volume_images))
 
     def sign_score(self, pod: PodInfo) -> Hashable:
         return (pod.images, pod.volume_images)

@@ -331,6 +331,17 @@ CASES = {
     "above the valid values": Case(
         [claim(slots("5"))], [slice_of(shared(policy={"default": "1", "validValues": ["1", "4"]}))], None
     ),
+    "all, and one is used up": Case(
+        [claim(ask(**EVERY, capacity={"requests": {"slots": "4"}}))],
+        [slice_of(shared("d1"), shared("d2"))],
+        None,
+        used=[taken("d1", consumed={"slots": "6"})],
+    ),
+    "all, and one is too small even when unused": Case(
+        [claim(ask(**EVERY, capacity={"requests": {"slots": "4"}}))],
+        [slice_of(shared("d1", "2"), shared("d2"))],
+        [["r:p1/d2"]],
+    ),
     "capacity that it has not": Case([claim(slots("1"))], [slice_of(D1)], None),
     "enough capacity, not shared": Case(
         [claim(ask(capacity={"requests": {"memory": "1Gi"}}))], [slice_of(*SMALL_BIG)], [["r:p1/small"]]

@@ -122,6 +122,7 @@ async def test_devices_stand_for_a_resource(cluster: Cluster) -> None:
     assert cluster.node_of("p") == "n2"
     (claim,) = cluster.api.list(RESOURCE_CLAIMS)
     assert meta.is_controlled_by(claim, cluster.pod("p"))
+    assert "blockOwnerDeletion" not in meta.owner_references(claim)[0]
     results = claim["status"]["allocation"]["devices"]["results"]
     assert [each["device"] for each in results] == ["d0", "d1"]
     assert [each["name"] for each in claim["status"]["reservedFor"]] == ["p"]

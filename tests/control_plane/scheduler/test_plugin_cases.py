@@ -91,11 +91,11 @@ def test_ratio_counts_pods_that_ask_for_nothing_with_the_defaults() -> None:
 # ---- ImageLocality
 
 
-def test_images_of_volumes_count_but_do_not_raise_the_ceiling() -> None:
-    """(300 + 400 - 23) / (1000 - 23), on every node."""
+def test_images_of_volumes_count_like_those_of_containers() -> None:
+    """(300 + 400 - 23) / (2000 - 23), on every node."""
     nodes = [node("a", images={"app:1": 300 * MB, "data:latest": 400 * MB})]
     obj = pod(images=["app:1"], volumes=[{"name": "v", "image": {"reference": "data"}}])
-    assert World(nodes).scores("ImageLocality", obj) == {"a": 69}
+    assert World(nodes).scores("ImageLocality", obj) == {"a": 34}
 
 
 # ---- PodTopologySpread

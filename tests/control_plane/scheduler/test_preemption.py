@@ -64,9 +64,10 @@ def low(name: str, on: str, cpu: str = "2", priority: int = 0, minute: int = 0, 
 def test_victims(existing: list[Object], cpu: str, expected: tuple[str, list[str]]) -> None:
     nodes = sorted({each["spec"]["nodeName"] for each in existing})
     world = World([node(name) for name in nodes], existing)
-    promised, _ = preempt(world, pod("vip", cpu=cpu, priority=10))
+    promised, message = preempt(world, pod("vip", cpu=cpu, priority=10))
     assert world.preempted == [expected]
     assert promised == expected[0]
+    assert message.endswith(f"placement for pod on node {promised}, preempting {len(expected[1])} victims")
 
 
 def budget(labels: dict[str, str], allowed: int) -> Object:

@@ -14,6 +14,9 @@ OF_VERSION: dict[str, str] = {
     r"^\.Job/\S+\.status\.active: absent ≠ \d+$|^\.Job/.* /status/active: absent ≠ owned$": (
         "pkg/controller/job/job_controller.go of 1.37: a Job counts its active pods during a backoff too"
     ),
+    r" ≠ .*preemption: found a potential placement|found a potential placement .*: absent ≠ seen$": (
+        "pkg/scheduler/framework/preemption/preemption.go of 1.37: the message names the chosen node"
+    ),
     r"^\.Event/StatefulSet Warning DiffersFromKubernetes .*: absent ≠ seen$": (
         "pkg/controller/statefulset/stateful_set_control.go: Balsa warns of what MaxUnavailableStatefulSet changes"
     ),
