@@ -263,7 +263,7 @@ class Agent:
 
     def _host(self) -> Host:
         settings = self._options.settings
-        return Host(settings.name, settings.node_ips, self._runtime.name)
+        return Host(settings.name, settings.node_ips, self._runtime.name, settings.minor)
 
     # ---- health
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from control_plane.api import releases
 from control_plane.api.kubelet_port import HOST_PORT_ANNOTATION, KUBELET_PORT
 from control_plane.api.meta import Object
 from control_plane.api.quantity import ZERO, Format, Quantity, from_milli, from_units
@@ -88,6 +89,11 @@ class Settings:
     external_ips: Sequence[str] = ("127.0.0.1",)  # the machine's addresses
     version: str = VERSION
     is_in_user_namespace: bool = False
+
+    @property
+    def minor(self) -> int:
+        """Return the minor version of Kubernetes that the node emulates."""
+        return releases.minor_of(self.version) or releases.NEWEST
 
     @property
     def announced_port(self) -> int:
@@ -215,10 +221,13 @@ def addresses(settings: Settings) -> list[Object]:
 
 
 def resources(settings: Settings, machine: Machine) -> tuple[dict[str, str], dict[str, str]]:
+    disk_bytes = machine.disk.size_bytes
     capacity = {
         "cpu": str(from_milli(machine.cpu_milli)),
         "memory": _kibibytes(machine.memory_bytes),
-        "ephemeral-storage": f"{machine.disk.size_bytes // 1024}Ki",
+        "ephemeral-storage": str(from_units(disk_bytes, Format.DECIMAL_SI))
+        if settings.minor >= 37
+        else f"{disk_bytes // 1024}Ki",
         "pods": str(settings.max_pods),
         "hugepages-1Gi": "0",
         "hugepages-2Mi": "0",

@@ -281,9 +281,13 @@ class NodeStatus:
             await self._client.clock.sleep(backoff.next_s())
 
     def _reference(self) -> Object:
-        """Return the node's reference for events. As in the kubelet's events, `uid` holds the node's name."""
+        """Return the node's reference for events.
+
+        As with a kubelet, `uid` holds the node's name before Kubernetes 1.37, and until the node is registered.
+        """
         name = self._settings.name
-        return {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "uid": name}}
+        uid = meta.uid_of(self.node) if self._settings.minor >= 37 else ""
+        return {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "uid": uid or name}}
 
 
 def _is_written(node: Object, wanted: Object) -> bool:

@@ -32,7 +32,7 @@ def make(view: View, phase: str, statuses: Sequence[Object], old: Sequence[Objec
     by_name = {each["name"]: each for each in statuses}
     containers_ready = _containers_ready(view, phase, by_name)
     made = [
-        _condition("PodReadyToStartContainers", _has_sandbox(view)),
+        _sandbox_condition(view),
         _initialized_condition(view, phase, by_name, old),
         _ready_condition(view, phase, containers_ready, old),
         containers_ready,
@@ -102,6 +102,17 @@ def _is_due(view: View) -> bool:
 def disruption(view: View, reason: str, message: str, old: Sequence[Object]) -> Object:
     """Build the DisruptionTarget condition of a pod that is being ended by its node."""
     return _with_timestamps(view, _condition("DisruptionTarget", True, reason, message), old)
+
+
+def _sandbox_condition(view: View) -> Object:
+    kind, holds = "PodReadyToStartContainers", _has_sandbox(view)
+    if holds or view.host.minor < 37:
+        return _condition(kind, holds)
+    if view.sandbox is not None:
+        message = "pod sandbox has no IP address"
+    else:
+        message = "pod sandbox is not ready" if view.sandboxes else "no pod sandbox exists"
+    return _condition(kind, False, "PodSandboxNotReady", message)
 
 
 def _has_sandbox(view: View) -> bool:

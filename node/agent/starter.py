@@ -125,7 +125,8 @@ class Starter:
 
     async def _pull(self, pod: Object, spec: Object, handler: str) -> ImageStatus:
         """Pull a container's image and image volumes, and return the status of its own image."""
-        await image_pulls.report_missing_secrets(self.parts, pod)
+        if self.parts.host.minor < 37:  # Later releases report missing Secrets only when a pull fails.
+            await image_pulls.report_missing_secrets(self.parts, pod)
         for wanted in image_pulls.needed(pod, spec, handler):
             status = await self._pull_image(pod, spec, wanted)
         return status
@@ -136,6 +137,8 @@ class Starter:
         except ImageError as error:
             if error.reason == "ErrImagePull":
                 self._warn(pod, spec, "Failed", f'Failed to pull image "{wanted.image}": {error}')
+                if self.parts.host.minor >= 37:
+                    await image_pulls.report_missing_secrets(self.parts, pod)
             elif error.reason == "ErrImageNeverPull":
                 self._warn(pod, spec, error.reason, str(error))
             elif error.reason == "InvalidImageName":

@@ -19,9 +19,10 @@ import yaml
 
 from component_base.encodings import yaml_text
 from component_base.program import logs
-from control_plane.api import defaults
+from control_plane.api import defaults, pod_references
 from control_plane.api.errors import StatusError, is_already_exists, missing_is_fine
 from control_plane.api.meta import Object
+from control_plane.api.register.nodes import STATIC_POD_WITH_REFERENCES
 from control_plane.client import gvr
 from control_plane.client.client import Client
 from control_plane.client.errors import ClientError
@@ -75,6 +76,8 @@ class StaticPods:
             self._pods[pod_uid] = found[pod_uid]
             try:
                 self._manager.added(found[pod_uid])
+                if _refers_to_api(found[pod_uid]):
+                    log.warning(STATIC_POD_WITH_REFERENCES.warning(), pod=name(found[pod_uid]))
             except _SHAPE_ERRORS as error:  # No API server has validated the fields that admission reads.
                 log.warning("manifest not used", pod=name(found[pod_uid]), error=repr(error))
 
@@ -150,6 +153,20 @@ def decode(document: Object, node_name: str, source: str) -> Object:
         {"operator": "Exists", "effect": "NoExecute"},
     ]
     return pod
+
+
+def _refers_to_api(pod: Object) -> bool:
+    """Return whether a pod needs an object of the API, such as a Secret, a claim or a CSIDriver."""
+    spec = pod["spec"]
+    volumes = spec.get("volumes") or ()
+    projected = [source for each in volumes for source in (each.get("projected") or {}).get("sources") or ()]
+    return bool(
+        spec.get("serviceAccountName")
+        or spec.get("resourceClaims")
+        or [*pod_references.secrets(spec), *pod_references.config_maps(spec), *pod_references.claims(pod)]
+        or any("csi" in each for each in volumes)
+        or any("downwardAPI" not in each for each in projected)
+    )
 
 
 def _given(value: Any) -> Any:

@@ -13,6 +13,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from control_plane.api.meta import Object
+from control_plane.api.version import MINOR
 from node.agent import rounds, settling
 from node.agent.pod_spec import Role, find_container
 from node.agent.resize import NO_RESIZE, Resizing
@@ -75,6 +76,7 @@ class Host:
     name: str
     ips: tuple[str, ...]
     runtime_name: str = "process"
+    minor: int = MINOR  # the minor version of Kubernetes that the node emulates
 
 
 @dataclass(frozen=True, slots=True)

@@ -88,6 +88,13 @@ ZERO_EVICTION_THRESHOLD = Difference(
     text="a kubelet refuses an eviction threshold of 0; write 0%",
     notice=Notice.LOG,
 )
+STATIC_POD_WITH_REFERENCES = Difference(
+    "static-pod-with-references",
+    kubernetes="since 1.34, refuses a static pod that refers to an API object, such as a ServiceAccount",
+    balsa="tries to run it",
+    text="a kubelet refuses this static pod, because it refers to an API object",
+    notice=Notice.LOG,
+)
 OWNER_OF_RENEWED_TOKEN = Difference(
     "owner-of-renewed-token",
     kubernetes="gives a renewed token to root once an ephemeral container has another user than the pod",

@@ -154,7 +154,9 @@ class EvictionManager:
         evicted = []
         limited = [each for each in active.values() if ranking.has_storage_limits(each.pod)]
         for use in await self._measure_pods(limited):
-            if (found := ranking.exceeded_limit(use)) and not ranking.is_critical(use.pod):
+            if (found := ranking.exceeded_limit(use, self._parts.host.minor)) and not ranking.is_critical(
+                use.pod
+            ):
                 signal, message = found
                 self._evict(active[uid(use.pod)], message, None)
                 metrics.EVICTIONS.add((signal,))

@@ -14,11 +14,12 @@ from control_plane.api import meta, placement
 from control_plane.api.meta import Object
 from control_plane.api.pod_resources import of_container, of_containers, of_pod_level
 from control_plane.api.quantity import ZERO, Format, Quantity, from_units
+from control_plane.api.version import MINOR
 from node.agent import qos
 from node.agent.errors import Rejected
 from node.agent.eviction.pressure import Observations
 from node.agent.eviction.thresholds import RESOURCE_OF, Threshold
-from node.agent.pod_spec import init_containers, is_mirror, is_static, main_containers
+from node.agent.pod_spec import init_containers, is_mirror, is_sidecar, is_static, main_containers
 
 REASON = "Evicted"
 VOLUME_LIMIT, POD_LIMIT, CONTAINER_LIMIT = LIMITS = (
@@ -170,9 +171,9 @@ def over_its_limits(use: PodUse) -> str | None:
     return found[1] if found else None
 
 
-def exceeded_limit(use: PodUse) -> tuple[str, str] | None:
+def exceeded_limit(use: PodUse, minor: int = MINOR) -> tuple[str, str] | None:
     """Return the first of its own storage limits that a pod exceeds, as the signal of the metric
-    `kubelet_evictions` and the eviction message."""
+    `kubelet_evictions` and the eviction message. A sidecar's own limit counts from Kubernetes 1.37."""
     for volume in use.pod["spec"].get("volumes") or []:
         limit = (volume.get("emptyDir") or {}).get("sizeLimit")
         if limit and use.volumes.get(volume["name"], 0) > qos.amounts({"": limit})[""].value() > 0:
@@ -180,7 +181,8 @@ def exceeded_limit(use: PodUse) -> tuple[str, str] | None:
     total = _total_storage_limit(use.pod)
     if use.disk_bytes > total.value() > 0:
         return POD_LIMIT, f"Pod ephemeral local storage usage exceeds the total limit of containers {total}. "
-    for name, limit in _storage_limits(main_containers(use.pod)).items():
+    sidecars = [each for each in init_containers(use.pod) if is_sidecar(each)] if minor >= 37 else []
+    for name, limit in _storage_limits([*main_containers(use.pod), *sidecars]).items():
         its_use = use.containers.get(name, ContainerUse())
         if its_use.log_bytes + its_use.rootfs_bytes > limit.value():
             return CONTAINER_LIMIT, f'Container {name} exceeded its local ephemeral storage limit "{limit}". '

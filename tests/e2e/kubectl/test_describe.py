@@ -286,7 +286,7 @@ Addresses:
   Hostname:    node-1
 Capacity:
   cpu:                <number>
-  ephemeral-storage:  <number>Ki
+  ephemeral-storage:  <number>
   hugepages-1Gi:      0
   hugepages-2Mi:      0
   memory:             <number>Ki

@@ -401,7 +401,23 @@ async def test_a_termination_message_follows_that_of_the_runtime(life):
 # ---- images and variables
 
 
-async def test_missing_pull_secrets_are_reported_though_the_image_is_present(life):
+async def test_missing_pull_secrets_are_not_reported_if_the_image_is_present(life):
+    await life.start(imagePullSecrets=[{"name": "a"}])
+    assert life.phase(life.pod) == "Running"
+    assert life.messages("FailedToRetrieveImagePullSecret") == []
+
+
+async def test_missing_pull_secrets_are_reported_when_the_pull_fails(life):
+    async def refuse(*_):
+        raise ImageError("ErrImagePull", "unauthorized")
+
+    life.runtime.pull_image = refuse
+    await life.start(imagePullSecrets=[{"name": "a"}], containers=main(imagePullPolicy="Always"))
+    assert len(life.messages("FailedToRetrieveImagePullSecret")) == 1
+
+
+async def test_before_1_37_missing_pull_secrets_are_reported_though_the_image_is_present(life):
+    life.parts = replace(life.parts, host=replace(life.parts.host, minor=36))
     life.objects.objects["Secret", "default", "there"] = {"type": "Opaque"}
     await life.start(imagePullSecrets=[{"name": "a"}, {"name": "there"}, {}, {"name": "b"}])
     assert life.phase(life.pod) == "Running"

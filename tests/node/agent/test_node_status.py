@@ -26,11 +26,11 @@ PERIOD_S = 10.0
 class Reported:
     """A node whose status is kept on an API in memory; the watch is the test's hand."""
 
-    def __init__(self) -> None:
+    def __init__(self, **more: Any) -> None:
         self.clock, self.api, self.events = VirtualClock(), FakeApi(), FakeEvents()
         self.client = self.api.client("kubelet", self.clock)
         self.health, self.machine, self.wakings = Health(), MACHINE, []
-        settings = Settings("node-1", "172.30.0.11", "10.244.1.0/24", second_ip="fd00:172:30::11")
+        settings = Settings("node-1", "172.30.0.11", "10.244.1.0/24", second_ip="fd00:172:30::11", **more)
         self.status = NodeStatus(
             self.client,
             settings,
@@ -193,3 +193,19 @@ async def test_a_change_of_an_extended_resource_is_not_undone(reported: Reported
     await reported.client.patch(gvr.NODES, "node-1", unseen, subresource="status")
     await reported.clock.advance(3 * PERIOD_S)
     assert reported.node["status"]["allocatable"].get("example.com/dongle") == amount
+
+
+@pytest.mark.parametrize(
+    ("version", "capacity", "has_uid"),
+    [("v1.36.0", "1073741824Ki", False), ("v1.37.0", "1099511627776", True)],
+)
+async def test_the_disk_and_the_events_of_a_node_follow_its_release(
+    version: str, capacity: str, has_uid: bool
+) -> None:
+    made, about = Reported(version=version), []
+    await made.status.register()
+    made.events.event = lambda obj, *_: about.append(meta.uid_of(obj))
+    made.status.warn("Trouble", "text")
+    await made.client.close()
+    assert made.node["status"]["capacity"]["ephemeral-storage"] == capacity
+    assert about == [meta.uid_of(made.node) if has_uid else "node-1"]

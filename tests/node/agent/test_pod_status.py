@@ -8,9 +8,10 @@ import pytest
 
 from control_plane.api import differences
 from control_plane.api.meta import Object
+from node.agent import pod_conditions
 from node.agent.settling import SETTLED_AFTER_S
 from node.agent.view import Outcome, Probes
-from node.runtime.interface import ContainerUser
+from node.runtime.interface import ContainerUser, SandboxState
 from tests.node.agent.conftest import make_pod, sidecar
 from tests.node.agent.test_pod_state import up
 from tests.node.agent.world import PodWorld
@@ -31,7 +32,11 @@ def shown(world: PodWorld, kind: str) -> tuple[str, str, str]:
 def test_before_anything_is_there() -> None:
     world = PodWorld(make_pod(init=["a"]))
     assert shown(world, "PodScheduled") == ("True", "", "")
-    assert shown(world, "PodReadyToStartContainers") == ("False", "", "")
+    assert shown(world, "PodReadyToStartContainers") == (
+        "False",
+        "PodSandboxNotReady",
+        "no pod sandbox exists",
+    )
     reason = "containers with incomplete status: [a]"
     assert shown(world, "Initialized") == ("False", "ContainersNotInitialized", reason)
     reason = "containers with unready status: [main]"
@@ -186,3 +191,25 @@ def test_an_init_container_that_runs_again_gets_only_statuses_that_kubernetes_ac
     (status,) = world.status["initContainerStatuses"]
     assert status["restartCount"] == 1
     assert final_state in status["state"]
+
+
+@pytest.mark.parametrize(
+    ("minor", "change", "message"),
+    [
+        (37, {"state": SandboxState.NOT_READY}, "pod sandbox is not ready"),
+        (37, {"ips": ()}, "pod sandbox has no IP address"),
+        (36, {"ips": ()}, None),
+    ],
+)
+def test_the_condition_says_why_the_sandbox_is_not_ready(
+    minor: int, change: Object, message: str | None
+) -> None:
+    view = up(make_pod()).view()
+    sandboxes = (dataclasses.replace(view.sandboxes[0], **change),)
+    view = dataclasses.replace(view, sandboxes=sandboxes, host=dataclasses.replace(view.host, minor=minor))
+    found = pod_conditions.make(view, "Running", [], [])[0]
+    assert (found["type"], found["status"], found.get("message")) == (
+        "PodReadyToStartContainers",
+        "False",
+        message,
+    )

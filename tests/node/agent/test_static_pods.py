@@ -5,6 +5,7 @@ from __future__ import annotations
 import socket
 from collections.abc import AsyncIterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -141,3 +142,22 @@ async def test_a_manifest_with_an_unreadable_value_is_skipped(node: StaticNode, 
     (node.root / "manifests" / "later.yaml").write_text(MANIFEST.replace("proxy", "later"))
     await node.start()
     await eventually(lambda: node.api.get(gvr.PODS, "later-node-1", "kube-system"))
+
+
+@pytest.mark.parametrize(
+    ("spec", "is_warned"),
+    [
+        ("serviceAccountName: robot", True),
+        ("volumes: [{name: v, configMap: {name: settings}}]", True),
+        ("volumes: [{name: v, projected: {sources: [{serviceAccountToken: {path: token}}]}}]", True),
+        ("volumes: [{name: v, projected: {sources: [{downwardAPI: {}}]}}]", False),
+    ],
+)
+def test_a_reference_to_the_api_gets_a_warning(tmp_path: Path, caplog, spec: str, is_warned: bool) -> None:
+    (tmp_path / "proxy.yaml").write_text(f"{MANIFEST}  {spec}\n")
+    manager = Mock()
+    pods = static_pods.StaticPods(tmp_path, "node-1", Mock(), manager, dict)
+    pods.look()
+    pods.look()
+    assert manager.added.call_count == 1
+    assert caplog.text.count("a kubelet refuses this static pod") == int(is_warned)

@@ -51,6 +51,14 @@ _REPLACED = rf"{_RESTARTED}|set_image\(.*delete\("  # or it was stopped for an i
 OF_VERSION = (
     Known(r"^\.container\.\w+\.user: absent ≠ \{'linux'", "containerd 1.6 does not report the user"),
     Known(
+        r"^\.status\.conditions\.PodReadyToStartContainers\.(reason|message): absent ≠ ",
+        "status/generate.go of 1.37 says why the sandbox is not ready",
+    ),
+    Known(
+        r"^\.event\.Warning FailedToRetrieveImagePullSecret .*: seen ≠ absent$",
+        "kubelet.go of 1.37 reports missing pull Secrets only when a pull fails",
+    ),
+    Known(
         r"^\.container\.\w+\.lastState\.terminated: absent ≠ ",
         "kubelet_pods.go keeps the last state when it removes a container's previous run",
         when=_REPLACED,

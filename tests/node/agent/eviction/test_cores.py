@@ -284,6 +284,19 @@ def test_limits(made: PodUse, expected: str | None) -> None:
     assert ranking.has_storage_limits(made.pod)
 
 
+def test_the_storage_limit_of_a_sidecar_counts_from_1_37() -> None:
+    made = limited("", "9Mi")
+    limits = {"limits": {"ephemeral-storage": "1Mi"}}
+    made["spec"]["initContainers"] = [
+        {"name": "setup", "resources": limits},
+        {"name": "logs", "restartPolicy": "Always", "resources": limits},
+    ]
+    use = PodUse(made, {name: ContainerUse(rootfs_bytes=2 * MIB) for name in ("setup", "logs")})
+    message = 'Container logs exceeded its local ephemeral storage limit "1Mi". '
+    assert ranking.exceeded_limit(use, 37) == (ranking.CONTAINER_LIMIT, message)
+    assert ranking.exceeded_limit(use, 36) is None
+
+
 # ---- admission
 
 
