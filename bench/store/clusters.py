@@ -15,9 +15,8 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from bench.versions import ROOT
-from certs.ca import CertificateAuthority
 from certs.tls import client_context
-from cluster.bench import chores, etcd, key_space
+from cluster.bench import chores, etcd, etcd_cluster, key_space
 from cluster.bench.connection import Server
 from cluster.bench.grpc import GrpcClient
 from cluster.state.ports import free_ports
@@ -68,28 +67,12 @@ class Cluster:
         self.start_s = time.monotonic() - began
 
     async def _spawn(self, number: int) -> asyncio.subprocess.Process:
-        name, url, peer_url = NAMES[number], self.urls[number], self._peer_urls[number]
-        initial = ",".join(f"{name}={url}" for name, url in zip(NAMES, self._peer_urls, strict=True))
-        tls = {
-            "": (f"{self.pki}/server.crt", f"{self.pki}/server.key"),
-            "peer-": (f"{self.pki}/{name}.crt", f"{self.pki}/{name}.key"),
-        }
-        flags = [
-            f"--{prefix}{flag}={value}"
-            for prefix, (cert, key) in tls.items()
-            for flag, value in (
-                ("cert-file", cert),
-                ("key-file", key),
-                ("trusted-ca-file", f"{self.pki}/ca.crt"),
-                ("client-cert-auth", "true"),
-            )
-        ]
+        peer_urls = dict(zip(NAMES, self._peer_urls, strict=True))
+        flags = etcd_cluster.member_flags(
+            NAMES[number], self.urls[number], peer_urls, self.directories[number], self.pki
+        )
         return await asyncio.create_subprocess_exec(
             *self._program,
-            *(f"--name={name}", f"--data-dir={self.directories[number]}"),
-            *(f"--listen-client-urls={url}", f"--advertise-client-urls={url}"),
-            *(f"--listen-peer-urls={peer_url}", f"--initial-advertise-peer-urls={peer_url}"),
-            f"--initial-cluster={initial}",
             *flags,
             stdout=asyncio.subprocess.DEVNULL,
             stderr=asyncio.subprocess.DEVNULL,
@@ -159,12 +142,7 @@ async def running(
     """Run these kinds of store on the checkout's disk, since a memory file system would make every sync free."""
     with tempfile.TemporaryDirectory(prefix=".bench-", dir=ROOT) as name:
         directory = Path(name)
-        ca = CertificateAuthority.create("bench")
-        ca.write(directory / "ca.crt", directory / "ca.key")
-        sans = ["127.0.0.1", "localhost"]
-        for each in ("server", *NAMES):
-            ca.issue_peer(each, sans).write(directory / f"{each}.crt", directory / f"{each}.key")
-        ca.issue_client("client").write(directory / "client.crt", directory / "client.key")
+        etcd_cluster.write_certificates(directory, NAMES)
         clusters = {kind: Cluster(programs[kind], directory / kind, directory) for kind in kinds}
         for kind in clusters:
             (directory / kind).mkdir()

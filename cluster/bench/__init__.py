@@ -11,5 +11,7 @@ its test data     places.py: namespace.py and key_space.py hold and remove it, w
 the result        result.py, verdict.py, text.py (all pure); report.py
 its limit         meter.py measures CPU time and syncs, quotas.py throttling; limits.py (pure) concludes
 several of them   variants.py has the clusters of `--vary`; comparison.py and comparison_views.py (pure)
+                  pairing.py (pure) finds the baseline that was measured on the same kind of cluster
+a temporary etcd  etcd_cluster.py starts it, etcd_keeper.py removes it, etcd_faults.py kills and pauses its members
 their statistics  samples.py has percentiles and the rank test; gate.py what else `--max-regression` checks (pure)
 """

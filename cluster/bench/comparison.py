@@ -9,11 +9,11 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from statistics import median
 from typing import Any
 
-from cluster.bench import samples
+from cluster.bench import pairing, plan, samples
 from cluster.bench.plan import Step
 from cluster.bench.result import PERCENTILES, Outcome, Result
 
@@ -25,6 +25,12 @@ class Row:
     run: str
     results: Sequence[Result]
     baseline: Row | None = None
+    conditions: pairing.Conditions = field(default_factory=dict)
+
+    @property
+    def is_etcd(self) -> bool:
+        """Tell whether the row is of the temporary etcd that `--with-etcd` starts."""
+        return self.settings.get(pairing.STORE) == pairing.ETCD
 
     @property
     def step(self) -> Step:
@@ -105,7 +111,8 @@ class Row:
 def rows(runs: Mapping[str, Outcome]) -> list[Row]:
     """Make the rows of these runs, by their names, with those of one step together.
 
-    A row's baseline is the same measurement in the first run that has it, or else the first row of its step.
+    A row's baseline is the same measurement in the first run that has it. The rows of a step's first run are
+    compared with each other.
     """
     grouped: dict[Step, dict[tuple[str, str], list[Result]]] = {}
     for name, outcome in runs.items():
@@ -114,17 +121,56 @@ def rows(runs: Mapping[str, Outcome]) -> list[Row]:
             grouped.setdefault(each.step, {}).setdefault(key, []).append(each)
     found = []
     for of_step in grouped.values():
-        alike = [Row(name, results) for (name, _), results in of_step.items()]
-        for at, row in enumerate(alike):
-            same = next((each for each in alike[:at] if each.settings == row.settings), alike[0])
-            found.append(replace(row, baseline=same) if at else row)
+        by_run: dict[str, list[Row]] = {}
+        for (name, _), results in of_step.items():
+            target = (runs[name] if len(runs) > 1 else next(iter(runs.values()))).target
+            row = Row(name, results, conditions=pairing.conditions(target, results[0].settings))
+            by_run.setdefault(name, []).append(row)
+        of_runs = list(by_run.values())
+        for at, own in enumerate(of_runs):
+            baselines = _earlier_baselines(own, of_runs[:at]) if at else _own_baselines(own)
+            found += [replace(row, baseline=baseline) for row, baseline in zip(own, baselines, strict=True)]
     return found
+
+
+def _own_baselines(own: Sequence[Row]) -> list[Row | None]:
+    """Pair each row of one run with the etcd that had the same settings, or without etcd, with the first row."""
+    if not (of_etcd := [row for row in own if row.is_etcd]):
+        return [None, *(own[0] for _ in own[1:])]
+    as_etcd = {pairing.STORE: pairing.ETCD}
+    return [
+        next(
+            (etcd for etcd in of_etcd if etcd is not row and etcd.settings == {**row.settings, **as_etcd}),
+            None,
+        )
+        for row in own
+    ]
+
+
+def _earlier_baselines(own: Sequence[Row], earlier: Sequence[Sequence[Row]]) -> list[Row | None]:
+    """Pair each row of a run with the row of an earlier run that had the same kind of cluster.
+
+    If nothing matches and the first run has measured only one cluster, the user is comparing different clusters on
+    purpose, so that cluster is the baseline.
+    """
+
+    def find(row: Row) -> Row | None:
+        for candidates in earlier:
+            if (at := pairing.match(row.conditions, [other.conditions for other in candidates])) is not None:
+                return candidates[at]
+        return None
+
+    baselines = [find(row) for row in own]
+    if any(baselines) or len(earlier[0]) > 1:
+        return baselines
+    return [earlier[0][0] for _ in own]
 
 
 def gated(found: Sequence[Row]) -> list[Row]:
     """Return the rows that a threshold applies to: all with a baseline, but of several runs only those whose
-    baseline is of another."""
-    return [each for each in found if each.baseline and (not each.run or each.baseline.run != each.run)]
+    baseline is of another. A temporary etcd is only there for reference, so it cannot regress."""
+    compared = (each for each in found if not each.is_etcd)
+    return [each for each in compared if each.baseline and (not each.run or each.baseline.run != each.run)]
 
 
 def regressions(found: Sequence[Row], tolerated: float) -> Iterator[str]:
@@ -162,7 +208,7 @@ def document(row: Row) -> dict[str, Any]:
     """Describe a row for programs. Its keys, without `settings`, are also the columns of the CSV."""
     return {
         "run": row.run,
-        "workload": row.step.title,
+        "workload": _stable_title(row.step),
         "settings": dict(row.settings),
         "clients": row.step.clients,
         "measurements": len(row.results),
@@ -181,7 +227,16 @@ def document(row: Row) -> dict[str, Any]:
         **{f"fault_{name}_ms": _rounded(row.fault_latency_ms(name)) for name in ("p50", "p99")},
         **{f"outage_{name}_s": _rounded(row.outage_s(name)) for name in OUTAGE_PERCENTILES},
         "outages_s": row.outages_s,
+        "store_version": row.results[0].store_version or None,
+        "distribution": row.step.distribution or None,
     }
+
+
+def _stable_title(step: Step) -> str:
+    """Return the title by which scripts know a step. It names neither the current nor the earlier default
+    distribution of a YCSB workload."""
+    current = replace(step, distribution=plan.step(step.workload).distribution)
+    return (current if plan.with_earlier_distribution(current) == step else step).title
 
 
 def _median(values: Iterable[float | None]) -> float | None:

@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from cluster.bench import comparison, report, samples
+from cluster.bench import comparison, pairing, report, samples
 from cluster.bench.comparison import Row
 from cluster.bench.plan import Step
 from cluster.bench.result import Outcome
@@ -19,7 +19,7 @@ from cluster.report.markup import Markup, tag
 from cluster.wording import counted
 
 CSV_MARK = re.compile(rb"run,workload,")
-_TEXTS = ("run", "workload", "ratio", "limited by")  # the other columns are numbers
+_TEXTS = ("run", "workload", "store", "ratio", "limited by")  # the other columns are numbers
 _LATENCIES = ("p50", "p99")
 _COLOURS = 6
 _FORMULA = ("=", "+", "-", "@", "\t", "\r")  # a spreadsheet would compute a cell that begins so
@@ -75,7 +75,7 @@ def _cells(rows: Sequence[Row]) -> tuple[list[str], list[list[str]]]:
     columns = {
         "workload": [each.step.title for each in rows],
         "run": [each.run for each in rows],
-        **{name: [each.settings.get(name, NONE) for each in rows] for name in _varied(rows)},
+        **{name: [_setting(each, name) for each in rows] for name in _varied(rows)},
         "clients": [str(each.step.clients) for each in rows],
         "per second": [_throughput(each) for each in rows],
         **{name: [milliseconds(each.latency_ms(name)) for each in rows] for name in _LATENCIES},
@@ -89,7 +89,14 @@ def _cells(rows: Sequence[Row]) -> tuple[list[str], list[list[str]]]:
             del columns[name]
     if all(each.outages_s for each in rows):
         del columns["limited by"]  # it is not measured with a fault
+    if pairing.STORE in columns:
+        columns = {"members" if name == "stores" else name: cells for name, cells in columns.items()}
     return _headings(list(columns)), [list(each) for each in zip(*columns.values(), strict=True)]
+
+
+def _setting(row: Row, name: str) -> str:
+    value = row.settings.get(name) or row.conditions.get(name, NONE)
+    return f"{value} {row.results[0].store_version}".rstrip() if name == pairing.STORE else value
 
 
 def _headings(names: Sequence[str]) -> list[str]:
@@ -129,6 +136,9 @@ def _ratio(row: Row) -> str:
 
 
 def _notes(rows: Sequence[Row]) -> Iterator[str]:
+    if any(row.baseline and row.baseline.is_etcd and row.baseline.run == row.run for row in rows):
+        where = f" in {rows[0].run}" if rows[0].run else ""
+        yield f"The ratio{where} is Balsa's throughput divided by etcd's."
     if any(each.spread is not None for each in rows):
         yield "Figures are medians, and ± is half the range of the repeats."
     if any(each.is_noise for each in rows):

@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 import os
 import random
+from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from contextlib import suppress
 from time import monotonic
@@ -46,16 +47,12 @@ def in_force(cluster: ClusterClient) -> list[str]:
     return []
 
 
-class Faults:
+class FaultSchedule(ABC):
     """The faults of one measurement. `blows` has their times, in seconds since the measurement began."""
 
-    def __init__(self, ask: ClusterClient, planned: Sequence[Entry]) -> None:
+    def __init__(self, planned: Sequence[Entry], processes: schedule.Processes) -> None:
         """Choose the targets of the faults at random. Raises BadPlan if the cluster has none."""
-        self._cluster = ask
-        processes = strikes.victims(ask.home)
-        self._standing = {each for row in strikes.processes(ask.home).values() for each in row["faults"]}
         self._strikes = [_drawn(each, processes) for each in planned]
-        self._landings: list[asyncio.Future[tuple[int, list[str]]]] = []
         self.blows: list[InjectedFault] = []
         self._refusals: dict[int, str] = {}
 
@@ -77,6 +74,28 @@ class Faults:
             for at, why in self._refusals.items()
         ]
         return [*refused, "The measurement ended before a fault was injected."] if late else refused
+
+    @abstractmethod
+    async def _land(self, strike: Strike, zero_s: float) -> None:
+        """Inject a fault, and add it to `blows`. Raises ClusterError."""
+
+    @abstractmethod
+    async def heal(self) -> None:
+        """End the faults that are still in force."""
+
+    @abstractmethod
+    async def until_well(self) -> str:
+        """Wait until the cluster has recovered. Return "", or what is still wrong after a timeout."""
+
+
+class Faults(FaultSchedule):
+    """The faults of one measurement of a Balsa cluster, whose supervisor injects them."""
+
+    def __init__(self, ask: ClusterClient, planned: Sequence[Entry]) -> None:
+        super().__init__(planned, strikes.victims(ask.home))
+        self._cluster = ask
+        self._standing = {each for row in strikes.processes(ask.home).values() for each in row["faults"]}
+        self._landings: list[asyncio.Future[tuple[int, list[str]]]] = []
 
     async def _land(self, strike: Strike, zero_s: float) -> None:
         began: list[float] = []

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from cluster.bench import comparison, verdict
+from cluster.bench import comparison, pairing, plan, verdict
 from cluster.bench.comparison import Row
 from cluster.bench.result import Outcome
+from cluster.wording import counted
 
 
 def obstacles(runs: Mapping[str, Outcome], rows: Sequence[Row]) -> Iterator[str]:
@@ -20,6 +21,35 @@ def obstacles(runs: Mapping[str, Outcome], rows: Sequence[Row]) -> Iterator[str]
     for row in comparison.gated(rows):
         if row.ratio is None and row.per_s:
             yield f"{row} cannot be checked: its baseline has no throughput."
+    paired = {(row.run, row.step) for row in comparison.gated(rows)}
+    first_runs = {row.step: row.run for row in reversed(rows)}
+    for row in rows:
+        if row.run != first_runs[row.step] and (row.run, row.step) not in paired and not row.is_etcd:
+            yield (
+                f"{row} cannot be checked: no cluster in {first_runs[row.step]} is known to have had the same "
+                "settings. Use the same --vary in both runs."
+            )
+
+
+def passed(rows: Sequence[Row], tolerated: float) -> str:
+    """Return the line that says that the check has passed."""
+    compared = counted(len(comparison.gated(rows)), "comparison")
+    drop = "confirmed drop" if any(comparison.unconfirmed_regressions(rows, tolerated)) else "drop"
+    return f"The regression check passed: no {drop} in throughput of more than {tolerated * 100:g}% in {compared}."
+
+
+def mismatches(rows: Sequence[Row]) -> Iterator[str]:
+    """Describe the rows whose baseline in another run had a different cluster, or a different key distribution."""
+    for row in rows:
+        if row.baseline and row.baseline.run != row.run:
+            yield from (
+                f"{row}: {why}." for why in pairing.differences(row.conditions, row.baseline.conditions)
+            )
+        elif (earlier := plan.with_earlier_distribution(row.step)) != row.step:
+            for name in dict.fromkeys(
+                other.run for other in rows if other.step == earlier and other.run != row.run
+            ):
+                yield f"{row} has another key distribution than {name}. Measure it with --distribution zipfian."
 
 
 def omissions(runs: Mapping[str, Outcome], rows: Sequence[Row]) -> Iterator[str]:

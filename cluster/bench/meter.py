@@ -54,21 +54,25 @@ class Reading:
 
 
 def read(target: Target) -> Reading:
-    """Read the counters of the machine, and of the target if that is one's own cluster. The call blocks. Raises
-    ClusterError."""
+    """Read the counters of the machine, and of the target if that is one's own cluster or a temporary etcd. The
+    call blocks. Raises ClusterError."""
     rows = [row for row in health.processes(target.own.home) if row["pid"]] if target.own else []
+    pids = {row["name"]: row["pid"] for row in rows}
+    urls = {row["name"]: f"https://127.0.0.1:{row['port']}" for row in health.store_rows(rows)}
+    context = target.own.store_context if target.own and urls else None
+    if etcd := target.temporary_etcd:
+        pids, urls, context = etcd.pids(), etcd.urls, etcd.client_context()
     at_s, ticks = monotonic(), _ticks()
-    cpu_s = {(row["name"], row["pid"]): process_table.cpu_s(row["pid"]) for row in rows}
-    cgroups = quotas.read([os.getpid(), *(row["pid"] for row in rows)])
+    cpu_s = {(name, pid): process_table.cpu_s(pid) for name, pid in pids.items()}
+    cgroups = quotas.read([os.getpid(), *pids.values()])
     synced_s, leader = {}, ""
-    for row in health.store_rows(rows):
-        assert target.own is not None
+    for name, url in urls.items():
+        assert context is not None
         with suppress(*client.FAILURES):
-            url = f"https://127.0.0.1:{row['port']}/metrics"
-            _, text = client.request("GET", url, target.own.store_context, timeout_s=_SCRAPE_TIMEOUT_S)
+            _, text = client.request("GET", f"{url}/metrics", context, timeout_s=_SCRAPE_TIMEOUT_S)
             if found := _SYNCED.search(text):
-                synced_s[row["name"]] = float(found[1])
-            leader = row["name"] if _LEADS.search(text) else leader
+                synced_s[name] = float(found[1])
+            leader = name if _LEADS.search(text) else leader
     return Reading(at_s, ticks, cpu_s, synced_s, leader, cgroups)
 
 

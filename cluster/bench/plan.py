@@ -16,7 +16,7 @@ STORE, API = "store", "api"
 PROTOBUF, JSON, TABLE = ENCODINGS = ("protobuf", "json", "table")
 POD, CONFIG_MAP = KINDS = ("pod", "configmap")
 LINEARIZABLE, SERIALIZABLE = CONSISTENCIES = ("linearizable", "serializable")
-UNIFORM, ZIPFIAN, LATEST = DISTRIBUTIONS = ("uniform", "zipfian", "latest")
+UNIFORM, ZIPFIAN, LATEST, SCRAMBLED = DISTRIBUTIONS = ("uniform", "zipfian", "latest", "scrambled")
 ALL_MEMBERS, LEADER, FOLLOWERS = MEMBERS = ("all", "leader", "followers")
 _MEMBERS_TITLES = {LEADER: "to the leader", FOLLOWERS: "to followers"}
 MIN_KEY_BYTES = 41  # A key has the run's prefix of up to 33 bytes, and eight digits.
@@ -78,8 +78,9 @@ def _store(text: str, **options: Any) -> Workload:
 
 def _ycsb(name: str) -> Workload:
     shares = ", ".join(f"{percent}% {operation}s" for operation, percent in YCSB_PERCENTAGES[name].items())
-    distribution = LATEST if name == "ycsb-d" else ZIPFIAN
-    return _store(f"{shares}; {distribution} keys", objects=1000, distribution=distribution, value_bytes=1000)
+    distribution = LATEST if name == "ycsb-d" else SCRAMBLED
+    keys = "scrambled Zipfian" if distribution == SCRAMBLED else distribution
+    return _store(f"{shares}; {keys} keys", objects=1000, distribution=distribution, value_bytes=1000)
 
 
 WORKLOADS = {
@@ -230,6 +231,12 @@ def steps(names: Sequence[str], choices: Choices, sides: Sequence[str] = (STORE,
         if planned.connections > planned.clients:
             raise BadUsage(f"{planned}: --connections cannot be more than --clients")
     return found
+
+
+def with_earlier_distribution(planned: Step) -> Step:
+    """Return a YCSB step with the key distribution that was its default until Balsa 0.7.0."""
+    is_changed = planned.workload in YCSB_PERCENTAGES and planned.distribution == SCRAMBLED
+    return replace(planned, distribution=ZIPFIAN) if is_changed else planned
 
 
 def _check(name: str, sides: Sequence[str]) -> None:

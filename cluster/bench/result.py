@@ -10,9 +10,10 @@ from itertools import pairwise
 
 import msgspec
 
+from cluster.bench import pairing
 from cluster.bench.generator import Measured
 from cluster.bench.histogram import Histogram
-from cluster.bench.plan import ALL_MEMBERS, SERIALIZABLE, WORKLOADS, BadUsage, Step
+from cluster.bench.plan import ALL_MEMBERS, SCRAMBLED, SERIALIZABLE, WORKLOADS, BadUsage, Step
 from cluster.bench.samples import supports
 from cluster.bench.tally import Tally
 from cluster.chaos.elections import Election
@@ -21,6 +22,7 @@ from cluster.chaos.outcome import InjectedFault
 FORMAT = 1
 _FORMAT_WITH_READ_OPTIONS = 2  # a reader of format 1 would take such steps for others
 _FORMAT_WITH_CLIENT_OPTIONS = 3  # Its steps may choose members, connections and the size of keys.
+_FORMAT_WITH_ETCD = 4  # It may have results of `--with-etcd`, and steps with the scrambled distribution.
 BUSY_LOAD = 1.5  # the load average per core at which a machine counts as busy
 FILE_MARK = re.compile(rb'\{\s*"balsa_bench":')
 PERCENTILES = {"p50": 50, "p90": 90, "p99": 99, "p99.9": 99.9, "max": 100}
@@ -127,6 +129,7 @@ class Result(msgspec.Struct, kw_only=True):
     cluster_cpu_shares: dict[str, float] = {}
     operations: dict[str, OperationResult] = {}
     clients_by_role: dict[str, int] = {}
+    store_version: str = ""  # With `--with-etcd`, this is the version of the store that `settings` names.
 
     def supported_ms(self, name: str) -> float | None:
         """Return a percentile of the latency, or None if there were too few requests for it."""
@@ -164,8 +167,10 @@ class Outcome(msgspec.Struct, kw_only=True):
         return next((each for each in self.results if each.step == step and each.succeeded), None)
 
 
-def format_of(steps: Sequence[Step]) -> int:
+def format_of(steps: Sequence[Step], with_etcd: bool = False) -> int:
     """Return the oldest format that can hold the results of these steps."""
+    if with_etcd or any(step.distribution == SCRAMBLED for step in steps):
+        return _FORMAT_WITH_ETCD
     if any(step.members != ALL_MEMBERS or step.key_bytes or step.connections for step in steps):
         return _FORMAT_WITH_CLIENT_OPTIONS
     has_options = any(each.mix or each.consistency == SERIALIZABLE for each in steps)
@@ -209,19 +214,20 @@ def of(
     )
 
 
-def compare(ours: Result, baseline: Outcome) -> Comparison | None:
+def compare(ours: Result, baseline: Outcome, target: str = "") -> Comparison | None:
     """Compare a measurement's throughput and p99 latency with those of the same step in a baseline run.
-    Return None if the baseline has no usable result for that step."""
+    Return None if the baseline has no usable result for that step. `target` names what was measured."""
     theirs = baseline.result_of(ours.step)
     if theirs is None or not theirs.per_s:
         return None
     our_p99, their_p99 = ours.supported_ms("p99"), theirs.supported_ms("p99")
     p99_ratio = round(our_p99 / their_p99, 3) if our_p99 and their_p99 else None
+    clusters = pairing.conditions(target, ours.settings), pairing.conditions(baseline.target, theirs.settings)
     return Comparison(
         theirs.per_s,
         round(ours.per_s / theirs.per_s, 3),
         p99_ratio,
-        list(_differences(ours, theirs, baseline)),
+        [*_differences(ours, theirs, baseline), *pairing.differences(*clusters)],
     )
 
 
@@ -235,6 +241,10 @@ def _differences(ours: Result, theirs: Result, baseline: Outcome) -> Iterator[st
     if (ours.late_events is None) != (theirs.late_events is None):
         which = "this run" if ours.late_events is None else "the baseline"
         yield f"{which} counted only until the pods were ready, and not until the last event"
+    if baseline.interrupted:
+        yield "the baseline was interrupted"
+    elif baseline.failures:
+        yield "the baseline did not end as planned"
     if baseline.was_busy:
         yield f"the baseline's machine was busy, with a load of {baseline.load_average:.1f}"
 
@@ -317,8 +327,8 @@ def decode(data: bytes, name: str) -> Outcome:
     BadUsage."""
     try:
         document = json.loads(data)
-        if (written := document["balsa_bench"]) not in range(FORMAT, _FORMAT_WITH_CLIENT_OPTIONS + 1):
-            raise BadUsage(f"{name} has format {written}, and this version of Balsa reads 1 to 3")
+        if (written := document["balsa_bench"]) not in range(FORMAT, _FORMAT_WITH_ETCD + 1):
+            raise BadUsage(f"{name} has format {written}, and this version of Balsa reads 1 to 4")
         outcome = msgspec.convert(document, Outcome)
     except (ValueError, KeyError, TypeError, RecursionError, msgspec.ValidationError) as error:
         raise BadUsage(f"{name} was not written by `balsa bench --save`") from error

@@ -33,7 +33,8 @@ from cluster.bench import (
 from cluster.bench.budget import Budget
 from cluster.bench.cluster_load.phases import POD_BYTES, ClusterLoad
 from cluster.bench.connection import Failed
-from cluster.bench.faults import Faults, in_force
+from cluster.bench.etcd_faults import EtcdFaults
+from cluster.bench.faults import Faults, FaultSchedule, in_force
 from cluster.bench.generator import Generator, Load, Measured, Pace, cancel
 from cluster.bench.key_space import KeySpace
 from cluster.bench.namespace import Namespace
@@ -182,7 +183,7 @@ class Run:
             await place.empty()
 
     @asynccontextmanager
-    async def _reporting_exits(self, step: Step, faults: Faults | None) -> AsyncIterator[None]:
+    async def _reporting_exits(self, step: Step, faults: FaultSchedule | None) -> AsyncIterator[None]:
         """Name each cluster process that exits during the block, unless a planned fault has targeted it."""
         before = await self._pids()
         try:
@@ -198,7 +199,7 @@ class Run:
 
     async def _pids(self) -> dict[str, int] | None:
         """Return the PIDs of the cluster's processes, or None if they are unknown."""
-        if self._target.own:
+        if self._target.own or self._target.temporary_etcd:
             with suppress(ClusterError):
                 return await asyncio.to_thread(self._target.pids)
         return None
@@ -231,7 +232,9 @@ class Run:
         if room_bytes is not None and needed_bytes > room_bytes:
             raise ClusterError(f"it would write {budget.exceeded(room_bytes)}")
 
-    async def _take(self, step: Step, place: Place, allowance_bytes: int, faults: Faults | None) -> None:
+    async def _take(
+        self, step: Step, place: Place, allowance_bytes: int, faults: FaultSchedule | None
+    ) -> None:
         """Prepare a benchmark step's load, measure it and record the result. It writes at most
         `allowance_bytes`.
         """
@@ -287,12 +290,14 @@ class Run:
                 shares, measured.cpu_share, has_reached_rate, sum(measured.worker_cpu_shares)
             )
             found.cluster_cpu_shares = {name: round(share, 3) for name, share in shares.cpu.items()}
+        began = time() - (monotonic() - measured.tally.from_s)
         if own := self._target.own:
-            began = time() - (monotonic() - measured.tally.from_s)
             found.elections = elections.during(own.home, began, found.seconds)
+        elif etcd := self._target.temporary_etcd:
+            found.elections = etcd.elections(began, found.seconds)
 
     async def _measure(
-        self, load: Load[Any], generator: Generator | Workers, faults: Faults | None
+        self, load: Load[Any], generator: Generator | Workers, faults: FaultSchedule | None
     ) -> Measured:
         async def inject() -> None:
             await generator.started.wait()
@@ -326,7 +331,7 @@ class Run:
             await generator.ended.wait()
             self._readings.append(await asyncio.to_thread(meter.read, self._target))
 
-    async def _recover(self, step: Step, faults: Faults) -> None:
+    async def _recover(self, step: Step, faults: FaultSchedule) -> None:
         """Wait until the targets of the faults have recovered, even after a signal, since the cleanup needs the
         cluster.
         """
@@ -354,8 +359,10 @@ class Run:
         store = self._target.store if self._target.own or isinstance(place, KeySpace) else None
         return self._budget.allowance_bytes(await key_space.room_bytes(store) if store else None)
 
-    def _faults(self) -> Faults | None:
+    def _faults(self) -> FaultSchedule | None:
         own, planned = self._target.own, self._settings.faults
+        if planned and (etcd := self._target.temporary_etcd):
+            return EtcdFaults(etcd, planned)
         return Faults(own, planned) if own and planned else None
 
     async def _clean(self) -> None:

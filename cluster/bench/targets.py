@@ -24,6 +24,7 @@ from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
 from cluster import health
 from cluster.bench.connection import Server
+from cluster.bench.etcd_cluster import EtcdCluster
 from cluster.bench.plan import BadUsage
 from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec
@@ -46,6 +47,7 @@ class Target:
     own: ClusterClient | None = None
     login: tuple[str, str] | None = None
     is_temporary: bool = False  # `--vary` has started it, so it has only the faults that were asked for
+    temporary_etcd: EtcdCluster | None = None
 
     def require(self, api: bool) -> None:
         """Raise ClusterError with the cause if the target is the user's own cluster and its supervisor knows
@@ -54,8 +56,10 @@ class Target:
             health.require(self.own.home, api=api)
 
     def pids(self) -> dict[str, int]:
-        """Map the name of each running process of the user's own cluster to its PID. The map is empty for
-        another target. Raises ClusterError."""
+        """Map the name of each running process of the user's own cluster, or of a temporary etcd, to its PID.
+        The map is empty for another target. Raises ClusterError."""
+        if self.temporary_etcd:
+            return self.temporary_etcd.pids()
         rows = health.processes(self.own.home) if self.own else ()
         return {row["name"]: row["pid"] for row in rows if row["pid"]}
 
@@ -71,6 +75,11 @@ def in_home(home: Home) -> Target:
     if (spec := spec_file.load(home)) is None:
         raise spec_file.lost(home)
     return _of(home, spec)
+
+
+def of_temporary_etcd(cluster: EtcdCluster) -> Target:
+    store = Server(list(cluster.urls.values()), cluster.client_context)
+    return Target("the temporary etcd", store=store, is_temporary=True, temporary_etcd=cluster)
 
 
 def _of(home: Home, spec: ClusterSpec) -> Target:

@@ -11,6 +11,7 @@ from __future__ import annotations
 import itertools
 import os
 import re
+import secrets
 import shutil
 import subprocess
 import sys
@@ -24,6 +25,7 @@ from importlib import import_module
 from pathlib import Path
 
 from cluster import control, health, settings, source
+from cluster.bench import pairing
 from cluster.bench.plan import BadUsage
 from cluster.chaos.words import BadPlan, seconds
 from cluster.components import COMPONENTS
@@ -117,18 +119,41 @@ def _delay_s(text: str) -> float:
 
 def is_of_store(variant: Variant) -> bool:
     """Tell whether these settings concern only the store."""
-    return all(each in ("stores", _FSYNC, *_DELAYS) or each.startswith("store.") for each in variant)
+    return all(
+        each in (pairing.STORE, "stores", _FSYNC, *_DELAYS) or each.startswith("store.") for each in variant
+    )
 
 
 def flags_of(variant: Variant) -> list[str]:
     """Return the flags of `balsa up` for these settings."""
-    chosen = {name: value for name, value in variant.items() if name not in (_FSYNC, *_DELAYS)}
+    chosen = {name: value for name, value in variant.items() if name not in (pairing.STORE, _FSYNC, *_DELAYS)}
     if _ELECTION in chosen:  # a member refuses a timeout of only a few heartbeats
         chosen.setdefault(_HEARTBEAT, str(max(1, int(chosen[_ELECTION]) // 10)))
     return [
         f"--flag={name.replace('.', '=--', 1)}={value}" if "." in name else f"--{name}={value}"
         for name, value in chosen.items()
     ]
+
+
+def with_etcd(variants: Sequence[Variant], size: int) -> list[Variant]:
+    """Return each variant for etcd and for Balsa, with `size` members unless that is varied. Raises BadUsage."""
+    supported = ("stores", _FSYNC, _ELECTION, _HEARTBEAT)
+    if others := [name for name in variants[0] if name not in supported]:
+        raise BadUsage(
+            f"--with-etcd cannot give etcd the setting {others[0]}; it can vary {', '.join(supported)}"
+        )
+    return [
+        {pairing.STORE: store, "stores": str(size), **variant}
+        for variant in variants
+        for store in (pairing.ETCD, pairing.BALSA)
+    ]
+
+
+def etcd_flags(variant: Variant) -> list[str]:
+    """Return the flags that give the members of an etcd these settings."""
+    of_store = "--flag=store="
+    flags = [flag.removeprefix(of_store) for flag in flags_of(variant) if flag.startswith(of_store)]
+    return [*flags, "--unsafe-no-fsync"] if variant.get(_FSYNC) == "off" else flags
 
 
 def remarks(variant: Variant) -> list[str]:
@@ -145,14 +170,20 @@ def in_turns(variants: Sequence[Variant], rounds: int) -> list[Variant]:
     return [variants[(number + at) % count] for number in range(rounds) for at in range(count)]
 
 
+def parent_directory() -> Path:
+    """Create and return the directory that holds temporary clusters. Raises ClusterError."""
+    try:
+        (beside := clusters_directory().parent).mkdir(mode=0o700, parents=True, exist_ok=True)
+    except OSError as error:
+        raise ClusterError(f"cannot make a directory for a temporary cluster: {error}") from error
+    return beside.absolute()
+
+
 @contextmanager
 def running(variant: Variant, is_store_only: bool) -> Iterator[Home]:
     """Start a new cluster with these settings, and delete it when the block ends. Raises ClusterError."""
-    try:
-        (beside := clusters_directory().parent).mkdir(mode=0o700, parents=True, exist_ok=True)
-        home = Home(Path(tempfile.mkdtemp(prefix="bench-", dir=beside)))
-    except OSError as error:
-        raise ClusterError(f"cannot make a directory for a temporary cluster: {error}") from error
+    # `balsa up` creates the directory, so nothing is left if this process is killed before `balsa up` runs.
+    home = Home(parent_directory() / f"bench-{secrets.token_hex(6)}")
     flags = [*flags_of(variant), *(["--store-only"] if is_store_only else [])]
     try:
         if why := _balsa(

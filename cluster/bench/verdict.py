@@ -88,6 +88,8 @@ def _unlike(run: Outcome, first: Outcome, is_saved: bool) -> Iterator[str]:
         yield "it was interrupted"
     if is_saved and any(map(failure, run.results)):
         yield "some of its measurements failed"
+    if is_saved and run.failures:
+        yield "it did not end as planned"
     if run.cores != first.cores:
         yield f"it had {run.cores} cores, and the first run {first.cores}"
     if _kinds_of_faults(run) != _kinds_of_faults(first):

@@ -59,7 +59,9 @@ GROUPS = (
     Group(
         "chaos",
         E2E,
-        _e2e("chaos bench slow_and_dead store_only store_states store_commands store_clients"),
+        _e2e(
+            "chaos bench bench_with_etcd slow_and_dead store_only store_states store_commands store_clients"
+        ),
         "cluster/chaos/ cluster/faults/ cluster/bench/ store/",
     ),
     Group(

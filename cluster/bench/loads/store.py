@@ -15,10 +15,10 @@ from cluster.bench.generator import Load
 from cluster.bench.grpc import GrpcClient
 from cluster.bench.http1 import HttpClient
 from cluster.bench.key_space import KeySpace
-from cluster.bench.loads.popularity import Popularity
+from cluster.bench.loads.popularity import Popularity, ScrambledZipfian
 from cluster.bench.loads.watching import Watcher, Watchers
 from cluster.bench.multiplexing import Channel, ChannelClient
-from cluster.bench.plan import SCAN_KEYS, SERIALIZABLE, Operation, Step
+from cluster.bench.plan import SCAN_KEYS, SCRAMBLED, SERIALIZABLE, Operation, Step
 from component_base.encodings.protobuf import fields
 from store import certificate_login
 
@@ -106,7 +106,11 @@ class RandomLoad(GrpcLoad):
     def __init__(self, space: KeySpace, step: Step) -> None:
         super().__init__(space, step)
         self._random = random.Random(0)  # noqa: S311 - it only shapes the load
-        self._keys = Popularity(step.distribution, step.objects, self._random)
+        self._keys = (
+            ScrambledZipfian(step.objects, self._random)
+            if step.distribution == SCRAMBLED
+            else Popularity(step.distribution, step.objects, self._random)
+        )
 
     async def join(self) -> None:
         """Draw other requests than the other processes do. The popular keys stay the same in all of them."""

@@ -28,6 +28,7 @@ workloads (default: {", ".join(plan.TOUR)}, which take about 30 s):
 
 examples:
   balsa bench store-put --clients 1,16,64 --seconds 10 -o json
+  balsa bench store-put ycsb-a --with-etcd --repeat 6
   balsa bench store-put --vary stores=1,3,5 --clients 1,16,64 --repeat 3 --report raft.html
   balsa bench store-put --fault 'pause store leader' --repeat 20 --vary store.election-timeout=300,1000
   balsa bench store-mix --mix 95:5:0,50:45:5 --distribution zipfian --consistency linearizable,serializable
@@ -66,6 +67,11 @@ def arguments(parser: ArgumentParser) -> None:
         "network-delay=0,5ms or fsync=on,off; repeatable"
     )
     add("--vary", action="append", default=[], metavar="SETTING=V,...", help=text)
+    text = (
+        "compare Balsa's store with the etcd on the PATH. Both run as temporary clusters with the same TLS and "
+        "durability, and with as many members as your cluster's store, or 3"
+    )
+    add("--with-etcd", action="store_true", help=text)
     text = "measure N times, and show the median and the spread"
     add("--repeat", type=_number(int, 1, _MAX_REPEATS), default=1, metavar="N", help=text)
     text = "compare the results with a file written by --save; repeatable"
@@ -151,7 +157,7 @@ def _load_arguments(parser: ArgumentParser) -> None:
             "--distribution",
             distributions,
             "D,...",
-            "distribution of random keys: uniform (default outside YCSB), zipfian or latest",
+            "key distribution: uniform (default outside YCSB), scrambled (as in YCSB), zipfian or latest",
         ),
         ("--pods", _number(int, 1, MAX_OBJECTS), "N", "number of pods in cluster-load (default: 3,000)"),
         ("--watchers", counts, "N,...", "watchers in store-watch and api-watch (default: 10)"),

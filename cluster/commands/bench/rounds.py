@@ -1,4 +1,5 @@
-"""Measures the same steps again and again, for `--repeat`, and on a new cluster each time, for `--vary`."""
+"""Measures the same steps again and again, for `--repeat`, and on a new cluster each time, for `--vary` and
+`--with-etcd`."""
 
 from __future__ import annotations
 
@@ -12,7 +13,7 @@ from dataclasses import replace
 
 import uvloop
 
-from cluster.bench import targets, variants
+from cluster.bench import etcd_cluster, pairing, targets, variants
 from cluster.bench.budget import Budget
 from cluster.bench.generator import cancel
 from cluster.bench.plan import STORE, WORKLOADS
@@ -21,6 +22,7 @@ from cluster.bench.run import SIGNALS, Run, Settings
 from cluster.bench.targets import Target
 from cluster.bench.variants import Variant
 from cluster.commands.bench.terminal import PROGRESS_INTERVAL_S, fitting
+from cluster.commands.parser import version
 from cluster.errors import ClusterError
 from cluster.lifecycle.progress import Progress
 
@@ -30,7 +32,14 @@ _BAR_CHARS = 12
 class Rounds:
     """Fills an outcome with the results of all rounds. Without a `target`, each turn has a cluster of its own."""
 
-    def __init__(self, settings: Settings, outcome: Outcome, target: Target | None) -> None:
+    def __init__(
+        self,
+        settings: Settings,
+        outcome: Outcome,
+        target: Target | None,
+        etcd: etcd_cluster.Program | None = None,
+    ) -> None:
+        self._etcd = etcd
         self._settings, self._outcome, self._target = settings, outcome, target
         self._budget = Budget(settings.max_write_bytes)
         self._progress = Progress(sys.stderr, time.monotonic())
@@ -77,20 +86,37 @@ class Rounds:
         if self._target is not None:
             yield self._target
             return
-        is_store_only = not self._needs_api and variants.is_of_store(variant)
         self._outcome.remarks += variants.remarks(variant)
         cluster = ExitStack()
         with self._progress.during(self._line(variant, "starting a cluster")):
-            home = cluster.enter_context(variants.running(variant, is_store_only))
+            target = cluster.enter_context(self._temporary_cluster(variant))
         try:
-            yield replace(targets.in_home(home), is_temporary=True)
+            yield target
         finally:
             with self._progress.during(self._line(variant, "deleting the cluster")):
                 cluster.close()
 
+    @contextmanager
+    def _temporary_cluster(self, variant: Variant) -> Iterator[Target]:
+        if self._etcd and variant[pairing.STORE] == pairing.ETCD:
+            size, flags, parent = (
+                int(variant["stores"]),
+                variants.etcd_flags(variant),
+                variants.parent_directory(),
+            )
+            with etcd_cluster.running(
+                self._etcd, size, flags, parent, lambda: self._outcome.interrupted
+            ) as etcd:
+                yield targets.of_temporary_etcd(etcd)
+        else:
+            with variants.running(variant, not self._needs_api and variants.is_of_store(variant)) as home:
+                yield replace(targets.in_home(home), is_temporary=True)
+
     def _take_turn(self, target: Target, variant: Variant) -> None:
         def label(measured: Result) -> None:
             measured.settings = dict(variant)
+            if self._etcd:
+                measured.store_version = self._etcd.version if target.temporary_etcd else version()
 
         if self._outcome.interrupted:
             return

@@ -13,6 +13,7 @@ import time
 from argparse import Namespace
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import TextIO
 
@@ -22,9 +23,12 @@ import uvloop
 from cluster.bench import (
     comparison,
     comparison_views,
+    etcd_cluster,
+    etcd_faults,
     faults,
     gate,
     objects,
+    pairing,
     places,
     plan,
     report,
@@ -70,21 +74,31 @@ def measure(args: Namespace) -> int:
     anything is measured, and ClusterError.
     """
     settings = _settings(args)
-    baselines = {name: _baseline(name, settings.steps) for name in args.compare}
-    varied = variants.parse(args.vary)
+    baselines = {name: _saved(name) for name in args.compare}
+    planned = settings.steps
+    if not args.distribution:
+        settings = replace(settings, steps=[_as_in_baselines(step, baselines) for step in planned])
+    for name, saved in baselines.items():
+        _check_baseline(name, saved, settings.steps)
+    varied, etcd = variants.parse(args.vary), None
+    if args.with_etcd:
+        etcd_faults.check(settings.faults)
+        varied, etcd = variants.with_etcd(varied, _own_store_size()), etcd_cluster.find_program()
     if args.max_regression is not None and not baselines and len(varied) < 2:
-        raise BadUsage("--max-regression needs a baseline: --compare, --saved or --vary")
+        raise BadUsage("--max-regression needs a baseline: --compare, --saved, --vary or --with-etcd")
     paths = _Paths(args)
     _allow_connections(max(each.clients + each.watchers for each in settings.steps))
-    target = None if args.vary else _target(args)
+    target = None if args.vary or etcd else _target(args)
     outcome = Outcome(
-        balsa_bench=result.format_of(settings.steps),
+        balsa_bench=result.format_of(settings.steps, args.with_etcd),
         command=_command_line(),
-        target=target.name if target else "new Balsa clusters",
+        target=target.name if target else pairing.TARGET_WITH_ETCD if etcd else pairing.TEMPORARY_TARGET,
         began=time.time(),
         cores=len(os.sched_getaffinity(0)),
         load_average=round(os.getloadavg()[0], 2),
     )
+    if settings.steps != planned:
+        outcome.remarks.append("The YCSB workloads used --distribution zipfian, because the baseline did.")
     if args.kubeconfig and target and target.api:
         names = {each.workload for each in settings.steps} - {"api-get"}
         writes = any(plan.WORKLOADS[each].side == API for each in names)
@@ -94,21 +108,25 @@ def measure(args: Namespace) -> int:
     has_repeats = baseline and len({each.step for each in baseline.results}) < len(baseline.results)
     if target and args.repeat == 1 and len(baselines) < 2 and args.max_regression is None and not has_repeats:
         return _measure_once(args, settings, target, outcome, baseline, paths)
-    Rounds(settings, outcome, target).measure(variants.in_turns(varied, args.repeat))
+    Rounds(settings, outcome, target, etcd).measure(variants.in_turns(varied, args.repeat))
     return _conclude(args, baselines | {_THIS_RUN: outcome}, paths, outcome)
 
 
 def compare_saved(args: Namespace) -> int:
     """Compare saved results, and return the exit status. Raises BadUsage."""
-    if args.workloads or args.vary or args.fault or args.clean or args.save or args.repeat > 1:
+    starts_clusters = args.vary or args.with_etcd
+    if args.workloads or starts_clusters or args.fault or args.clean or args.save or args.repeat > 1:
         raise BadUsage(
             "--saved does not run a benchmark, so it accepts only --report, --csv, --max-regression and -o"
         )
     runs = {name: _saved(name) for name in (*args.compare, *args.saved)}
     if empty := [name for name, each in runs.items() if not each.results]:
         raise BadUsage(f"{empty[0]} has no result")
-    if args.max_regression is not None and not comparison.gated(comparison.rows(runs)):
-        raise BadUsage("--max-regression has nothing to compare: no two of these results have the same load")
+    if args.max_regression is not None and not comparison.gated(rows := comparison.rows(runs)):
+        problem = (
+            "--max-regression has nothing to compare: no two of these results have the same load and cluster"
+        )
+        raise BadUsage(". ".join([problem, *gate.mismatches(rows)][:2]))
     return _conclude(args, runs, _Paths(args), None)
 
 
@@ -117,9 +135,9 @@ def _conclude(args: Namespace, runs: dict[str, Outcome], paths: _Paths, measured
     rows = comparison.rows(runs)
     slower = [] if args.max_regression is None else list(comparison.regressions(rows, args.max_regression))
     obstacles = [] if args.max_regression is None else list(gate.obstacles(runs, rows))
-    warnings = []
+    warnings = list(gate.mismatches(rows))
     if args.max_regression is not None:
-        warnings = [
+        warnings += [
             *comparison.unconfirmed_regressions(rows, args.max_regression),
             *gate.omissions(runs, rows),
         ]
@@ -127,6 +145,9 @@ def _conclude(args: Namespace, runs: dict[str, Outcome], paths: _Paths, measured
     out = sys.stderr if args.output in output.FOR_PROGRAMS else sys.stdout
     table = [*comparison_views.table(rows), ""] if rows else []
     _say(out, *table, f"{decided.headline}.", *decided.findings, *(measured.remarks if measured else ()))
+    status = (verdict.status(measured) if measured else 0) or int(bool(slower or obstacles))
+    if args.max_regression is not None and not status:
+        _say(out, gate.passed(rows, args.max_regression))
     if args.output in output.FOR_PROGRAMS:
         document = msgspec.to_builtins(measured) if measured else {}
         more = {"comparison": list(map(comparison.document, rows)), "regressions": slower + obstacles}
@@ -135,7 +156,7 @@ def _conclude(args: Namespace, runs: dict[str, Outcome], paths: _Paths, measured
         _say(
             out, *paths.write(measured, rows, lambda: comparison_views.page(rows, [*runs.values()], decided))
         )
-    return (verdict.status(measured) if measured else 0) or int(bool(slower or obstacles))
+    return status
 
 
 def _measure_once(
@@ -150,7 +171,7 @@ def _measure_once(
     screen = _Screen(args.output in output.FOR_PROGRAMS, text.Table(settings.steps, baseline), target.name)
 
     def show(measured: Result) -> None:
-        measured.compared = result.compare(measured, baseline) if baseline else None
+        measured.compared = result.compare(measured, baseline, target.name) if baseline else None
         screen.show(measured)
 
     uvloop.run(screen.follow(Run(target, settings, outcome, show)))
@@ -174,6 +195,8 @@ def clean(args: Namespace) -> int:
 
     if args.workloads or args.fault:
         raise BadUsage("--clean cannot be combined with a workload or --fault")
+    if args.with_etcd:
+        raise BadUsage("--clean cannot be combined with --with-etcd, whose clusters remove themselves")
     if not uvloop.run(remove_all(_target(args))):
         print("no run has left anything")
     return 0
@@ -290,12 +313,31 @@ def _sides(args: Namespace) -> list[str]:
     if args.kubeconfig == "":  # an unset shell variable must not select the user's own cluster
         raise BadUsage("--kubeconfig needs a file")
     sides = [side for side, given in ((STORE, args.endpoints), (API, args.kubeconfig)) if given]
+    if args.with_etcd:
+        _check_with_etcd(args)
+        return [STORE]
     if sides or args.vary or not spec_file.is_store_only(Home.find()):
         return sides or [STORE, API]
     for name in args.workloads:
         if name in plan.WORKLOADS and plan.WORKLOADS[name].side == API:
             raise BadUsage(f"{name} {NO_API}")
     return [STORE]
+
+
+def _check_with_etcd(args: Namespace) -> None:
+    if args.kubeconfig or args.endpoints:
+        raise BadUsage(
+            "--with-etcd starts temporary clusters, so it cannot be combined with --kubeconfig or --endpoints"
+        )
+    for name in args.workloads:
+        if name in plan.WORKLOADS and plan.WORKLOADS[name].side == API:
+            raise BadUsage(f"--with-etcd compares only stores, and {name} measures the Kubernetes API")
+
+
+def _own_store_size() -> int:
+    """Return the number of members in the store of the user's cluster, or the default if there is no such store."""
+    spec = spec_file.load(Home.find())
+    return len(spec.store_endpoints()) if spec and not spec.etcd_servers else pairing.DEFAULT_MEMBERS
 
 
 def _target(args: Namespace) -> Target:
@@ -322,12 +364,16 @@ def _saved(name: str) -> Outcome:
         raise BadUsage(f"{name} cannot be read: {error.strerror}") from error
 
 
-def _baseline(name: str, steps: Sequence[Step]) -> Outcome:
-    baseline = _saved(name)
+def _as_in_baselines(step: Step, baselines: dict[str, Outcome]) -> Step:
+    """Give a step the key distribution that it had in the baseline, so that an older gate keeps its meaning."""
+    candidates = (step, plan.with_earlier_distribution(step))
+    return next((known for run in baselines.values() for known in candidates if run.result_of(known)), step)
+
+
+def _check_baseline(name: str, baseline: Outcome, steps: Sequence[Step]) -> None:
     if not any(map(baseline.result_of, steps)):
         has = "; ".join(str(each.step) for each in baseline.results if each.succeeded) or "no result"
         raise BadUsage(f"{name} has nothing to compare with {steps[0]}. It has {has}")
-    return baseline
 
 
 def _place(name: str | None, mark: re.Pattern[bytes]) -> Path | None:

@@ -77,7 +77,7 @@ def test_a_threshold_with_nothing_to_compare_does_not_pass(sim):
     save(sim, "main", 1000)
     save(sim, "branch", 10, clients=1)
     assert sim.balsa("bench --saved main branch --max-regression 10%") == text("""
-        2> balsa: --max-regression has nothing to compare: no two of these results have the same load
+        2> balsa: --max-regression has nothing to compare: no two of these results have the same load and cluster
         exit 2
     """)
     assert "needs a baseline" in sim.balsa(f"bench store-put {ETCD} --max-regression 10%")

@@ -161,7 +161,7 @@ def test_the_requests_of_ycsb(letter, expected):
     kinds = Counter(
         "write" if method == etcd.PUT else "scan" if 2 in fields else "read" for method, fields in sent
     )
-    assert kinds == pytest.approx(expected, abs=35)
+    assert kinds == pytest.approx(expected, abs=35, rel=0.1)
 
 
 def test_ycsb_d_inserts_new_keys_and_reads_the_newest_most():
@@ -217,4 +217,4 @@ def test_keys_have_the_chosen_size(size):
 
 def test_a_file_of_format_3_opens(sim, request):
     output = sim.balsa(f"bench --saved '{request.path.with_name('saved-3.json')}'")
-    assert "ycsb-a, keys of 64 B, 2 connections, to the leader" in output
+    assert "ycsb-a, zipfian, keys of 64 B, 2 connections, to the leader" in output

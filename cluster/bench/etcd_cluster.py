@@ -1,0 +1,215 @@
+"""Runs a temporary cluster of the installed etcd for `balsa bench --with-etcd`.
+
+Like Balsa's store, the members require certificates from clients and peers, and sync each write. Their data is on
+the same disk as that of Balsa's temporary clusters. `etcd_keeper` removes the cluster however this process ends.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+import signal
+import ssl
+import subprocess
+import sys
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from datetime import datetime
+from http import HTTPStatus
+from pathlib import Path
+
+from certs.ca import CertificateAuthority
+from certs.tls import client_context
+from cluster import client
+from cluster.bench.plan import BadUsage
+from cluster.chaos.elections import Election
+from cluster.errors import ClusterError
+from cluster.state.ports import free_ports
+from cluster.supervisor import process_table
+from component_base.program.waiting import Polls
+
+_KEEPER = Path(__file__).with_name("etcd_keeper.py")
+_VERSION_TIMEOUT_S, _START_TIMEOUT_S, _HEALTH_TIMEOUT_S, _POLL_S = 20.0, 60.0, 2.0, 0.1
+_MAX_LOG_CHARS = 400
+_VERSION = re.compile(r"^etcd Version: (\d[\w.+-]*)", re.MULTILINE)
+_ELECTED = re.compile(r'"ts":"([^"]+)".* became leader at term (\d+)')
+_HOW_TO_INSTALL = (
+    "Install it with `sudo apt install etcd-server` on Debian or Ubuntu, or download a release from "
+    "https://github.com/etcd-io/etcd/releases and add its directory to PATH"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Program:
+    path: str
+    version: str
+
+
+def find_program() -> Program:
+    """Find `etcd` on the PATH, and ask it for its version. Raises BadUsage."""
+    if (found := shutil.which("etcd")) is None:
+        raise BadUsage(f"--with-etcd needs the program etcd, which is not on the PATH. {_HOW_TO_INSTALL}")
+    path = str(Path(found).absolute())
+    try:
+        printed = subprocess.run(
+            [path, "--version"],
+            env=_environment(),
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            timeout=_VERSION_TIMEOUT_S,
+            check=False,
+        ).stdout.decode(errors="replace")
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise BadUsage(f"cannot run {path}: {error}") from error
+    if (version := _VERSION.search(printed)) is None:
+        raise BadUsage(f"`{path} --version` does not print a version of etcd. {_HOW_TO_INSTALL}")
+    return Program(path, version[1])
+
+
+def _environment() -> dict[str, str]:
+    """Return the environment without etcd's settings, which could point a member at a real cluster or its data.
+    ETCD_UNSUPPORTED_ARCH stays, because etcd 3.4 does not start on ARM without it."""
+    return {
+        name: value
+        for name, value in os.environ.items()
+        if not name.startswith("ETCD_") or name == "ETCD_UNSUPPORTED_ARCH"
+    }
+
+
+def write_certificates(pki: Path, names: Sequence[str]) -> None:
+    """Write a new CA, and certificates for these members and for a client."""
+    ca = CertificateAuthority.create("bench")
+    ca.write(pki / "ca.crt", pki / "ca.key")
+    for name in ("server", *names):
+        ca.issue_peer(name, ["127.0.0.1", "localhost"]).write(pki / f"{name}.crt", pki / f"{name}.key")
+    ca.issue_client("client").write(pki / "client.crt", pki / "client.key")
+
+
+def member_flags(name: str, url: str, peer_urls: Mapping[str, str], data: Path, pki: Path) -> list[str]:
+    """Return the flags of a member that uses the files of `write_certificates`."""
+    flags = [
+        f"--name={name}",
+        f"--data-dir={data}",
+        f"--listen-client-urls={url}",
+        f"--advertise-client-urls={url}",
+        f"--listen-peer-urls={peer_urls[name]}",
+        f"--initial-advertise-peer-urls={peer_urls[name]}",
+        f"--initial-cluster={','.join(map('='.join, peer_urls.items()))}",
+    ]
+    for prefix, certificate in (("", "server"), ("peer-", name)):
+        flags += [
+            f"--{prefix}cert-file={pki / certificate}.crt",
+            f"--{prefix}key-file={pki / certificate}.key",
+            f"--{prefix}trusted-ca-file={pki}/ca.crt",
+            f"--{prefix}client-cert-auth=true",
+        ]
+    return flags
+
+
+class EtcdCluster:
+    """The members of a temporary etcd. They have the names of Balsa's members, such as store-1. All calls block."""
+
+    def __init__(self, keeper: subprocess.Popen[str], command: Sequence[str], size: int) -> None:
+        self._keeper, self._command = keeper, command
+        self.directory = Path(json.loads(self._read_answer()))
+        names = [f"store-{number}" for number in range(1, size + 1)]
+        urls = [f"https://127.0.0.1:{port}" for port in free_ports(2 * size)]
+        self.urls = dict(zip(names, urls[:size], strict=True))
+        self._peer_urls = dict(zip(names, urls[size:], strict=True))
+        self._pids: dict[str, int] = {}
+
+    def client_context(self) -> ssl.SSLContext:
+        pki = self.directory
+        return client_context(pki / "ca.crt", pki / "client.crt", pki / "client.key")
+
+    def pids(self) -> dict[str, int]:
+        """Return the PIDs of the members that are running."""
+        return {name: pid for name, pid in self._pids.items() if process_table.state(pid) not in ("", "Z")}
+
+    def start(self, name: str) -> None:
+        """Start or restart a member. Raises ClusterError."""
+        flags = member_flags(name, self.urls[name], self._peer_urls, self.directory / name, self.directory)
+        with suppress(BrokenPipeError):  # Reading the answer reports that the keeper has exited.
+            print(json.dumps([name, *self._command, *flags]), file=self._keeper.stdin, flush=True)
+        self._pids[name] = int(self._read_answer())
+
+    def send(self, name: str, number: signal.Signals) -> None:
+        with suppress(ProcessLookupError):
+            os.killpg(self._pids[name], number)
+
+    def wait_until_healthy(self, is_interrupted: Callable[[], bool] = lambda: False) -> str:
+        """Wait until every member is healthy. Return "", or what is wrong if a member exits or the time is up."""
+        context, problem = self.client_context(), ""
+        for _ in Polls(_START_TIMEOUT_S, _POLL_S):
+            if exited := self.urls.keys() - self.pids().keys():
+                return f"{min(exited)} has exited: {self._last_words(min(exited))}"
+            unhealthy = (name for name, url in self.urls.items() if not _is_healthy(url, context))
+            problem = next((f"{name} is not healthy: {self._last_words(name)}" for name in unhealthy), "")
+            if not problem or is_interrupted():
+                return ""
+        return problem
+
+    def elections(self, began: float, seconds: float) -> list[Election]:
+        """List the elections within `seconds` of the Unix time `began`."""
+        found = []
+        for name in self.urls:
+            for at, term in _ELECTED.findall(self._log(name)):
+                with suppress(ValueError):
+                    at_s = round(datetime.fromisoformat(at).timestamp() - began, 3)
+                    found += [Election(at_s, int(term), name)] if 0 <= at_s <= seconds else []
+        return sorted(found, key=lambda election: election.at_s)
+
+    def _log(self, name: str) -> str:
+        return (self.directory / f"{name}.log").read_text(errors="replace")
+
+    def _last_words(self, name: str) -> str:
+        """Return the last line of a member's log, or the first line if etcd has rejected a flag."""
+        lines = self._log(name).strip().splitlines() or ["its log is empty"]
+        return lines[0 if "flag" in lines[0] else -1][:_MAX_LOG_CHARS]
+
+    def _read_answer(self) -> str:
+        assert self._keeper.stdout is not None
+        if answer := self._keeper.stdout.readline():
+            return answer
+        reason = self._keeper.communicate()[1].strip().rpartition("\n")[2]
+        raise ClusterError(f"cannot start etcd: {reason or 'the process that keeps it has exited'}")
+
+
+def _is_healthy(url: str, context: ssl.SSLContext) -> bool:
+    with suppress(*client.FAILURES):
+        status, _ = client.request("GET", f"{url}/health", context, timeout_s=_HEALTH_TIMEOUT_S)
+        return status == HTTPStatus.OK
+    return False
+
+
+@contextmanager
+def running(
+    program: Program, size: int, flags: Sequence[str], parent: Path, is_interrupted: Callable[[], bool]
+) -> Iterator[EtcdCluster]:
+    """Start a cluster in a new directory in `parent`, and delete it when the block ends. Raises ClusterError."""
+    keeper = subprocess.Popen(
+        [sys.executable, "-I", str(_KEEPER), str(parent)],
+        env=_environment(),
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
+        start_new_session=True,
+    )
+    cluster = None
+    try:
+        cluster = EtcdCluster(keeper, [program.path, "--logger=zap", *flags], size)
+        write_certificates(cluster.directory, list(cluster.urls))
+        for name in cluster.urls:
+            cluster.start(name)
+        if problem := cluster.wait_until_healthy(is_interrupted):
+            raise ClusterError(f"etcd {program.version} does not start: {problem}")
+        yield cluster
+    finally:
+        if keeper.returncode is None:
+            keeper.communicate()
+        if cluster and keeper.returncode:  # A keeper that was killed has left the directory.
+            shutil.rmtree(cluster.directory, ignore_errors=True)
