@@ -23,7 +23,8 @@ class GrpcService:
         self._timeout_s = timeout_s
         self._error: type[Exception] = grpc.RpcError
         # Kubernetes and gRPC spell the address of an abstract socket differently.
-        self._channel = grpc.insecure_channel(endpoint.replace("unix:///@", "unix-abstract:", 1))
+        target = endpoint.replace("unix:///@", "unix-abstract:", 1)
+        self._channel = grpc.insecure_channel(target, [("grpc.default_authority", "localhost")])
 
     async def status(self) -> tuple[str, str, str]:
         found = await self._call("Status", b"")
