@@ -76,14 +76,13 @@ def names(pod: Object) -> dict[str, str]:
 
 def used(pod: Object) -> Iterator[str]:
     """Yield the `namespace/name` keys of a pod's ResourceClaims."""
-    if "resourceClaims" not in (pod.get("spec") or ()):  # this runs four times for each change of any pod
-        return
-    for name in names(pod).values():
-        if name:
-            yield f"{meta.namespace_of(pod)}/{name}"
-    extended = meta.nested(pod, "status", "extendedResourceClaimStatus", "resourceClaimName")
-    if extended:
-        yield f"{meta.namespace_of(pod)}/{extended}"
+    if "resourceClaims" in (pod.get("spec") or ()):  # this runs four times for each change of any pod
+        for name in names(pod).values():
+            if name:
+                yield f"{meta.namespace_of(pod)}/{name}"
+    extended = (pod.get("status") or {}).get("extendedResourceClaimStatus")
+    if extended and extended.get("resourceClaimName"):
+        yield f"{meta.namespace_of(pod)}/{extended['resourceClaimName']}"
 
 
 def reserved_for(claim: Object) -> list[Object]:

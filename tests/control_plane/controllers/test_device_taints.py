@@ -235,6 +235,17 @@ async def test_pods_leave_a_device_that_its_driver_taints(world: World) -> None:
     assert (meta.condition(found, "DisruptionTarget") or {})["reason"] == "DeletionByDeviceTaintManager"
 
 
+async def test_a_pod_leaves_a_tainted_device_that_backs_its_extended_resource(world: World) -> None:
+    wanted = any_pod("p", node="n1", phase="Running")
+    wanted["status"]["extendedResourceClaimStatus"] = {"resourceClaimName": "c"}
+    held = claim()
+    held["status"]["reservedFor"][0]["uid"] = meta.uid_of(world.api.create(PODS, wanted))
+    world.api.create(RESOURCE_CLAIMS, held)
+    world.publish({"key": "k", "effect": "NoExecute"})
+    await world.turn()
+    assert world.evicted
+
+
 async def test_a_taint_of_an_older_generation_counts_no_more(world: World) -> None:
     world.use()
     world.publish({"key": "k", "effect": "NoExecute"}, generation=1, name="old")
