@@ -22,6 +22,7 @@ from control_plane.apiserver.messages import JSON, YAML, Request, Response
 from control_plane.apiserver.routes import RequestInfo
 
 MAX_USER_AGENT_CHARS = 1024
+_WEBHOOK_PATCH = "patch.webhook.admission.k8s.io/"
 
 
 class Event:
@@ -99,6 +100,10 @@ class Event:
         event["requestReceivedTimestamp"] = fixed["requestReceivedTimestamp"]
         event["stageTimestamp"] = meta.rfc3339_micro(now_s)
         annotations = self.annotations if whole else {**self.annotations, "audit.k8s.io/truncated": "true"}
+        if level < Level.Request:  # A webhook's patch is part of the object, which may be a Secret.
+            annotations = {
+                key: value for key, value in annotations.items() if not key.startswith(_WEBHOOK_PATCH)
+            }
         if annotations:
             event["annotations"] = annotations
         try:

@@ -137,3 +137,11 @@ def test_a_long_user_agent_is_cut() -> None:
         "a",
         "a...TRUNCATED",
     ]
+
+
+@pytest.mark.parametrize(("level", "has_patch"), [(Level.Metadata, False), (Level.Request, True)])
+def test_a_webhooks_patch_is_logged_only_with_the_object(level: Level, has_patch: bool) -> None:
+    mutation, patch = (f"{kind}.webhook.admission.k8s.io/round_0_index_0" for kind in ("mutation", "patch"))
+    made = event(request(), level)
+    made.annotations.update({mutation: "{}", patch: "{}"})
+    assert list(written(made)["annotations"]) == ([mutation, patch] if has_patch else [mutation])
