@@ -85,7 +85,7 @@ SACK = {"apiVersion": "example.com/v1", "contents": {"metadata": {}}, "kind": "S
 NAMESPACE = {
     "apiVersion": "v1",
     "kind": "Namespace",
-    "metadata": named("shop", ""),
+    "metadata": named("shop", "", labels={"kubernetes.io/metadata.name": "shop"}),
     "spec": {"finalizers": ["kubernetes"]},
     "status": {"phase": "Active"},
 }
