@@ -10,7 +10,7 @@ from typing import Any
 
 import orjson
 
-from control_plane.api import meta, schema
+from control_plane.api import feature_gates, meta, schema
 from control_plane.api.decode import DecodeError, decode
 from control_plane.api.meta import Object
 
@@ -111,6 +111,9 @@ def _nest_metric(metric: Object, layouts: dict[str, str]) -> Object:
         if layouts is _TARGETS:
             target = made.setdefault("target", {})
             target["type"] = _target_type(source, target)
+            is_average = source == "object" and "averageValue" in target
+            if is_average and target.get("value") == "0" and feature_gates.is_at_least(36):
+                del target["value"]  # Version v1 cannot omit an object metric's value, and writes it as 0.
     return nested
 
 

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from control_plane.api import schema
+from control_plane.api import feature_gates, schema
 from control_plane.api.copying import copied
 from control_plane.api.meta import Object
 from control_plane.api.registry import Resource
@@ -166,6 +166,8 @@ class Strategy:
     def unowned(self, subresource: str) -> tuple[tuple[str, ...], ...]:
         """Return the field paths that get no field manager in a write through this subresource (""
         for the resource itself)."""
+        if self.resource.custom and subresource == "status" and feature_gates.is_at_least(36):
+            return tuple(("metadata", key) for key in _OWN_METADATA)
         usual = (("status",),) if self.resource.has_status and not subresource else ()
         return _UNOWNED.get((self.resource.group_resource, subresource), usual)
 

@@ -6,6 +6,7 @@ from copy import deepcopy
 
 import pytest
 
+from control_plane.api import autoscaler_annotations
 from control_plane.api.meta import Object
 from control_plane.api.strategy import strategy_for, supported_fields
 from control_plane.api.validation import validate_create, validate_update
@@ -132,3 +133,12 @@ def test_the_claims_of_a_pod_outlast_a_status_without_them(is_new: bool) -> None
 
 def test_a_csi_node_has_a_status(is_new: bool) -> None:
     assert ("status" in stored("csinodes.storage.k8s.io", {"metadata": {"name": "n"}})[1]) == is_new
+
+
+@pytest.mark.parametrize(("minor", "added"), [(35, {"value": "0"}), (36, {})])
+def test_an_average_object_metric_survives_the_trip_through_v1(gates, minor: int, added: Object) -> None:
+    gates("", minor)
+    target = {"type": "AverageValue", "averageValue": "1"}
+    source = {"describedObject": {"kind": "Service", "name": "s"}, "metric": {"name": "m"}, "target": target}
+    text = autoscaler_annotations.write("metrics", [{"type": "Object", "object": source}])
+    assert autoscaler_annotations.read("metrics", text)[0]["object"]["target"] == target | added

@@ -66,6 +66,12 @@ def test_the_status_ignores_metadata(apply: Apply) -> None:
     assert not answer.body["metadata"].keys() & metadata.keys()
 
 
+def test_an_applier_of_the_status_does_not_own_labels(apply: Apply) -> None:
+    apply(metadata={"labels": {"a": "b"}})
+    assert apply("bob", below="/status", metadata={"labels": {"a": "b"}}).status == 200
+    assert apply(metadata={"labels": {"a": "changed"}}).status == 200
+
+
 def test_true_in_place_of_1_is_a_new_generation(apply: Apply) -> None:
     apply(free={"a": 1})
     assert apply(free={"a": True}).body["metadata"]["generation"] == 2
