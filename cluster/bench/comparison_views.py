@@ -147,7 +147,7 @@ def _notes(rows: Sequence[Row]) -> Iterator[str]:
         yield f"Too few repeats to tell a difference from noise; use --repeat {samples.ADVISED_REPEATS} or more."
     for row in rows:
         yield from (f"{row}, {line}." for line in operations(row.results))
-        if row.run != rows[0].run and not row.baseline:
+        if row.run != rows[0].run and not row.baseline and not row.is_etcd:
             yield f"{row} has no baseline."
         if count := row.unended_outages:
             yield f"{row}: the measurement ended during {counted(count, 'outage')}, so the true length is greater."

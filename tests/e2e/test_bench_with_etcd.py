@@ -45,7 +45,8 @@ def leftovers(tmp_path: Path) -> list[str]:
 
 
 def test_both_stores_lose_their_leader(tmp_path: Path) -> None:
-    line = "--fault 'kill store leader' --seconds 6 --rate 50 --vary store.election-timeout=500 -o json"
+    load = "--seconds 6 --rate 20 --clients 100"  # Some clients stay free while etcd holds the lost writes.
+    line = f"{load} --fault 'kill store leader' --vary store.election-timeout=500 -o json"
     inherited = {"ETCD_WAL_DIR": str(tmp_path / "wal"), "ETCD_NAME": "production"}
     with start(tmp_path, line, **inherited) as process:
         output, errors = process.communicate()

@@ -97,6 +97,11 @@ def measure(args: Namespace) -> int:
         cores=len(os.sched_getaffinity(0)),
         load_average=round(os.getloadavg()[0], 2),
     )
+    if etcd and settings.faults and not args.rate:
+        outcome.remarks.append(
+            "etcd holds a write that it has forwarded to a lost leader for about 7 s. If that blocks all clients, "
+            "the outage is longer than the election. To measure the election, use --rate 100 --clients 300."
+        )
     if settings.steps != planned:
         outcome.remarks.append("The YCSB workloads used --distribution zipfian, because the baseline did.")
     if args.kubeconfig and target and target.api:
