@@ -57,7 +57,7 @@ def aggregator(storage: Second, monkeypatch: pytest.MonkeyPatch, *services: Obje
         monotonic=lambda: 0.0,
     )
     monkeypatch.setattr(controller, "SystemStorage", lambda _: storage)
-    discovery = SimpleNamespace(others=[], other_groups=[], invalidate=lambda: None)
+    discovery = SimpleNamespace(others=[], other_groups=[], other_priorities={}, invalidate=lambda: None)
     openapi = SimpleNamespace(change=lambda *_: None)
     return controller.Controller(core, controller.Remotes(core), None, discovery, openapi)
 

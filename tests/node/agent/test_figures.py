@@ -241,7 +241,7 @@ def test_pods_get_what_is_neither_reserved_nor_kept_free(
         tuple(each[name] for name in ("cpu", "memory", "ephemeral-storage"))
         for each in node_object.resources(settings, MACHINE)
     ]
-    assert found == [("2", "4Gi", "1073741824Ki"), expected]
+    assert found == [("2", "4Gi", "1099511627776"), expected]
 
 
 def test_the_node_object() -> None:

@@ -211,6 +211,7 @@ async def test_one_pod_is_evicted_at_a_time(
     *spared, small, large, over = workers
     parts = SimpleNamespace(
         clock=clock,
+        host=SimpleNamespace(minor=37),
         log_root=None,
         events=SimpleNamespace(event=lambda *_, **__: None),
         warn=lambda *_: None,

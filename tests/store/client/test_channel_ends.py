@@ -152,6 +152,9 @@ class Member(Fixture):
         self.end = member_end.ChannelConnection(self, self.service, Calls())
         self.end.connection_made(self.wire)
 
+    def peer_name(self, _transport):
+        return ""
+
     async def ask(self, kind, payload):
         self.end.data_received(frames.pack(7, kind, payload))
         await asyncio.sleep(1)

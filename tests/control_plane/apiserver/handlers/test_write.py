@@ -96,13 +96,14 @@ def test_a_dry_run_sees_the_last_write_through_another_server(local: Local) -> N
     assert answer.status == 409
 
 
-def test_an_update_that_admission_refuses_as_not_found_is_no_conflict(local: Local) -> None:
-    local.create(NAMESPACES, {"metadata": {"name": "gone"}})
-    path = f"{NAMESPACES}/gone/endpoints"
-    endpoints = local.create(path, {"metadata": {"name": "a"}})
-    local.run(local.store.delete_range(b"/registry/namespaces/gone"))
-    local.wait(1)
-    assert local.request("PUT", f"{path}/a", endpoints).body["message"] == 'namespaces "gone" not found'
+def test_an_update_that_admission_refuses_as_not_found_is_no_conflict(tmp_path: Path) -> None:
+    with Local(tmp_path, "--emulated-version=1.36") as local:  # later releases allow this update
+        local.create(NAMESPACES, {"metadata": {"name": "gone"}})
+        path = f"{NAMESPACES}/gone/endpoints"
+        endpoints = local.create(path, {"metadata": {"name": "a"}})
+        local.run(local.store.delete_range(b"/registry/namespaces/gone"))
+        local.wait(1)
+        assert local.request("PUT", f"{path}/a", endpoints).body["message"] == 'namespaces "gone" not found'
 
 
 def require(local: Local, operation: str, expression: str) -> None:
