@@ -14,7 +14,9 @@ members send progress at each compaction, and are asked for it after `_PROGRESS_
 read before the watch leaves it.
 
 A proxy or firewall can lose the watch's connection alone, while the member answers on others. So every quiet watch
-asks a Balsa member for progress now and then, and opens a new connection if no answer comes.
+asks a Balsa member for progress now and then, and opens a new connection if no answer comes. A member also sends no
+progress while the watch catches up, and a new stream begins that work again. So the time for an answer doubles with
+each new stream, until one arrives.
 
 After a response that was too large for one message, the watch asks for fragments and joins them. It does not ask
 from the start, because the time that etcd takes to make a fragment is quadratic in the number of its events.
@@ -55,7 +57,7 @@ _ANSWER_S = 1.0  # the time for that check
 SILENCE_S = CHECK_S + _ANSWER_S
 _PROGRESS_S = 5.0
 _QUIET_S = 15.0  # replaces `_PROGRESS_S` for a watch whose caller wants no progress
-_PROGRESS_ANSWER_S = 5.0
+_PROGRESS_ANSWER_S, _LONGEST_PROGRESS_ANSWER_S = 5.0, 320.0
 CREATE_TIMEOUT_S = 5.0
 RETRY_FIRST_S = 0.01
 RETRY_LIMIT_S = 1.0
@@ -98,6 +100,7 @@ class Watch:
         self._closed = False
         self._failures = 0
         self._asked_at = -math.inf  # when the watch began to wait for progress as a sign of life
+        self._progress_answer_s = _PROGRESS_ANSWER_S
         self._has_asked_itself = False
         self._wants_progress = progress_notify  # also true once the caller has used `request_progress`
         self._wants_fragments = False
@@ -117,6 +120,7 @@ class Watch:
                 response = await self._receive()
             except _DeadConnection:  # The member is well, so the client's calls stay with it.
                 self._drop_stream()
+                self._progress_answer_s = min(2 * self._progress_answer_s, _LONGEST_PROGRESS_ANSWER_S)
                 continue
             except (Unavailable, ConnectFailed, ConnectionClosed):
                 await self._fail_over()
@@ -270,7 +274,7 @@ class Watch:
         if self._asked_at < stream.last_heard:
             self._asked_at = now
         self._has_asked_itself |= self._send_progress_request()
-        return now - self._asked_at >= stretched(_PROGRESS_ANSWER_S)
+        return now - self._asked_at >= stretched(self._progress_answer_s)
 
     def _last_heard(self) -> float:
         return self._endpoint.last_heard if self._endpoint is not None else 0.0
@@ -301,6 +305,7 @@ class Watch:
         self._failures = 0
         if body.created:
             return self._accept_created(body)
+        self._progress_answer_s = _PROGRESS_ANSWER_S
         if body.fragment:
             self._fragment_events += body.events
             return None

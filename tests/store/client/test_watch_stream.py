@@ -422,3 +422,14 @@ async def test_a_sign_of_life_keeps_the_connection_and_reaches_only_a_caller_who
         member.streams[0].write(line(result={"header": {"revision": "9"}}))
         await asyncio.sleep(14)
         assert (len(member.times_s(WATCH)), [shown(each) for each in it.got]) == (1, expected)
+
+
+async def test_a_member_gets_more_time_for_each_new_stream_until_it_answers() -> None:
+    """A member sends no progress while a watcher catches up, and a new stream begins that work again."""
+    async with watching(member := Member(server=b"balsa")) as it:
+        await asyncio.sleep(100)
+        assert len(member.times_s(WATCH)) == 5
+        member.streams[0].write(line(result=events(8)))
+        await asyncio.sleep(12)
+        assert len(member.times_s(WATCH)) == 6
+        assert [shown(each) for each in it.got] == ["created 7", "8"]
