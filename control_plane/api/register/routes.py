@@ -64,6 +64,20 @@ EMPTY_PROPAGATION_POLICY = Difference(
     text="Kubernetes refuses an empty propagationPolicy; leave the option out",
     refusal=HTTPStatus.UNPROCESSABLE_ENTITY,
 )
+EMPTY_ORPHAN_OPTION_WITH_POLICY = Difference(
+    "empty-orphan-option-with-policy",
+    kubernetes="refuses a deletion whose query has a `propagationPolicy` and an empty `orphanDependents=`",
+    balsa="follows the policy",
+    text="Kubernetes refuses an empty orphanDependents together with a propagationPolicy; leave the option out",
+    refusal=HTTPStatus.UNPROCESSABLE_ENTITY,
+)
+UNKNOWN_INCLUDE_OBJECT = Difference(
+    "unknown-include-object",
+    kubernetes="refuses an unknown value of `includeObject` for the Table of one object",
+    balsa="leaves the object out of the Table's row",
+    text="Kubernetes refuses an includeObject other than None, Metadata or Object",
+    refusal=HTTPStatus.BAD_REQUEST,
+)
 CONTINUE_IN_WATCH = Difference(
     "continue-in-watch",
     kubernetes="refuses `continue` for a watch that begins with the existing objects",

@@ -10,7 +10,12 @@ import msgspec
 
 from control_plane.api import errors
 from control_plane.api.errors import FieldError, StatusError
-from control_plane.api.register.routes import EMPTY_PROPAGATION_POLICY, FORCE_WITHOUT_APPLY, MALFORMED_NUMBER
+from control_plane.api.register.routes import (
+    EMPTY_ORPHAN_OPTION_WITH_POLICY,
+    EMPTY_PROPAGATION_POLICY,
+    FORCE_WITHOUT_APPLY,
+    MALFORMED_NUMBER,
+)
 from control_plane.apiserver.messages import Request, parse_flag
 from control_plane.apiserver.patch.dispatch import APPLY_YAML
 
@@ -149,7 +154,10 @@ def _delete_fields(request: Request) -> dict[str, Any]:
     if propagation := request.query.get("propagationPolicy"):
         fields["propagationPolicy"] = propagation[0]
     if orphan := request.query.get("orphanDependents"):
-        fields["orphanDependents"] = parse_flag(orphan[0])
+        if not orphan[0] and fields.get("propagationPolicy"):
+            request.warn(EMPTY_ORPHAN_OPTION_WITH_POLICY.warning())
+        else:
+            fields["orphanDependents"] = parse_flag(orphan[0])
     if dry_run := request.query.get("dryRun"):
         fields["dryRun"] = dry_run
     return fields

@@ -11,6 +11,7 @@ from control_plane.apiserver.messages import Response
 
 async def update(ctx: Context) -> Response:
     options = write_options(ctx.request, "UpdateOptions")
+    respond.target_of(ctx)
     obj = await body.read_object(ctx, ctx.resource.gvk, options.field_validation)
     updating.check_name(ctx, obj)
     outcome = await updating.replace(ctx, obj, options)

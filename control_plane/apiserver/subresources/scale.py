@@ -65,6 +65,7 @@ def _respond(ctx: Context, obj: Object) -> Response:
 
 async def update(ctx: Context) -> Response:
     options = write_options(ctx.request, "UpdateOptions")
+    respond.target_of(ctx)
     given = await body.read_object(ctx, SCALE_GVK, options.field_validation)
     write.check_identity(ctx, given)
 
@@ -77,6 +78,7 @@ async def update(ctx: Context) -> Response:
 
 async def patch(ctx: Context) -> Response:
     options = write_options(ctx.request, "PatchOptions")
+    respond.target_of(ctx)
     patch_body = await body.read_body(ctx)
     if is_apply(ctx):
         return await _apply_scale(ctx, patch_body, options)

@@ -12,6 +12,7 @@ from tests.control_plane.apiserver import tolerated
 from tests.support.waiting import until
 
 APPLY, MERGE = "application/apply-patch+yaml", "application/merge-patch+json"
+TABLE = "application/json;as=Table;g=meta.k8s.io;v=v1"
 ADMISSION = "/apis/admissionregistration.k8s.io/v1"
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 CONTAINER = {"name": "c", "image": "i"}
@@ -29,9 +30,12 @@ class Request(NamedTuple):
     content_type: str = "application/json"
     token: str = ""
     user: str = "admin"
+    accept: str = ""
 
     def send(self, api):
         headers = {"Content-Type": self.content_type}
+        if self.accept:
+            headers["Accept"] = self.accept
         if self.token:
             headers["Authorization"] = f"Bearer {self.token}"
         return api.request(self.method, self.path, self.body, headers, user=self.user)
@@ -357,6 +361,18 @@ def force_without_apply(site):
 @case
 def empty_propagation_policy(site):
     return Request("DELETE", site.create(f"{site.core}/configmaps") + "?propagationPolicy=")
+
+
+@case
+def empty_orphan_option_with_policy(site):
+    query = "?orphanDependents=&propagationPolicy=Background"
+    return Request("DELETE", site.create(f"{site.core}/configmaps") + query)
+
+
+@case
+def unknown_include_object(site):
+    scale = {"spec": {"replicas": 3}}
+    return Request("PATCH", f"{site.deployment()}/scale?includeObject=All", scale, MERGE, accept=TABLE)
 
 
 @case

@@ -83,6 +83,22 @@ def test_an_empty_orphan_option_orphans(api, site):
     assert answer.body["metadata"]["finalizers"] == ["orphan"]
 
 
+def test_an_empty_orphan_option_does_not_override_a_propagation_policy(api, site):
+    path = site.create(f"{site.core}/secrets")
+    api.request("DELETE", f"{path}?orphanDependents=&propagationPolicy=Foreground")
+    assert api.get(path)["metadata"]["finalizers"] == ["foregroundDeletion"]
+
+
+@pytest.mark.parametrize("subresource", ["scale", "finalize"])
+def test_an_unacceptable_form_is_refused_before_the_write(api, site, subresource):
+    path = site.deployment() if subresource == "scale" else site.core
+    before = api.get(path)
+    sent = {"metadata": {"name": before["metadata"]["name"]}, "spec": {}}
+    accept = {"Accept": "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"}
+    assert api.request("PUT", f"{path}/{subresource}", sent, accept).status == 406
+    assert api.get(path) == before
+
+
 def test_a_namespace_that_must_not_orphan_is_deleted_in_the_foreground(api, site):
     answer = api.request("DELETE", f"{site.core}?orphanDependents=false")
     assert answer.body["metadata"]["finalizers"] == ["foregroundDeletion"]
@@ -126,7 +142,7 @@ def test_the_watch_option_watches_one_object_with_a_warning(api, site):
         ("{core}?resourceVersion=x", {}, 500),
         ("{core}/secrets?includeObject=x", {}, 200),
         ("{core}/secrets?includeObject=x", TABLE, 400),
-        ("{core}?includeObject=x", TABLE, 400),
+        ("{core}?includeObject=x", TABLE, 200),
         ("{core}/pods/%25", {}, 400),
         ("{core}/pods/a/log", {}, 204),
         ("{core}/pods/absent/proxy", {}, 404),
