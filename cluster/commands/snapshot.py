@@ -27,7 +27,7 @@ from typing import cast
 import orjson
 
 from certs.files import write_atomic
-from cluster import health
+from cluster import control, health, source
 from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec
 from cluster.commands.hints import as_typed
@@ -101,7 +101,7 @@ def run_snapshot(args: Namespace) -> int:
     if replaces := path.exists():
         write_atomic(path.with_name(f"{path.name}~"), path.read_bytes())
         durability.sync_directory(home.snapshots)  # or a power loss could keep only the second rename
-    write_atomic(path, _file_of(state))
+    write_atomic(path, _file_of(state, _running_release(home)))
     for directory in (home.snapshots, home.root):  # snapshots/ may be new too
         durability.sync_directory(directory)
     words = "balsa restore" if args.name == DEFAULT_NAME else f"balsa restore {args.name}"
@@ -113,8 +113,17 @@ def run_snapshot(args: Namespace) -> int:
     return 0
 
 
-def _file_of(state: State) -> bytes:
-    return snapshot_file.encode(replace(state, release=version()))
+def _file_of(state: State, release: str) -> bytes:
+    return snapshot_file.encode(replace(state, release=release))
+
+
+def _running_release(home: Home) -> str:
+    """Return the release that the cluster runs, or "" if the cluster does not run this command's code."""
+    try:
+        status = control.call(home, {"op": "status"})
+    except ClusterError:
+        return ""
+    return version() if source.is_same(status.get("code")) else ""
 
 
 def _own_keys(home: Home, spec: ClusterSpec) -> str:
@@ -161,21 +170,27 @@ def run_restore(args: Namespace) -> int:
     if kept_as == args.name:
         kept_as += "~"
 
-    def keep(present: State) -> None:
-        write_atomic(home.snapshots / kept_as, _file_of(present))
+    # A cluster that runs other code gets no restart here, because its upgrade restarts the API servers.
+    running = _running_release(home)
+    needs_restart = running not in ("", state.release)
 
-    progress, is_current = Progress(sys.stdout, time.monotonic()), state.release == version()
+    def keep(present: State) -> None:
+        write_atomic(home.snapshots / kept_as, _file_of(present, running))
+
+    progress = Progress(sys.stdout, time.monotonic())
     with progress.during("restoring"):
-        timeout_s = args.timeout if is_current else 0
+        timeout_s = 0 if needs_restart else args.timeout
         plan = with_states(
             home, spec, lambda states: _restore_and_wait(states, state, timeout_s, args.name, keep)
         )
-        if not is_current:
+        if needs_restart:
+            unfinished_restore.mark(home, args.name)
             _upgrade_objects(home, spec, progress)
+            unfinished_restore.clear(home, args.name)
             if args.timeout:
                 with_states(home, spec, lambda states: states.wait_for_pods(state, plan, args.timeout))
     print(f"brought back {counted(plan.size, 'object')}; {len(state.values)} are as they were")
-    if not is_current:
+    if needs_restart:
         print(
             "the snapshot is from another release of Balsa, so the API servers have restarted to update its objects"
         )

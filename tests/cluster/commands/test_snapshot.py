@@ -11,10 +11,12 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from cluster.commands import snapshot
+from cluster.errors import StartFailed
 from cluster.snapshots import snapshot_file
 from cluster.snapshots.informers import Informers
 from cluster.snapshots.restore import State
 from cluster.state import spec_file, unfinished_restore
+from cluster.supervisor import rolling
 from component_base.program import durability
 from store.client.errors import StoreError
 from tests.cluster.simulated.cluster import SMALL
@@ -216,3 +218,32 @@ def test_the_api_servers_restart_after_a_snapshot_of_another_release(sim, store,
     assert store.values() == config_map("old")
     assert sim.row("apiserver-1")["pid"] not in (0, None, before)
     assert "restarted" not in sim.balsa("restore @before")
+
+
+def test_a_snapshot_from_before_the_upgrade_is_of_another_release(sim, store):
+    sim.code = "2"  # Balsa is updated, and the cluster still runs the earlier code.
+    sim.balsa("snapshot")
+    sim.up()
+    assert "the API servers have restarted" in sim.balsa("restore")
+
+
+def test_a_restore_does_not_start_the_upgrade(sim, store):
+    sim.home.snapshots.mkdir(exist_ok=True)
+    (sim.home.snapshots / "default").write_bytes(snapshot_file.encode(State(1, {})))
+    sim.code = "2"
+    before = sim.row("apiserver-1")["pid"]
+    assert "brought back 1 object" in sim.balsa("restore")
+    assert sim.row("apiserver-1")["pid"] == before
+    sim.up()
+    assert "the API servers have restarted" in sim.balsa("restore @before")
+
+
+def test_a_restore_is_unfinished_until_the_api_servers_have_restarted(sim, store, monkeypatch):
+    sim.home.snapshots.mkdir(exist_ok=True)
+    (sim.home.snapshots / "default").write_bytes(snapshot_file.encode(State(1, {})))
+    with monkeypatch.context() as failing:
+        failing.setattr(rolling, "restart", Mock(side_effect=StartFailed("apiserver-1 cannot start")))
+        assert "apiserver-1 cannot start" in sim.balsa("restore")
+    assert "run `balsa restore` again" in unfinished_restore.warning(sim.home)
+    assert "the API servers have restarted" in sim.balsa("restore")
+    assert unfinished_restore.warning(sim.home) == ""
