@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from datetime import datetime
+from functools import partial
 from http import HTTPStatus
 from pathlib import Path
 
@@ -120,10 +121,10 @@ class EtcdCluster:
         self.urls = dict(zip(names, urls[:size], strict=True))
         self._peer_urls = dict(zip(names, urls[size:], strict=True))
         self._pids: dict[str, int] = {}
-
-    def client_context(self) -> ssl.SSLContext:
-        pki = self.directory
-        return client_context(pki / "ca.crt", pki / "client.crt", pki / "client.key")
+        # The load generator sends this function to its processes, so it must not refer to the cluster.
+        self.client_context = partial(
+            client_context, *(self.directory / name for name in ("ca.crt", "client.crt", "client.key"))
+        )
 
     def pids(self) -> dict[str, int]:
         """Return the PIDs of the members that are running."""

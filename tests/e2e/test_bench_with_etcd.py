@@ -61,6 +61,13 @@ def test_both_stores_lose_their_leader(tmp_path: Path) -> None:
     assert leftovers(tmp_path) == []
 
 
+def test_several_processes_generate_the_load(tmp_path: Path) -> None:
+    with start(tmp_path, "--vary stores=1 --requests 50 --processes 2 -o json") as process:
+        output, errors = process.communicate()
+    assert process.returncode == 0, errors
+    assert [result["succeeded"] for result in json.loads(output)["results"]] == [50, 50]
+
+
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
 def test_nothing_stays_after_a_signal(tmp_path: Path, number: signal.Signals) -> None:
     with start(tmp_path, "--vary stores=1 --seconds 600 --rate 10") as process:
