@@ -135,10 +135,17 @@ def _ratio(row: Row) -> str:
     return f"{row.ratio:.2f} × ({'noise, ' if row.is_noise else ''}{chance})"
 
 
+def _notes_on_etcd(rows: Sequence[Row]) -> Iterator[str]:
+    """Say which ratios compare Balsa with the etcd of the same run, and not with another run."""
+    compared = [row for row in rows if row.baseline and row.baseline.is_etcd and row.baseline.run == row.run]
+    for run in dict.fromkeys(row.run for row in compared):
+        titles = dict.fromkeys(row.step.title for row in compared if row.run == run)
+        which = f" of {' and '.join(titles)} in {run}" if run else ""
+        yield f"The ratio{which} is Balsa's throughput divided by etcd's."
+
+
 def _notes(rows: Sequence[Row]) -> Iterator[str]:
-    if any(row.baseline and row.baseline.is_etcd and row.baseline.run == row.run for row in rows):
-        where = f" in {rows[0].run}" if rows[0].run else ""
-        yield f"The ratio{where} is Balsa's throughput divided by etcd's."
+    yield from _notes_on_etcd(rows)
     if any(each.spread is not None for each in rows):
         yield "Figures are medians, and ± is half the range of the repeats."
     if any(each.is_noise for each in rows):

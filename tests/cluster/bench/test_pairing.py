@@ -96,6 +96,13 @@ def test_balsa_is_compared_with_the_etcd_of_the_same_size(sim):
     assert ratios == ["ratio", "", "2.0", "", "3.0"]
 
 
+def test_the_note_on_the_ratio_names_the_rows_that_are_compared_with_etcd(sim):
+    both = {"store=etcd": 1000, "store=Balsa": 1000}
+    save(sim, "main", THREE_MEMBERS, {"": 1000})
+    save(sim, "branch", TEMPORARY, both, plan.step("store-range"))
+    assert "The ratio of store-range in branch is Balsa's" in sim.balsa("bench --saved main branch")
+
+
 def test_a_slower_etcd_is_no_regression(sim):
     save(sim, "main", TEMPORARY, {"store=etcd": 1000, "store=Balsa": 1000})
     save(sim, "branch", TEMPORARY, {"store=etcd": 500, "store=Balsa": 1000})
