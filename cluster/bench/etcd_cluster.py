@@ -121,10 +121,9 @@ class EtcdCluster:
         self.urls = dict(zip(names, urls[:size], strict=True))
         self._peer_urls = dict(zip(names, urls[size:], strict=True))
         self._pids: dict[str, int] = {}
+        pki = self.directory
         # The load generator sends this function to its processes, so it must not refer to the cluster.
-        self.client_context = partial(
-            client_context, *(self.directory / name for name in ("ca.crt", "client.crt", "client.key"))
-        )
+        self.client_context = partial(client_context, pki / "ca.crt", pki / "client.crt", pki / "client.key")
 
     def pids(self) -> dict[str, int]:
         """Return the PIDs of the members that are running."""
