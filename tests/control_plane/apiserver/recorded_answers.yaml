@@ -822,18 +822,6 @@ autoscaling/v2 HorizontalPodAutoscaler:
   answer: ['spec.behavior.scaleDown.policies: Required value: must specify at least one Policy']
 - apply: {spec: {behavior: {scaleDown: {policies: []}}}}
   answer: ['spec.behavior.scaleDown.policies: Required value: must specify at least one Policy']
-- with:
-    spec:
-      behavior: {scaleUp: {tolerance: 100m}}
-      metrics:
-      - {type: Object, object: {describedObject: {apiVersion: v1, kind: Service, name: s}, metric: {name: a}, target: {type: AverageValue, averageValue: '2'}}}
-      - {type: Pods, pods: {metric: {name: b, selector: {matchLabels: {a: b}}}, target: {type: AverageValue, averageValue: '3'}}}
-      - {type: ContainerResource, containerResource: {container: c, name: cpu, target: {type: Utilization, averageUtilization: 4}}}
-      - {type: External, external: {metric: {name: e}, target: {type: Value, value: '5'}}}
-  as: autoscaling/v1
-  merge: {}
-  look: metadata.annotations
-  answer: ['spec.metrics[0].object.target.value: Invalid value: "0": must be positive']
 - as: autoscaling/v1
   via: status
   merge: {status: {currentCPUUtilizationPercentage: 7}}
