@@ -1,7 +1,6 @@
 """`balsa logs` with the API's help: following, previous runs, workloads, and the pods of other machines."""
 
 import gc
-import http.client
 import io
 import shutil
 from types import SimpleNamespace
@@ -173,7 +172,9 @@ def far(cluster, monkeypatch):
         )
 
     monkeypatch.setattr(
-        remote, "http", SimpleNamespace(client=SimpleNamespace(HTTPSConnection=connect, OK=http.client.OK))
+        remote,
+        "http",
+        SimpleNamespace(client=SimpleNamespace(HTTPSConnection=connect, OK=200, NO_CONTENT=204)),
     )
     cluster.put("nodes", "far", metadata={"labels": {"balsa.dev/joined": "true"}})
     return seen

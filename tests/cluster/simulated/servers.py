@@ -134,11 +134,10 @@ class _Connection:
         self._answer = self._servers.at_port(self._port, method, target, dict(headers), body)
 
     def getresponse(self) -> Any:
-        headers = {name.lower(): value for name, value in self._answer.headers.items()}
         return SimpleNamespace(
             status=self._answer.status,
             read=lambda: self._answer.body,
-            getheader=lambda name, default: headers.get(name.lower(), default),
+            getheader=lambda name, default: self._answer.headers.get(name, default),
         )
 
     def close(self) -> None: ...
