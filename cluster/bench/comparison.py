@@ -116,9 +116,13 @@ def rows(runs: Mapping[str, Outcome]) -> list[Row]:
     """
     grouped: dict[Step, dict[tuple[str, str], list[Result]]] = {}
     for name, outcome in runs.items():
+        measured = {each.step for each in outcome.results}
         for each in outcome.results:
             key = (name if len(runs) > 1 else "", str(sorted(each.settings.items())))
-            grouped.setdefault(each.step, {}).setdefault(key, []).append(each)
+            # A file of Balsa 0.7.0 has a YCSB workload with the default key distribution of that release.
+            earlier = plan.with_earlier_distribution(each.step)
+            is_successor = each.step not in grouped and earlier in grouped and earlier not in measured
+            grouped.setdefault(earlier if is_successor else each.step, {}).setdefault(key, []).append(each)
     found = []
     for of_step in grouped.values():
         by_run: dict[str, list[Row]] = {}

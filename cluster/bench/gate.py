@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from cluster.bench import comparison, pairing, plan, verdict
+from cluster.bench import comparison, pairing, verdict
 from cluster.bench.comparison import Row
 from cluster.bench.result import Outcome
 from cluster.wording import counted
@@ -45,10 +45,8 @@ def mismatches(rows: Sequence[Row]) -> Iterator[str]:
             yield from (
                 f"{row}: {why}." for why in pairing.differences(row.conditions, row.baseline.conditions)
             )
-        elif (earlier := plan.with_earlier_distribution(row.step)) != row.step:
-            for name in dict.fromkeys(
-                other.run for other in rows if other.step == earlier and other.run != row.run
-            ):
+            if row.baseline.step != row.step:
+                name = row.baseline.run
                 yield f"{row} has another key distribution than {name}. Measure it with --distribution zipfian."
 
 

@@ -129,11 +129,14 @@ def test_a_comparison_uses_the_distribution_of_its_baseline(sim, servers, flags,
     assert {(row["workload"], row["distribution"]) for row in rows} == {("ycsb-c, 5 objects", distribution)}
 
 
-def test_saved_runs_with_different_distributions_are_not_paired(sim):
+@pytest.mark.parametrize(("per_s", "passes"), [(1000, True), (500, False)])
+def test_saved_runs_with_different_distributions_are_compared_with_a_warning(sim, per_s, passes):
     step = plan.step("ycsb-a")
     save(sim, "main", THREE_MEMBERS, {"": 1000}, plan.with_earlier_distribution(step))
-    save(sim, "branch", THREE_MEMBERS, {"": 1000}, step)
-    assert "Measure it with --distribution zipfian" in sim.balsa(GATE)
+    save(sim, "branch", THREE_MEMBERS, {"": per_s}, step)
+    printed = sim.balsa(GATE)
+    assert "Measure it with --distribution zipfian" in printed
+    assert ("check passed" in printed, "exit " not in printed) == (passes, passes)
 
 
 @pytest.mark.costly
