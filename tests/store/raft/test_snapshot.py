@@ -324,6 +324,8 @@ async def test_a_member_takes_its_turns_while_it_loads_a_snapshot(cluster: Clust
     await cluster.stop(late)
     for number in range(100):
         await leader.propose(b"%d" % number)
+    # A snapshot that the leader finishes later would replace the entries behind the one that it has sent.
+    await eventually(lambda: not leader._replica.snapshot_due, "the leader's last snapshot")
     machine = cluster.machines[late] = Slowly()
     node = cluster.nodes[late] = RaftNode(cluster.config(late), machine)
     await node.start()
