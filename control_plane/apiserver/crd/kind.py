@@ -16,6 +16,7 @@ from control_plane.api.differences import DifferenceWarning
 from control_plane.api.errors import FieldError, FieldErrorType
 from control_plane.api.meta import Object
 from control_plane.api.register.custom_resources import CUSTOM_VALUE
+from control_plane.api.registry import version_priority
 from control_plane.api.schema import Node
 from control_plane.apiserver.crd import (
     defaulting,
@@ -53,16 +54,24 @@ _UNCHECKED = (
 class CustomVersion:
     """One version of a custom resource.
 
-    `declared` is its entry of `spec.versions`, of which nothing large is kept.
+    `declared` is its entry of `spec.versions`, of which nothing large is kept. `all_versions` is the whole
+    list, from which a deprecated version picks the version to recommend.
     """
 
     def __init__(
-        self, declared: Mapping[str, Any], source: Source, converter: Converter, group: str, kind: str
+        self,
+        declared: Mapping[str, Any],
+        source: Source,
+        converter: Converter,
+        group: str,
+        kind: str,
+        *,
+        all_versions: Sequence[Mapping[str, Any]] = (),
     ) -> None:
         self.name: str = declared.get("name", "")
         self._source = source
         self._additional_columns = declared.get("additionalPrinterColumns") or ()
-        self.deprecation = _deprecation_warning(declared, f"{group}/{declared.get('name', '')} {kind}")
+        self.deprecation = _deprecation_warning(declared, all_versions, group, kind)
         self._converter = converter
         subresources = declared.get("subresources") or {}
         self._scale = Scale(subresources["scale"]) if subresources.get("scale") is not None else None
@@ -206,10 +215,17 @@ def _below_status(error: FieldError) -> FieldError:
     return replace(error, field="status" if error.field in ("", "<nil>") else f"status.{error.field}")
 
 
-def _deprecation_warning(declared: Mapping[str, Any], what: str) -> str:
+def _deprecation_warning(
+    declared: Mapping[str, Any], all_versions: Sequence[Mapping[str, Any]], group: str, kind: str
+) -> str:
+    """Return a version's warning. The default text recommends the best usable version, if that ranks higher."""
     if not declared.get("deprecated"):
         return ""
-    return declared.get("deprecationWarning") or f"{what} is deprecated"
+    name = declared.get("name", "")
+    usable = [each["name"] for each in all_versions if each.get("served") and not each.get("deprecated")]
+    best = min([name, *usable], key=version_priority)
+    advice = "" if best == name else f"; use {group}/{best} {kind}"
+    return declared.get("deprecationWarning") or f"{group}/{name} {kind} is deprecated{advice}"
 
 
 def _selectable_fields(declared: Sequence[Mapping[str, Any]]) -> dict[str, tuple[str, ...]]:

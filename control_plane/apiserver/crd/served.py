@@ -65,7 +65,8 @@ def served(definition: Mapping[str, Any], raw: bytes, serves: str, webhook_for: 
     group, kind = spec["group"], spec["names"]["kind"]
     source = Source(raw)
     versions = {
-        each["name"]: CustomVersion(each, source, converter, group, kind) for each in spec["versions"]
+        each["name"]: CustomVersion(each, source, converter, group, kind, all_versions=spec["versions"])
+        for each in spec["versions"]
     }
     converter.versions.update(versions)
     terminating = is_terminating(definition)

@@ -417,6 +417,26 @@ def test_a_deprecated_version_warns(api: Harness, custom: Custom, namespace: str
     assert warned.warnings == [f'299 - "{group}/v1 CronTab is deprecated"']
 
 
+@pytest.mark.parametrize(
+    ("others", "successor"),
+    [
+        pytest.param({"v2beta1": {}, "v2": {}, "v10": {}}, "v10", id="newest"),
+        pytest.param({"v2": {}, "v3": {"deprecated": True}, "v4": {"served": False}}, "v2", id="usable"),
+        pytest.param({"v2beta1": {}}, "", id="less-stable"),
+    ],
+)
+def test_a_deprecated_version_names_its_successor(
+    api: Harness, custom: Custom, namespace: str, others: dict[str, dict[str, bool]], successor: str
+) -> None:
+    more = [{**version(), "name": name, "storage": False, **fields} for name, fields in others.items()]
+    crd = definition(version(deprecated=True), *more)
+    custom.establish(crd)
+    group = crd["spec"]["group"]
+    warned = api.request("GET", f"/apis/{group}/v1/namespaces/{namespace}/crontabs")
+    advice = f"; use {group}/{successor} CronTab" if successor else ""
+    assert warned.warnings == [f'299 - "{group}/v1 CronTab is deprecated{advice}"']
+
+
 def test_rights_are_by_group_and_resource(api: Harness, crontabs: str, crd: dict[str, Any]) -> None:
     refused = api.request("GET", crontabs, user="jane")
     assert refused.status == 403
