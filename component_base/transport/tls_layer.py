@@ -57,6 +57,13 @@ async def secure(protocol: asyncio.Protocol, sock: socket.socket, context: ssl.S
     await _open(TlsLayer(protocol, context, name, HANDSHAKE_TIMEOUT_S), sock=sock)
 
 
+def common_name(connection: asyncio.BaseTransport | None) -> str:
+    """Return the common name in the peer's verified certificate, or "". Of several, the last counts, as in Go."""
+    certificate = connection.get_extra_info("peercert") if connection is not None else None
+    pairs = [pair for part in (certificate or {}).get("subject", ()) for pair in part]
+    return str(dict(pairs).get("commonName", ""))
+
+
 def linger(transport: asyncio.BaseTransport | None) -> None:
     """Make a TLS connection fit for a stream whose readers may be slow.
 

@@ -19,6 +19,7 @@ from functools import cache
 from typing import Protocol, cast
 
 from component_base.transport.http_syntax import CONTINUE, LAST_CHUNK, BadMessage, chunk, status_line
+from component_base.transport.tls_layer import common_name
 from store.api.http1_parser import Body, EndOfBody, Event, Request, RequestParser
 from store.client.channel_frames import PROTOCOL
 
@@ -96,9 +97,7 @@ class Server:
 
     def peer_name(self, transport: asyncio.BaseTransport) -> str:
         """Return the user whom the client's certificate names, or "". TLS has verified the certificate."""
-        certificate = transport.get_extra_info("peercert") if self.certificates_name_users else None
-        subject = dict(pair for part in (certificate or {}).get("subject", ()) for pair in part)
-        return str(subject.get("commonName", ""))
+        return common_name(transport) if self.certificates_name_users else ""
 
     def remove(self, connection: ServedConnection) -> None:
         self.connections.discard(connection)

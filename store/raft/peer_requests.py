@@ -9,6 +9,7 @@ from typing import Protocol
 
 import msgpack
 
+from component_base.transport.tls_layer import common_name
 from store.raft.codec import Message
 from store.raft.errors import ProtocolError
 from store.raft.interface import Member
@@ -83,9 +84,3 @@ def check_member(
     is_member = name and name in names
     if not is_member or request["cluster_id"] != cluster_id:
         raise ProtocolError(f"a {request['type']} that is not from a member of this cluster")
-
-
-def common_name(connection: asyncio.BaseTransport | None) -> str:
-    certificate = connection.get_extra_info("peercert") if connection is not None else None
-    pairs = [pair for part in (certificate or {}).get("subject", ()) for pair in part]
-    return str(dict(pairs).get("commonName", ""))

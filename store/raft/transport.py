@@ -25,6 +25,7 @@ from component_base.program import faults, logs
 from component_base.program.overload import stretched
 from component_base.program.ticks import IDLE_S, until_tick
 from component_base.transport import tls_layer
+from component_base.transport.tls_layer import common_name
 from store.data_version import LATEST_VERSION, PROTOCOL_VERSION, is_readable
 from store.raft.codec import LENGTH, FrameReader, Message, decode, encode
 from store.raft.errors import ProtocolError
@@ -32,7 +33,7 @@ from store.raft.greeting import Greeter, Verdict
 from store.raft.interface import Member
 from store.raft.late import LateMessages
 from store.raft.measured import PeerStats
-from store.raft.peer_requests import REQUESTS, AnswerHash, PeerRequests, common_name
+from store.raft.peer_requests import REQUESTS, AnswerHash, PeerRequests
 
 DIAL_TIMEOUT_S = 3.0
 REDIAL_S = 0.1
