@@ -28,9 +28,8 @@ class LeaseClock:
     def __init__(self) -> None:
         self._deadlines: dict[int, float] = {}
         self._heap: list[tuple[float, int]] = []
-        self._outages: list[
-            tuple[float, float]
-        ] = []  # the start and end of those that no deadline includes yet
+        # The start and end of each outage that no deadline includes yet.
+        self._outages: list[tuple[float, float]] = []
 
     def set(self, id: int, deadline: float) -> None:
         self._deadlines[id] = deadline

@@ -37,7 +37,7 @@ def framed(message: bytes) -> bytes:
 def framed_answer(message: Answer) -> Answer:
     if isinstance(message, list):
         return [prefix(sum(map(len, message))), *message]
-    return _PREFIX.pack(0, len(message)) + message
+    return framed(message)
 
 
 def is_one_message(data: bytes) -> bool:
