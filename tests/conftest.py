@@ -21,6 +21,9 @@ atexit.register(shutil.rmtree, os.environ["BALSA_IMAGES"], ignore_errors=True)
 os.environ["BALSA_CLUSTERS"] = tempfile.mkdtemp(prefix="balsa-clusters-")  # `down --all` never meets yours
 atexit.register(shutil.rmtree, os.environ["BALSA_CLUSTERS"], ignore_errors=True)
 os.environ.pop("BALSA_NAME", None)
+# `eval "$(balsa env)"` sets these, and they would lead the tests to your own store.
+for _variable in [each for each in os.environ if each.startswith("ETCDCTL_")]:
+    del os.environ[_variable]
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
 # A shell starts a background job with SIGINT ignored, and the processes that tests interrupt would inherit that.
