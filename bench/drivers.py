@@ -14,7 +14,7 @@ DRIVERS = {  # name: module or module:function, and what it measures
     "micro": ("bench.micro", "every benchmark of the pure cores, by pytest-benchmark"),
     "performance-page": (
         "bench.page.run:run",
-        "all that docs/performance.md shows; it rewrites that page's tables, and goes on where it stopped",
+        "all that docs/reference/performance.md shows; it rewrites that page's tables, and resumes after a stop",
     ),
     "loads": (
         "bench.loads.rounds:run",

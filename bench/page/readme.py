@@ -1,5 +1,5 @@
-"""The README's "Figures". They are taken from the tables of docs/performance.md, so the two agree also after a run
-that has measured only some of those. Pure."""
+"""The README's "Figures". They are taken from the tables of docs/reference/performance.md, so the two agree also
+after a run that has measured only some of those. Pure."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import NamedTuple
 from bench.page import markers, origins, tables
 from bench.page.tables import Cells
 
-_PAGE = "docs/performance.md"
+_PAGE = "docs/reference/performance.md"
 _SPEED = "Speed-up"
 _MAX_NAMED_LOSSES = 3  # for each peer
 # what is measured, its blocks, and the peer

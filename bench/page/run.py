@@ -24,7 +24,7 @@ from bench.page import markers, readme, tables
 from bench.page.tables import Saved
 from bench.versions import ROOT
 
-_PAGE, _README = ROOT / "docs" / "performance.md", ROOT / "README.md"
+_PAGE, _README = ROOT / "docs/reference/performance.md", ROOT / "README.md"
 # A change to these alters no figure, so the results stay.
 _MEASURED_FILES = ("--", ".", ":!*.md", ":!bench/page/tables.py")
 # part → the driver that measures it, and that driver's variables

@@ -1,4 +1,4 @@
-"""The text of each block of docs/performance.md, from the saved results. Pure.
+"""The text of each block of docs/reference/performance.md, from the saved results. Pure.
 
 Every row that was measured is shown. A ratio by which Balsa loses is bold.
 """

@@ -1,4 +1,5 @@
-"""Builds images with BuildKit or Buildah, from its makers' image and on Balsa's own runtime (docs/adr/builder.md).
+"""Builds images with BuildKit or Buildah, from its makers' image and on Balsa's own runtime
+(docs/maintainers/adr/builder.md).
 
 own               one try at a build, and the way in
 container         the container in which the builder runs

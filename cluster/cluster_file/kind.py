@@ -37,7 +37,7 @@ USUAL = {
 }
 NO_KUBEADM, NO_CONTAINERD = (
     "Balsa has no kubeadm; see `flags`",
-    "see `registry`, and docs/images.md for mirrors",
+    "see `registry`, and docs/reference/images.md for mirrors",
 )
 WHY_NOT = {
     "apiServerAddress": "the API server listens on 127.0.0.1",

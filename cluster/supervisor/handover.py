@@ -5,7 +5,7 @@ stand by, or a helper for as long as that stays down. The write is conditional o
 process as the holder. The helper is killed before the restart, so it never reads the record of a namesake.
 
 Helpers follow from which processes are down, not from the event of a death, so a supervisor that replaces this one
-starts those that are missing. docs/adr/handover.md has the reasons.
+starts those that are missing. docs/maintainers/adr/handover.md has the reasons.
 """
 
 from __future__ import annotations

@@ -45,7 +45,10 @@ ADVICE = (  # the advice by the error of the registry or its client; the first m
     ("401 Unauthorized", _LOGIN),
     ("authorization failed", _LOGIN),
     ("certificate signed by unknown authority", _CERTIFICATE),
-    ("server gave HTTP response to HTTPS client", "name the registry as insecure; see docs/images.md"),
+    (
+        "server gave HTTP response to HTTPS client",
+        "name the registry as insecure; see docs/reference/images.md",
+    ),
     ("no match for platform", "build the image for this machine's architecture"),
     ("no space left on device", "make room: balsa image prune"),
 )

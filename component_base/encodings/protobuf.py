@@ -1,7 +1,8 @@
 """The protobuf wire format: varints, tags and fields. The `…_field` functions omit zero values, as proto3 does.
 
 Schemas are elsewhere: etcd's in `store/api/grpc/protobuf.py`, Kubernetes' in `control_plane/api/protobuf_wire.py`.
-Those two inline the loop of `fields`, because every request passes through it (`docs/adr/transport.md`).
+Those two inline the loop of `fields`, because every request passes through it
+(`docs/maintainers/adr/transport.md`).
 """
 
 from __future__ import annotations

@@ -11,8 +11,8 @@ _PAGE = re.compile(r"(?<= )docs/[\w/-]+\.md\b")
 
 
 def located(text: str) -> str:
-    """Give each page that a message names, such as docs/images.md, its full path if Balsa is installed. Its user
-    has no checkout."""
+    """Give each page that a message names, such as docs/reference/images.md, its full path if Balsa is
+    installed. Its user has no checkout."""
     return _PAGE.sub(_full_path_if_exists, text) if _ROOT.name == _INSTALLED else text
 
 

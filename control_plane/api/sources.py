@@ -5,7 +5,7 @@ Three inputs describe the release that `version` names:
 - `kubernetes-validate` holds the OpenAPI definitions, with every type widened by null, and Quantity and
   IntOrString turned into unions. Both changes are undone here.
 - `data/protobuf-fields.json` has the facts of the wire format: field numbers from Kubernetes' `generated.proto`
-  files, and from the Go types which fields are pointers or omitempty. docs/kubernetes-upgrade.md has its format.
+  files, and from the Go types which fields are pointers or omitempty. docs/maintainers/kubernetes-upgrade.md has its format.
 - `resources.py` says what is served.
 
 Only the build reads them; a running server reads what the build left.

@@ -1,4 +1,4 @@
-"""The release of Kubernetes that Balsa implements. docs/kubernetes-upgrade.md lists what else a new one needs."""
+"""The release of Kubernetes that Balsa implements. docs/maintainers/kubernetes-upgrade.md lists what else a new one needs."""
 
 from __future__ import annotations
 

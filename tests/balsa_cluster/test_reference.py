@@ -1,4 +1,4 @@
-"""docs/test-kit.md lists what the kit offers, with the signatures that it has, and nothing else."""
+"""docs/reference/test-kit.md lists what the kit offers, with the signatures that it has, and nothing else."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import pytest
 import balsa_cluster
 from balsa_cluster import Cluster, Namespace, pytest_plugin
 
-PAGE = (Path(__file__).parents[2] / "docs" / "test-kit.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs/reference/test-kit.md").read_text()
 SET_WHEN_MADE = {Cluster: set(), Namespace: {"name"}}
 
 

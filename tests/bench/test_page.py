@@ -1,4 +1,4 @@
-"""The figures of docs/performance.md: their medians, their tables, and what a resumed run still measures."""
+"""The figures of docs/reference/performance.md: medians, tables, and what a resumed run still measures."""
 
 from __future__ import annotations
 
@@ -165,7 +165,7 @@ def test_both_pages_say_that_the_machine_was_busy(load_average: float, is_busy: 
 
 def test_the_figures_of_the_readme_are_those_of_the_page_and_no_others() -> None:
     section = (run.ROOT / "README.md").read_text().partition("## Figures")[2].partition("\n## ")[0]
-    figures = readme.figures((run.ROOT / "docs/performance.md").read_text())
+    figures = readme.figures((run.ROOT / "docs/reference/performance.md").read_text())
     assert section.strip() == f"<!-- bench:figures -->\n\n{figures}\n\n<!-- /bench -->"
 
 

@@ -1,4 +1,4 @@
-"""The bounds of the commands are those that docs/limits.md promises."""
+"""The bounds of the commands are those that docs/reference/limits.md promises."""
 
 from __future__ import annotations
 

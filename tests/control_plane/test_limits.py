@@ -1,4 +1,5 @@
-"""The control plane's bounds are those that docs/limits.md promises, and the largest object passes every layer."""
+"""The control plane's bounds are those that docs/reference/limits.md promises, and the largest object
+passes every layer."""
 
 from __future__ import annotations
 

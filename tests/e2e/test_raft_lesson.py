@@ -1,4 +1,4 @@
-"""The lesson docs/guides/raft-lesson.md, block by block, on a real store.
+"""The lesson docs/tutorial/raft-lesson.md, block by block, on a real store.
 
 A block of commands is followed by lines that it must print; digits may differ. A block that only looks is repeated
 until it prints them, as a reader would repeat it.
@@ -25,7 +25,7 @@ from cluster.store_access import StoreAccess
 from tests.support import leftovers
 from tests.support.waiting import until
 
-GUIDE = Path(__file__).parents[2] / "docs/guides/raft-lesson.md"
+GUIDE = Path(__file__).parents[2] / "docs/tutorial/raft-lesson.md"
 STEPS = re.findall(r"```sh\n(.*?)```\n(?:\n```text\n(.*?)```)?", GUIDE.read_text(), re.DOTALL)
 CHANGES = re.compile(r"balsa (up|kill|resume|chaos)\b")
 STATE = "declare -p leader port one other ${!ETCDCTL_@} ${!BALSA_@} 2>/dev/null; declare -f"

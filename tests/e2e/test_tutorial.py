@@ -20,7 +20,7 @@ from tests.support.ports import free_port
 from tests.support.waiting import until
 
 SHOP = "examples/shop"
-PAGE = (ROOT / "docs" / "tutorial.md").read_text()
+PAGE = (ROOT / "docs/tutorial/application.md").read_text()
 STEPS = re.findall(r"^```sh\n(.*?)^```\n(?:\n```text\n(.*?)^```)?", PAGE, re.MULTILINE | re.DOTALL)
 ONLY_LOOKS = ("balsa status", "balsa why", "curl --silent --show-error --fail http")
 """Steps that a reader repeats when the cluster has not got that far yet."""

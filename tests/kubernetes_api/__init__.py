@@ -1,1 +1,4 @@
-"""Derive the protobuf table from Go modules, and list what a release adds. See docs/kubernetes-upgrade.md."""
+"""Derive the protobuf table from Go modules, and list what a release adds.
+
+See docs/maintainers/kubernetes-upgrade.md.
+"""

@@ -126,7 +126,7 @@ def test_the_table_has_the_form_in_which_the_tool_writes_it() -> None:
 
 
 def test_the_docs_name_all_that_is_missing() -> None:
-    docs = (Path(__file__).parents[2] / "docs" / "compatibility.md").read_text()
+    docs = (Path(__file__).parents[2] / "docs/reference/compatibility.md").read_text()
     classified = yaml.safe_load(tool.CLASSIFIED.read_text()).values()
     assert {state for each in classified for state in each} <= set(news.STATES)
     missing = [name.rpartition(".")[2] for each in classified for name in each.get("missing", ())]

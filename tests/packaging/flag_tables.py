@@ -1,4 +1,4 @@
-"""This module writes docs/flags.md from the commands' parsers: `python -m tests.packaging.flag_tables`."""
+"""Write docs/reference/flags.md from the commands' parsers: `python -m tests.packaging.flag_tables`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pathlib import Path
 from cluster.commands import COMMANDS
 from cluster.commands.parser import _parsers
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "flags.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs/reference/flags.md"
 # The guides refer to the flags of these commands. The others have few, which their `--help` shows.
 _WITH_TABLES = ("up", "chaos", "bench", "test-operator", "envtest", "image", "image build")
 _HEAD = """\

@@ -52,7 +52,7 @@ def test_the_guides_stay_together_in_the_wheel() -> None:
 
 
 def test_every_command_and_flag_of_up_is_described() -> None:
-    text = (ROOT / "docs" / "flags.md").read_text()
+    text = (ROOT / "docs/reference/flags.md").read_text()
     assert [each.name for each in commands.COMMANDS if f"balsa {each.name}" not in text] == []
     _, by_name = _parsers(["up"])
     flags = [flag for action in by_name["up"]._actions for flag in action.option_strings if flag != "-h"]
@@ -78,7 +78,7 @@ def test_every_picture_is_small_and_shown() -> None:
 
 def test_the_states_of_features_follow_their_legend() -> None:
     """A feature is partial exactly if its row names something that is missing."""
-    text = (ROOT / "docs" / "compatibility.md").read_text()
+    text = (ROOT / "docs/reference/compatibility.md").read_text()
     tables = re.findall(r"^\| Feature \| State \| Missing parts \|\n.*\n((?:\|.*\n)+)", text, re.MULTILINE)
     rows = [[cell.strip() for cell in row.split("|")[1:-1]] for row in "".join(tables).splitlines()]
     assert {state for _, state, _ in rows} == {"partial", "untested", "missing"}

@@ -1,4 +1,4 @@
-"""The times and sizes that the manual states are those of the code. docs/limits.md has tests of its own."""
+"""The times and sizes that the manual states are those of the code. The page of limits has tests of its own."""
 
 from __future__ import annotations
 
@@ -13,23 +13,23 @@ KIB, MIB, MINUTE, DAY = 2**10, 2**20, 60, 86400
 
 # page → words on it → the value that they state, and the constant that has it
 STATED = {
-    "configuration.md": {
+    "reference/configuration.md": {
         "on the node for two minutes": (2 * MINUTE, "cluster.lifecycle.node_removal:DRAIN_TIMEOUT_S"),
         "0.6 of a CPU core": (0.6, "cluster.supervisor.autoscale:BUSY"),
         "CPU core for five seconds": (5, "cluster.supervisor.autoscale:ADD_AFTER_S"),
         "all the work for a minute": (MINUTE, "cluster.supervisor.autoscale:DRAIN_AFTER_S"),
     },
-    "networking.md": {"10,000 is added": (10_000, "control_plane.cloud.local.load_balancers:STEP")},
-    "security.md": {
+    "reference/networking.md": {"10,000 is added": (10_000, "control_plane.cloud.local.load_balancers:STEP")},
+    "reference/security.md": {
         "10 years": (3650 * DAY, "certs.ca:CA_LIFETIME"),
         "the wall clock every 30 s": (30, "cluster.supervisor.loop:HOUSEKEEPING_S"),
     },
-    "store.md": {
+    "reference/store.md": {
         "Beyond 32 MiB of data": (32 * MIB, "component_base.program.scratch:LARGE_STATE_BYTES"),
         "a heartbeat every 100 ms": (0.1, "store.raft.config:HEARTBEAT_INTERVAL_S"),
         "64 MiB of WAL": (64 * MIB, "store.raft.config:Limits.snapshot_wal_bytes"),
     },
-    "test-kit.md": {
+    "reference/test-kit.md": {
         "up to 20 s, so a test can kill": (20, "balsa_cluster.api:PATIENCE_S"),
         "takes longer than 300 s": (300, "balsa_cluster.balsa:TIMEOUT_S"),
     },

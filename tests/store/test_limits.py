@@ -1,4 +1,5 @@
-"""The store's bounds are those that docs/limits.md promises, and each leaves room for what the next lets pass."""
+"""The store's bounds are those that docs/reference/limits.md promises, and each leaves room for what the next
+lets pass."""
 
 from __future__ import annotations
 

@@ -9,5 +9,5 @@ autoscaling.py  HorizontalPodAutoscaler
 gateway.py      the standard channel of the Gateway API
 
 An unsupported field is reported by the component that would have acted on it, so there is no report where another
-implementation serves the object. Tests compare the tables with the schemas, and with docs/compatibility.md.
+implementation serves the object. Tests compare the tables with the schemas, and with docs/reference/compatibility.md.
 """

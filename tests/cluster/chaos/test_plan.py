@@ -20,7 +20,7 @@ from cluster.faults.kinds import KINDS, MACHINE, TIME_SKIP
 SIZES = {"store": 3, "apiserver": 2, "node": 3, "scheduler": 2}
 PROCESSES = {f"{name}-{number + 1}": name for name, size in SIZES.items() for number in range(size)}
 GUIDE = (Path(__file__).parents[3] / "docs/guides/chaos.md").read_text()
-FAULTS_PAGE = (Path(__file__).parents[3] / "docs/faults.md").read_text()
+FAULTS_PAGE = (Path(__file__).parents[3] / "docs/reference/faults.md").read_text()
 
 
 def settings(line: str) -> plan.Settings:
@@ -47,7 +47,7 @@ def test_every_kind_comes_and_is_explained() -> None:
     )
     assert [
         kind for kind in KINDS if f"\n  {kind} " not in EPILOG or f"| `{kind}` |" not in FAULTS_PAGE
-    ] == [], "each fault needs a line in the help and a row in docs/faults.md"
+    ] == [], "each fault needs a line in the help and a row in docs/reference/faults.md"
 
 
 def test_listed_faults_come_in_turn() -> None:

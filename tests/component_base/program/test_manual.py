@@ -4,9 +4,9 @@ from component_base.program import manual
 
 
 def test_a_page_of_an_installed_manual_gets_its_full_path(tmp_path, monkeypatch):
-    text = "see docs/images.md, and your docs/own.md"
+    text = "see docs/reference/images.md, and your docs/own.md"
     assert manual.located(text) == text
-    (page := tmp_path / "_lib/docs/images.md").parent.mkdir(parents=True)
+    (page := tmp_path / "_lib/docs/reference/images.md").parent.mkdir(parents=True)
     page.touch()
     monkeypatch.setattr(manual, "_ROOT", tmp_path / "_lib")
     assert manual.located(manual.located(text)) == f"see {page}, and your docs/own.md"

@@ -15,7 +15,7 @@ from control_plane.api.support import gateway, networking, pods, table
 from control_plane.api.support.table import Acted, Entry, Unsupported, fields
 from tests.control_plane.api.support_tables import BUILT_IN, differences
 
-PAGE = Path(__file__).parents[3] / "docs/compatibility.md"
+PAGE = Path(__file__).parents[3] / "docs/reference/compatibility.md"
 HEAD = "| Kind | Field | Outcome | Message |\n|---|---|---|---|\n"
 
 
@@ -123,9 +123,7 @@ def rows(kind: str, entry: Entry) -> Iterator[str]:
         where = f", {each.only.text}" if each.only else ""
         if ingress_classes.NGINX_PREFIX in shown:  # a list of them would read as if they were missing
             which = "`auth-…`" if each.protects else "other"
-            shown = (
-                f"the {which} annotations that [the class `nginx` serves](guides/ingress.md#the-class-nginx)"
-            )
+            shown = f"the {which} annotations that [the class `nginx` serves](../guides/ingress.md#the-class-nginx)"
         effect = "refused for security" if each.protects else "refused" if each.is_needed else "reported"
         yield f"| {kind} | {shown}{where} | {effect} | {each.why} |\n"
     if not by_entry:

@@ -1,4 +1,4 @@
-"""What joined machines, real kubelets and holders of bootstrap tokens are refused, as docs/security.md has it."""
+"""What joined machines, real kubelets and holders of bootstrap tokens are refused (docs/reference/security.md)."""
 
 from __future__ import annotations
 
