@@ -45,7 +45,7 @@ STATED = {
         "`timeout` (10 s;": (10, "cluster.bench.connection:REQUEST_TIMEOUT_S"),
         "60 s for a list": (60, "cluster.bench.loads.api:LIST_TIMEOUT_S"),
     },
-    "guides/skipping-time.md": {
+    "reference/faults.md": {
         "silent for 50 seconds": (
             50,
             "control_plane.controllers.context:Options.node_monitor_grace_period_s",
@@ -61,7 +61,7 @@ STATED = {
         "their CPU time, once a second": (1, "cluster.dashboard.machine:INTERVAL_S"),
         "20 times a second": (0.05, "cluster.dashboard.probe:INTERVAL_S"),
     },
-    "guides/debugging.md": {"a week by default": (7 * DAY, "node.agent.ended_logs:KEEP_S")},
+    "guides/troubleshooting.md": {"a week by default": (7 * DAY, "node.agent.ended_logs:KEEP_S")},
     "guides/operators.md": {
         "which is 2 s": (2, "cluster.sweep.settings:Settings.settle_s"),
         "70 s, for a late retry": (70, "cluster.sweep.settings:Settings.patience_s"),
@@ -76,7 +76,6 @@ STATED = {
     "guides/time-travel.md": {
         "one a minute": (MINUTE, "control_plane.apiserver.recording.follower:HEARTBEAT_INTERVAL_S"),
     },
-    "maintainers/limits.md": {"joined machine, one every 2 s": (2, "node.machine.reachability:INTERVAL_S")},
     "maintainers/lifecycle.md": {
         "pause for up to 5 s": (5, "cluster.snapshots.restore:LONGEST_PAUSE_S"),
         "get 7 s more": (7, "node.ingress.main:DRAIN_S"),

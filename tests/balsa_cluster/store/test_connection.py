@@ -54,7 +54,7 @@ def test_both_forms_have_the_same_methods_and_the_guide_has_them_all():
         found = {name: each for name, each in vars(kind).items() if not name.startswith("_")}
         return {name: inspect.signature(each).parameters for name, each in found.items()}
 
-    guide = (ROOT / "docs/reference/store-client-api.md").read_text()
+    guide = (ROOT / "docs/guides/store-client.md").read_text()
     assert methods(BlockingStore) == methods(Store)
     assert [name for name in (*methods(Store), *public.__all__) if f"`{name}" not in guide] == []
 
