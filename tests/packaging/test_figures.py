@@ -45,7 +45,7 @@ STATED = {
         "`timeout` (10 s;": (10, "cluster.bench.connection:REQUEST_TIMEOUT_S"),
         "60 s for a list": (60, "cluster.bench.loads.api:LIST_TIMEOUT_S"),
     },
-    "reference/faults.md": {
+    "guides/losing-a-node.md": {
         "silent for 50 seconds": (
             50,
             "control_plane.controllers.context:Options.node_monitor_grace_period_s",
@@ -90,16 +90,21 @@ STATED = {
     "maintainers/apiserver.md": {
         "writes the journal, once a second": (1, "control_plane.apiserver.recording.recorder:FLUSH_S"),
     },
+    "maintainers/adr/large-members.md": {
+        "Beyond 4 MiB of data": (4 * MIB, "store.mvcc.compression:SMALL_STORE_BYTES"),
+        "values of 512 bytes or more": (512, "store.mvcc.compression:SMALL_VALUE_BYTES"),
+        "values of 64 bytes or more": (64, "store.mvcc.cold:SMALL_VALUE_BYTES"),
+        "less free than 512 MiB": (512 * MIB, "component_base.program.scratch:SPARE_BYTES"),
+    },
+    "maintainers/adr/several-servers.md": {
+        "does not finish within 180 s": (180, "cluster.lifecycle.shared:FOLLOW_TIMEOUT_S"),
+    },
     "maintainers/store.md": {
         "repeats within 10 s": (10, "store.raft.events:REPEAT_S"),
         "logged again once a minute": (MINUTE, "store.raft.events:REMIND_S"),
         "the last 64 entries": (64, "store.raft.view:MAX_ENTRIES"),
         "its last 16 terms": (16, "store.raft.view:MAX_TERMS"),
         "the last 32 of the messages": (32, "store.raft.events:MAX_EVENTS"),
-        "Beyond 4 MiB of data": (4 * MIB, "store.mvcc.compression:SMALL_STORE_BYTES"),
-        "values of 512 bytes or more": (512, "store.mvcc.compression:SMALL_VALUE_BYTES"),
-        "values of 64 bytes or more": (64, "store.mvcc.cold:SMALL_VALUE_BYTES"),
-        "less free than 512 MiB": (512 * MIB, "component_base.program.scratch:SPARE_BYTES"),
         "three times as long as recent answers": (3, "component_base.program.timeouts:HEADROOM"),
         "up to 2 s, before it asks another": (2, "store.client.failover:READ_ATTEMPT_S"),
         "has not answered for a second": (1, "store.client.failover:_BRIEF_ATTEMPT_S"),
