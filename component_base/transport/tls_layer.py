@@ -3,7 +3,7 @@
     handshake ──▶ open ──`close`, or the peer's good-bye──▶ closing ──the peer's good-bye, or its time──▶ closed
 
 The event loop's own layer holds each write back until the end of its round, which may be after a sync of the disk
-(docs/maintainers/adr/tls-layer.md). Here what is written is in the kernel when `write` returns, as far as the
+(docs/maintainers/adr/transport.md). Here what is written is in the kernel when `write` returns, as far as the
 socket takes it, and what arrives is decrypted and handed on in one call. Nothing is buffered here but a part of
 one record: flow control is that of the transport below. Handshakes, certificates and ciphers are left to `ssl`.
 """

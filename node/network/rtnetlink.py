@@ -2,7 +2,7 @@
 
 A socket belongs to the namespace of the thread that opens it. Every change is idempotent: it is no error to add
 what is there or to delete what is not. Whatever else the kernel refuses raises OSError.
-docs/maintainers/adr/netlink.md says why no library does this.
+docs/maintainers/adr/libraries.md says why no library does this.
 """
 
 from __future__ import annotations

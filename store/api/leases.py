@@ -6,7 +6,7 @@ Its commands name the stamp of each lease (see `store.lease.table`), which membe
 While the cluster may have such a member, the leader proposes their kind of expiry, and no checkpoints.
 
 The leader waits `_GRACE_S` beyond each deadline. So a renewal in the log also covers the renewals of that lease
-which follow within this time, and those need no entry of their own (docs/maintainers/adr/lease-renewals.md).
+which follow within this time, and those need no entry of their own (docs/maintainers/adr/store-hot-path.md).
 """
 
 from __future__ import annotations

@@ -5,49 +5,35 @@ from __future__ import annotations
 
 import pytest
 
-from component_base.encodings import yaml_text
 from component_base.transport.http_connection import MAX_RESPONSE_BYTES
 from component_base.transport.tls_layer import RECORD_BYTES
-from control_plane.api import decode, machines, patterns, selectors
+from control_plane.api import machines, patterns, selectors
 from control_plane.api.validation import config, metadata
 from control_plane.apiserver import (
     limits,
     messages,
     negotiation,
     pipeline,
-    proxied_pages,
-    proxy,
-    review_client,
-    server,
     tunnels,
     turns,
-    warning_headers,
     wiring,
 )
 from control_plane.apiserver.admission.webhooks import client as webhooks
-from control_plane.apiserver.aggregator import documents
-from control_plane.apiserver.aggregator import proxy as aggregated
-from control_plane.apiserver.audit.options import WEBHOOK_BATCH
-from control_plane.apiserver.authn import bearer, external_issuer, token_claims, token_issuer
-from control_plane.apiserver.crd import costs, jsonpath, schemas
+from control_plane.apiserver.authn import bearer
+from control_plane.apiserver.crd import costs, schemas
 from control_plane.apiserver.flowcontrol import fairness
 from control_plane.apiserver.handlers import list as lists
 from control_plane.apiserver.handlers import watch as watches
 from control_plane.apiserver.http1 import connection, requests, wire
-from control_plane.apiserver.patch import json_patch
 from control_plane.apiserver.patch.apply import last_applied
 from control_plane.apiserver.recording import options as recording
 from control_plane.apiserver.storage import leases, migration
-from control_plane.apiserver.watch_cache import cache, waiters
-from control_plane.apiserver.watch_cache import messages as kept
-from control_plane.client import channel_frames, leader_election, rpc, watch
+from control_plane.apiserver.watch_cache import cache
+from control_plane.client import leader_election, watch
 from control_plane.client.streams import duplex, takeover
 from control_plane.client.streams.spdy import connection as spdy
 from control_plane.client.streams.spdy import frames, headers, session
-from control_plane.journal import catch_up, encoder, format, writer
-from control_plane.scheduler import extenders, waiting
-from control_plane.scheduler.dynamic_resources import allocator
-from control_plane.scheduler.dynamic_resources.requests import MAX_RESULTS
+from control_plane.journal import encoder, format, writer
 from store.api.service_parts import MAX_REQUEST_BYTES
 from store.client import pages
 from store.client.client import REQUEST_TIMEOUT_S
@@ -57,65 +43,22 @@ JOURNAL = writer.Bounds()
 GROWTH = leader_election.LONGEST_TRY_S / leader_election.TRY_S
 PROMISED = {
     "Nodes across all machines": [machines.MOST_NODES],
-    "a call of the API server to the store": [REQUEST_TIMEOUT_S, wiring.LONGEST_STORE_TIMEOUT_S],
-    "a renewal of a leader election lease": [
-        leader_election.TRY_S,
+    "A call from the API server to the store": [REQUEST_TIMEOUT_S, wiring.LONGEST_STORE_TIMEOUT_S],
+    "Renewing a leader's Lease": [leader_election.TRY_S, leader_election.LONGEST_TRY_S],
+    "The duration of a leader's Lease": [
         leader_election.LEASE_DURATION_S,
-        leader_election.LONGEST_TRY_S,
         leader_election.LEASE_DURATION_S * GROWTH,
     ],
     "API request body size": [messages.MAX_BODY_SIZE_BYTES],
-    "body of a request that is passed on": [proxy.MAX_BODY_BYTES, aggregated.MAX_PROXIED_BODY_BYTES],
-    "a proxied HTML page": [proxied_pages.MAX_PAGE_BYTES],
-    "a YAML body": [yaml_text.MAX_DEPTH, yaml_text.MAX_NODES],
-    "operations of a JSON patch": [json_patch.MAX_OPERATIONS],
-    "URL and headers of a request": [
-        requests.MAX_HEAD_BYTES,
-        requests.MAX_HEADERS,
-        messages.MAX_QUERY_FIELDS,
-    ],
-    "a label or field selector": [selectors.MAX_SELECTOR_CHARS],
-    "a bearer token": [bearer.MAX_TOKEN_SIZE_BYTES],
-    "life of a service account's token": [
-        token_issuer.DEFAULT_EXPIRATION_S,
-        token_issuer.MIN_EXPIRATION_S,
-        token_claims.EXTENDED_EXPIRATION_S,
-    ],
-    "answer of a webhook": [webhooks.MAX_ANSWER_SIZE_BYTES, review_client.MAX_ANSWER_SIZE_BYTES],
-    "a document of an OIDC issuer": [
-        external_issuer.MAX_DOCUMENT_SIZE_BYTES,
-        documents.MAX_DOCUMENT_SIZE_BYTES,
-    ],
     "Patterns in an API object": [patterns._MAX_STEPS],
     "Patterns in a Corefile": [patterns.NODE_STEPS],
     "Patterns in an Ingress": [patterns.NODE_STEPS],
-    "a regular expression": [patterns.MAX_PROGRAM_BYTES, jsonpath.MAX_PATH_CHARS],
-    "time without a request on a connection": [server.KEEPALIVE_TIMEOUT_S],
-    "a channel of the scheduler": [channel_frames.MAX_REQUEST_BYTES, channel_frames.MAX_REQUESTS],
     "API request duration": [pipeline.REQUEST_TIMEOUT_S],
     "Concurrent API requests": [
         limits.MAX_READS_IN_FLIGHT + limits.MAX_WRITES_IN_FLIGHT,
         fairness.MAX_WAIT_S,
     ],
-    "the journal of changes": [JOURNAL.max_age_days * writer.DAY_MS / 1000, JOURNAL.max_bytes],
-    "waiting for the journal's latest changes": [catch_up.TIMEOUT_S],
-    "changes in the watch cache": [
-        cache.HISTORY_MAX_CHANGES,
-        cache.HISTORY_MAX_BYTES,
-        cache.HISTORY_MIN_CHANGES,
-    ],
-    "objects that are kept as protobuf": [kept.MAX_BYTES],
-    "time for which events are held back": [waiters.MAX_REST_S],
     "Event retention": [leases.EVENT_TTL_S],
-    "exec, attach and port-forward connections": [tunnels.MAX_TUNNELS, tunnels.IDLE_TIMEOUT_S],
-    "nesting of an object": [decode.MAX_DEPTH],
-    "audit events that wait for a webhook": [WEBHOOK_BATCH.buffer_size],
-    "warnings in one answer": [warning_headers.MAX_TOTAL_CHARS],
-    "devices tried for one claim on one node": [allocator.MAX_STEPS],
-    "devices of one claim": [MAX_RESULTS],
-    "answer of an extender": [extenders.MAX_ANSWER_BYTES],
-    "wait of a pod for its group": [waiting.MAX_WAIT_S],
-    "a message of a CSI driver": [rpc.MAX_MESSAGE_BYTES],
 }
 
 

@@ -1,1 +1,1 @@
-"""An ordinary user's first hour with Balsa on an emulated Debian machine. See docs/maintainers/test-vm.md."""
+"""An ordinary user's first hour with Balsa on an emulated Debian machine. See docs/maintainers/hosts.md."""

@@ -1,4 +1,4 @@
-"""Reads the figures of docs/reference/limits.md and docs/maintainers/limits.md, in bytes, seconds and pieces."""
+"""Reads the figures of docs/reference/limits.md and docs/maintainers/code.md, in bytes, seconds and pieces."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from itertools import pairwise
 from pathlib import Path
 
 _DOCS = Path(__file__).parents[2] / "docs"
-_PAGES = (_DOCS / "reference" / "limits.md", _DOCS / "maintainers" / "limits.md")
+_PAGES = (_DOCS / "reference" / "limits.md", _DOCS / "maintainers" / "code.md")
 UNITS = {
     "KiB": 1 << 10,
     "MiB": 1 << 20,

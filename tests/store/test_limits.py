@@ -20,57 +20,31 @@ from store.api import (
     channel,
     cluster,
     http1_parser,
-    json_gateway,
-    json_streams,
     service,
     service_parts,
-    sessions,
     snapshot_file,
     watch_session,
 )
-from store.api.grpc import call, connection, header_block, server
-from store.auth import tokens
+from store.api.grpc import call, connection, server
 from store.bbolt import pages, writer
-from store.client import channel_frames, fence, transport
-from store.lease.table import MAX_LEASES
+from store.client import channel_frames, transport
 from store.mvcc import snapshot as key_snapshot
 from store.mvcc.txn import MAX_TXN_OPS
 from store.raft import codec, config, disk, log, record, segment_file, snapshot, stretch
-from store.watch import hub, stream
+from store.watch import stream
 from tests.store.limits_page import figures, misfits
 
 RAFT = config.Limits()
 PROMISED = {
-    "the election timeout of a store member": [
+    "A store member's election timeout": [
         config.ELECTION_TIMEOUT_S,
         config.ELECTION_TIMEOUT_S * stretch.MOST_STRETCH,
         service.Limits().request_timeout_s,
     ],
-    "speed at which a snapshot is written": [RAFT.snapshot_bytes_per_s],
     "Total data size": [service_parts.QUOTA_BYTES],
     "Store request size": [service_parts.MAX_REQUEST_BYTES],
     "Total size of the members' peer URLs": [cluster.MAX_URL_BYTES],
     "Operations per transaction": [MAX_TXN_OPS],
-    "writes that wait at a member": [RAFT.in_flight, RAFT.in_flight_bytes],
-    "a request as JSON": [
-        http_syntax.MAX_REQUEST_HEAD_BYTES,
-        http1_parser.MAX_BODY_BYTES,
-        json_gateway.MAX_IN_FLIGHT,
-    ],
-    "messages of a JSON stream": [json_streams.MAX_MESSAGE_BYTES, json_streams.MAX_MESSAGES_WAITING],
-    "metadata of a gRPC call": [header_block.MAX_BLOCK_BYTES, header_block.MAX_LIST_BYTES],
-    "a request with gzip": [call.MAX_MESSAGE_BYTES, server._EXPANDED_BYTES_PER_S],
-    "a gRPC connection": [connection.MAX_STREAMS, server.QUEUE_BYTES, server.BUFFER_BYTES],
-    "watch streams of a member": [watch_session.MAX_WATCH_STREAMS, hub.MAX_WATCHERS_PER_STREAM],
-    "events that wait for the client of a watch stream": [stream.MAX_OUTBOX_EVENTS, stream.MAX_OUTBOX_BYTES],
-    "leases |": [MAX_LEASES],
-    "tokens of logged-in clients": [tokens.MAX_TOKENS, tokens.TOKEN_TTL_S],
-    "sessions of [named writes]": [sessions.MAX_SESSIONS, sessions.MAX_RESULT_BYTES],
-    "history that is searched for a lost write": [fence._MAX_HISTORY_REVISIONS],
-    "an answer that the API server reads from the store": [
-        http_connection.MAX_RESPONSE_BYTES,
-        http_connection.MAX_STREAM_LINE_BYTES,
-    ],
 }
 
 

@@ -1,4 +1,5 @@
-"""Keeps the overlays of a node's /etc and /usr in step with the machine (docs/maintainers/adr/small-machine.md).
+"""Keeps the overlays of a node's /etc and /usr in step with the machine
+(docs/maintainers/adr/pods-as-processes.md).
 
 An overlay caches each lookup, and never notices that its lower directory has changed. `refresh` drops that cache,
 except for the entries that are mounted or open. A new container that would get an outdated one of those gets
