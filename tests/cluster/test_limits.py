@@ -6,15 +6,16 @@ import pytest
 
 from cluster import control
 from cluster.bench import key_space
+from cluster.chaos import probes
 from cluster.components import component, hollow_node
 from cluster.faults import cable, slow_cable
 from cluster.lifecycle import crash_loop, up
 from cluster.log_view import lines
 from cluster.saved import file
 from cluster.snapshots import restore
-from cluster.state import relocation
+from cluster.state import relocation, roster
 from cluster.supervisor import log_rotation
-from cluster.sweep import programs
+from cluster.sweep import faults, injection, programs
 from component_base.program.overload import MOST_SLOWDOWN
 from control_plane.api import machines, skipped_time
 from node.network.links import MTU_BYTES
@@ -22,6 +23,10 @@ from store.api.service_parts import MAX_REQUEST_BYTES, QUOTA_BYTES
 from tests.store.limits_page import figures, misfits
 
 PROMISED = {
+    "Resets that control-plane": [roster.MOST_RESETS],
+    "Response body that an HTTP check": [probes.MAX_BODY_BYTES],
+    "Writes in one run": [injection.MAX_WRITES],
+    "Changes in a scenario": [faults.MAX_BREAKS],
     "Length of one [time skip]": [skipped_time.MAX_SKIP_S],
     "Time jumps": [skipped_time.MAX_JUMPS],
     "Control-plane machines": [machines.MOST_SERVERS],

@@ -29,7 +29,7 @@ from control_plane.apiserver.patch.apply import last_applied
 from control_plane.apiserver.recording import options as recording
 from control_plane.apiserver.storage import leases, migration
 from control_plane.apiserver.watch_cache import cache
-from control_plane.client import leader_election, watch
+from control_plane.client import events, leader_election, watch
 from control_plane.client.streams import duplex, takeover
 from control_plane.client.streams.spdy import connection as spdy
 from control_plane.client.streams.spdy import frames, headers, session
@@ -42,6 +42,7 @@ from tests.store.limits_page import figures, misfits
 JOURNAL = writer.Bounds()
 GROWTH = leader_election.LONGEST_TRY_S / leader_election.TRY_S
 PROMISED = {
+    "Events that a controller": [events.MAX_QUEUED],
     "Nodes across all machines": [machines.MOST_NODES],
     "A call from the API server to the store": [REQUEST_TIMEOUT_S, wiring.LONGEST_STORE_TIMEOUT_S],
     "Renewing a leader's Lease": [leader_election.TRY_S, leader_election.LONGEST_TRY_S],

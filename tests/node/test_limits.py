@@ -9,7 +9,7 @@ from component_base.transport.http2_endpoint import CONNECTION_WINDOW_BYTES
 from component_base.transport.http2_frames import MAX_FRAME_BYTES, MAX_WINDOW_BYTES
 from control_plane.api.validation.config import MAX_BYTES as SECRET_BYTES
 from control_plane.apiserver.http1.requests import MAX_HEAD_BYTES as API_HEAD_BYTES
-from node.agent import cri_log, ended_logs, log_reader
+from node.agent import cri_log, ended_logs, log_reader, static_pods
 from node.agent import server as kubelet_api
 from node.agent.streaming import over_websocket
 from node.dns import server as dns
@@ -31,10 +31,12 @@ from node.network.egress import udp
 from node.network.netfilter import batch, held_packets
 from node.network.overlay import relay as overlay_relay
 from node.runtime.process import exec_output, pumps, spec
-from node.runtime.process.shim import attachment, clients, container, logs, spawner
+from node.runtime.process.shim import attachment, clients, container, logs, processes, spawner
 from tests.store.limits_page import figures, misfits
 
 PROMISED = {
+    "Processes in a container": [processes.MAX_WALK],
+    "Static pod files": [static_pods.MAX_FILES, static_pods.MAX_FILE_BYTES],
     "Logs of terminated pods": [ended_logs.LIMIT_BYTES, ended_logs.LIMIT_PODS],
     "Header size at the ingress": [message.MAX_HEAD_BYTES],
     "Time until a response starts": [router.ANSWER_TIMEOUT_S],
