@@ -19,6 +19,7 @@ from store.client.types import MemberInfo
 from store.data_version import LEASE_STAMPS
 from store.lease.table import LeaseTable
 from store.mvcc.slices import Steps
+from store.mvcc.sorted_keys import SortedKeys
 from store.raft import disk
 from store.raft.config import Join, RaftConfig
 from store.raft.election import Electorate
@@ -110,6 +111,11 @@ def replication(
 
 
 can_apply = property(lambda self: self.core.applied < self.core.commit)
+
+
+def remove_run(self: SortedKeys, keys: list[bytes]) -> None:
+    for key in keys:
+        self.remove(key)
 
 
 def sent(self: PeerTransport) -> None:

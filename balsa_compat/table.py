@@ -912,6 +912,7 @@ NAMES = {
         "MAX_CHUNK_LINE_BYTES": "component_base.transport.http_syntax",
     },
     "store.lease.clock": {"LeaseClock.promote": "store.lease.clock:LeaseClock.restart"},
+    "store.mvcc.sorted_keys": {"SortedKeys.remove_run": "balsa_compat.store"},
     "store.raft.codec": {
         "Check": "balsa_compat.constants",
         "PROTOCOL_VERSION": "store.data_version",

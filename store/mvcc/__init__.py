@@ -4,7 +4,7 @@ store              the state machine
 messages, errors   its requests, responses and errors
 query, txn         range reads and transactions; `slices` splits long ones into steps
 index, log         the records by key, and the changes by revision
-sorted_keys        the order of the index's keys
+sorted_map         the order of the index's live keys and their records; `sorted_keys` orders its deleted keys
 turnover           what a part of the log has created and deleted, for counts in the past
 snapshot           writes and loads the whole state
 content_hash       the hash by which members compare their keys

@@ -2,7 +2,8 @@
 
 A key that has one record maps to it directly, one with a history to its records in revision order; with a
 million keys that difference is most of the memory. Live keys and keys whose newest record is a deletion are
-sorted apart, so that the count of a range at the current revision is two binary searches.
+sorted apart, so that a range at the current revision is counted without a look at its keys. The live keys are
+sorted together with their entries, so that such a range is also read without a lookup for each key.
 
 Keys are spread over several dicts. One would stall every request for 0.1 s when it grows beyond 700,000 keys, and
 again at each doubling.
@@ -19,12 +20,14 @@ from heapq import merge
 from itertools import islice
 from operator import attrgetter
 from sys import hash_info
+from typing import TypeVar
 
 import msgspec
 from sortedcontainers import SortedList
 
 from store.mvcc.messages import KeptRecord
 from store.mvcc.sorted_keys import SortedKeys
+from store.mvcc.sorted_map import SortedMap
 
 TO_THE_END = b"\x00"  # as range_end: no upper bound
 
@@ -43,12 +46,13 @@ class _History(msgspec.Struct, gc=False):
 
 
 _Entry = KeptRecord | _History
+_E = TypeVar("_E", bound=_Entry)
 
 
 class KeyIndex:
     def __init__(self) -> None:
         self._shards: list[dict[bytes, _Entry]] = [{} for _ in range(1 << _SHARD_BITS)]
-        self._live = SortedKeys()
+        self._live = SortedMap[_Entry]()
         self._dead = SortedKeys()
 
     def __len__(self) -> int:
@@ -88,9 +92,12 @@ class KeyIndex:
     def all_current(self, live_keys: Sequence[bytes]) -> list[KeptRecord]:
         """Return the records of keys that are all live, without a call for each."""
         shards = self._shards
-        entries = [shards[hash(key) >> _SHIFT & _MASK][key] for key in live_keys]
-        # `isinstance` would narrow the type, but is slow to say no.
-        return [each.records[-1] if type(each) is _History else each for each in entries]  # type: ignore[misc]
+        return _newest([shards[hash(key) >> _SHIFT & _MASK][key] for key in live_keys])
+
+    def first_current(self, key: bytes, end: bytes, limit: int) -> tuple[list[KeptRecord], bytes | None]:
+        """Return the first `limit` live records of [key, end), and the live key that follows them, if any."""
+        records = _newest(self._live.first_values(key, _bound(end), limit + 1))
+        return records, records.pop().key if len(records) > limit else None
 
     def since(self, key: bytes, revision: int, limit: int) -> list[KeptRecord]:
         """Return up to `limit` changes of a key from a revision on, which must be later than the compacted one."""
@@ -105,13 +112,13 @@ class KeyIndex:
         """Iterate over the live keys of [key, end) in order. An empty `end` means the one key."""
         if not end:
             return iter((key,) if self.current(key) is not None else ())
-        return iter(_irange(self._live, key, end))
+        return self._live.keys(key, _bound(end))
 
     def known_keys(self, key: bytes, end: bytes) -> Iterator[bytes]:
         """Iterate over the live and deleted keys of the range in order, for a read at a past revision."""
         if not end:
             return iter((key,) if key in self else ())
-        return merge(_irange(self._live, key, end), _irange(self._dead, key, end))
+        return merge(self._live.keys(key, _bound(end)), _irange(self._dead, key, end))
 
     def slice(
         self, key: bytes, end: bytes, limit: int, with_deleted: bool = False
@@ -119,7 +126,7 @@ class KeyIndex:
         """Return the first `limit` keys of a range, and the one that follows them, if any."""
         if not end:
             return [key], None
-        keys = list(islice(_irange(self._live, key, end), limit + 1))
+        keys = self._live.first_keys(key, _bound(end), limit + 1)
         if with_deleted:
             keys += islice(_irange(self._dead, key, end), limit + 1)
             keys.sort()
@@ -128,9 +135,7 @@ class KeyIndex:
     def count_live(self, key: bytes, end: bytes) -> int:
         if not end:
             return 1 if self.current(key) is not None else 0
-        first: int = self._live.bisect_left(key)
-        last: int = len(self._live) if end == TO_THE_END else self._live.bisect_left(end)
-        return max(0, last - first)
+        return self._live.count(key, _bound(end))
 
     def records_before(
         self, revision: float, after_key: bytes | None, limit: int
@@ -142,9 +147,8 @@ class KeyIndex:
         """
         records: list[KeptRecord] = []
         key = None
-        for key in islice(
-            merge(_keys_after(self._live, after_key), _keys_after(self._dead, after_key)), limit
-        ):
+        first = b"" if after_key is None else after_key + b"\x00"
+        for key in islice(self.known_keys(first, TO_THE_END), limit):
             entry = self._shard(key)[key]
             record = entry.records[0] if isinstance(entry, _History) else entry
             if record.mod_revision < revision:
@@ -161,16 +165,16 @@ class KeyIndex:
         if entry is None:
             assert record.version, "a deletion of a key that never was"
             shard[key] = record
-            self._live.add(key)
+            self._live.add(key, record)
             return
         if not isinstance(entry, _History):
-            entry = shard[key] = _History([entry])
+            entry = self._set_entry(key, _History([entry]))
         before = entry.records[-1]
         assert before.mod_revision < record.mod_revision, "a key changes once per revision"
         entry.records.append(record)
         if not before.version:
             self._dead.remove(key)
-            self._live.add(key)
+            self._live.add(key, entry)
         elif not record.version:
             self._live.remove(key)
             self._dead.add(key)
@@ -184,7 +188,8 @@ class KeyIndex:
                 entry = shard[key] = _History([entry])
             assert entry.records[-1].mod_revision < deletion.mod_revision, "a key changes once per revision"
             entry.records.append(deletion)
-        self._live.remove_run(keys)
+        if keys:
+            self._live.remove(keys[0], len(keys))
         self._dead.add_sorted(keys)
 
     def insert_new_keys(self, records: Iterable[KeptRecord]) -> Iterator[KeptRecord]:
@@ -194,7 +199,7 @@ class KeyIndex:
         for record in records:
             key = record.key
             if record.version and shards[hash(key) >> _SHIFT & _MASK].setdefault(key, record) is record:
-                add(key)
+                add(key, record)
             else:
                 yield record
 
@@ -215,33 +220,38 @@ class KeyIndex:
         if not kept:
             del shard[key]
             self._dead.remove(key)
+        elif len(kept) == 1 and kept[0].version:
+            self._set_entry(key, kept[0])
         else:
-            shard[key] = kept[0] if len(kept) == 1 and kept[0].version else _History(kept)
+            del records[:keep_from]
         return sum(record_size_bytes(record) for record in dropped)
 
     def replace(self, record: KeptRecord) -> None:
         """Replace a record by another representation of the same version, unless that is compacted already."""
-        shard = self._shard(record.key)
-        entry = shard.get(record.key)
+        entry = self._shard(record.key).get(record.key)
         if isinstance(entry, _History):
             position = bisect_right(entry.records, record.mod_revision, key=_mod_revision) - 1
             if entry.records[position].mod_revision == record.mod_revision:
                 entry.records[position] = record
         elif entry is not None and entry.mod_revision == record.mod_revision:
-            shard[record.key] = record
+            self._set_entry(record.key, record)
+
+    def _set_entry(self, live_key: bytes, entry: _E) -> _E:
+        self._shards[hash(live_key) >> _SHIFT & _MASK][live_key] = entry
+        self._live.replace(live_key, entry)
+        return entry
 
     def load(self, records: Iterable[KeptRecord]) -> None:
         """Add a snapshot's records to the index, each as the oldest version of a key that it lacks."""
-        keys = []
         for record in records:
             shard = self._shard(record.key)
             assert record.key not in shard
             shard[record.key] = record
-            keys.append(record.key)
-        self._live.update(keys)
+            self._live.add(record.key, record)
 
     def drop_some(self, count: int) -> bool:
         """Free up to `count` keys of an index that is no longer in use, and return whether any remain."""
+        self._live.remove(b"", min(count, len(self._live)))
         for shard in self._shards:
             while shard and count > 0:
                 shard.popitem()
@@ -266,6 +276,10 @@ def _irange(keys: SortedList[bytes], key: bytes, end: bytes) -> Iterable[bytes]:
     return found
 
 
-def _keys_after(keys: SortedList[bytes], key: bytes | None) -> Iterable[bytes]:
-    found: Iterable[bytes] = keys if key is None else keys.irange(key, inclusive=(False, True))
-    return found
+def _bound(end: bytes) -> bytes | None:
+    return None if end == TO_THE_END else end
+
+
+def _newest(entries: list[_Entry]) -> list[KeptRecord]:
+    # `isinstance` would narrow the type, but is slow to say no.
+    return [each.records[-1] if type(each) is _History else each for each in entries]  # type: ignore[misc]

@@ -2,7 +2,7 @@
 
 `count` is the number of keys in the range at that revision, whatever limit and filters leave out. It must
 not cost a walk over the range, since Kubernetes asks for it on every page of a list: at the current
-revision it is two binary searches, at a past one the creations and deletions since then are undone.
+revision the index knows it, at a past one the creations and deletions since then are undone.
 
 A long range is read in slices. The store may change between them, but must keep the revision that is read.
 """
@@ -136,12 +136,12 @@ def walk(
     """
     limit = min(wanted or slices.SLICE_KEYS, slices.SLICE_KEYS)
     while True:
-        past = revision < log.last_revision
-        keys, following = index.slice(key, end, limit, with_deleted=past)
-        if past or not end:
+        if revision < log.last_revision or not end:
+            keys, following = index.slice(key, end, limit, with_deleted=True)
             yield filter(None, map(index.at, keys, repeat(revision))), following is not None
         else:
-            yield iter(index.all_current(keys)), following is not None
+            records, following = index.first_current(key, end, limit)
+            yield iter(records), following is not None
         if following is None:
             return
         key, limit = following, slices.SLICE_KEYS

@@ -104,3 +104,27 @@ def test_a_log_holds_a_change_in_the_form_that_it_is_given() -> None:
     log.append(first)
     log.append(Record(b"k", b"v", 5, 6, 2), other_form)
     assert (log.first_revision, log.slice(0, 1), log.slice(1, 1)[0] is other_form) == (5, [first], True)
+
+
+def test_a_range_has_the_current_form_of_each_live_record() -> None:
+    index = KeyIndex()
+    index.load(Record(key, b"", 1, 1, 1) for key in (b"a", b"b", b"c", b"d", b"e"))
+    index.insert(rewritten := Record(b"a", b"new", 1, 2, 2))
+    index.insert(Record(b"b", b"", 0, 3, 0))
+    index.insert(recreated := Record(b"b", b"again", 4, 4, 1))
+    index.insert(Record(b"c", b"new", 1, 5, 2))
+    index.compact(b"c", 5)
+    index.replace(other_form := Record(b"c", b"new", 1, 5, 2))
+    index.insert(Record(b"d", b"", 0, 6, 0))
+    records, following = index.first_current(b"a", b"z", 3)
+    assert (records, following) == ([rewritten, recreated, other_form], b"e")
+    assert records[2] is other_form
+
+
+def test_the_records_of_an_index_are_freed_as_it_is_taken_apart() -> None:
+    index = KeyIndex()
+    index.load(Record(b"%d" % number, b"", 1, 1, 1) for number in range(100))
+    index.drop_some(60)
+    assert len(index) == 40
+    index.drop_some(60)
+    assert len(index) == 0

@@ -98,8 +98,7 @@ def test_sorted_keys_stay_a_sound_sorted_list(seed) -> None:
             model = sorted(model + new)
         else:
             run = slice(first // 2, first // 2 + draw.randrange(60))
-            keys.remove_run(model[run])
-            del model[run]
+            del keys[run], model[run]
         keys._check()
         assert list(keys) == model
         assert keys.bisect_left(key(150)) == sum(each < key(150) for each in model)

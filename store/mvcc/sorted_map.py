@@ -1,0 +1,118 @@
+"""A map whose keys and values are both stored in the order of the keys, so that a range is a few list slices.
+
+The entries are divided into leaves, as in the lowest level of a B+ tree. `sortedcontainers` is not used here: its
+`SortedDict` needs a hash lookup for each value of a range, and its lists cannot replace a value in place.
+
+A range is given by its first key and its `end`, which is exclusive. An `end` of None means no upper bound.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Iterator
+from typing import Generic, TypeVar
+
+_T = TypeVar("_T")
+_V = TypeVar("_V")
+_LEAF_KEYS = 512  # A leaf is split at twice this size, and joined with a neighbour below half of it.
+
+
+class SortedMap(Generic[_V]):
+    def __init__(self, leaf_keys: int = _LEAF_KEYS) -> None:
+        self._leaf_keys = leaf_keys
+        self._keys: list[list[bytes]] = [[]]
+        self._values: list[list[_V]] = [[]]
+        self._bounds: list[
+            bytes
+        ] = []  # Bound n is at least every key of leaf n, and below those of leaf n + 1.
+        self._size = 0
+
+    def __len__(self) -> int:
+        return self._size
+
+    # -- reading --
+
+    def count(self, key: bytes, end: bytes | None) -> int:
+        leaf, start = self._position(key)
+        last, stop = self._position(end)
+        return max(0, sum(map(len, self._keys[leaf:last])) - start + stop) if leaf <= last else 0
+
+    def keys(self, key: bytes, end: bytes | None) -> Iterator[bytes]:
+        """Iterate over the keys of a range. The map must not change meanwhile."""
+        for leaf, start, stop in self._spans(key, end):
+            yield from map(self._keys[leaf].__getitem__, range(start, stop))
+
+    def first_keys(self, key: bytes, end: bytes | None, limit: int) -> list[bytes]:
+        return self._first(self._keys, key, end, limit)
+
+    def first_values(self, key: bytes, end: bytes | None, limit: int) -> list[_V]:
+        return self._first(self._values, key, end, limit)
+
+    # -- writing --
+
+    def add(self, key: bytes, value: _V) -> None:
+        """Add a key that the map does not have."""
+        leaf = bisect_left(self._bounds, key)
+        keys = self._keys[leaf]
+        position = bisect_left(keys, key)
+        keys.insert(position, key)
+        self._values[leaf].insert(position, value)
+        self._size += 1
+        if len(keys) >= 2 * self._leaf_keys:
+            self._split(leaf)
+
+    def replace(self, key: bytes, value: _V) -> None:
+        """Replace the value of a key that the map has."""
+        leaf = bisect_left(self._bounds, key)
+        self._values[leaf][bisect_left(self._keys[leaf], key)] = value
+
+    def remove(self, key: bytes, count: int = 1) -> None:
+        """Remove `count` consecutive keys, starting with `key`. The map must have that many."""
+        self._size -= count
+        while count:
+            leaf, start = self._position(key)
+            keys = self._keys[leaf]
+            if start == len(keys):
+                leaf, start, keys = leaf + 1, 0, self._keys[leaf + 1]
+            stop = min(start + count, len(keys))
+            del keys[start:stop], self._values[leaf][start:stop]
+            count -= stop - start
+            if 2 * len(keys) < self._leaf_keys and self._bounds:
+                self._join(max(leaf - 1, 0))
+
+    def _position(self, key: bytes | None) -> tuple[int, int]:
+        """Return the leaf where a key belongs, and the number of smaller keys in that leaf."""
+        if key is None:
+            return len(self._bounds), len(self._keys[-1])
+        leaf = bisect_left(self._bounds, key)
+        return leaf, bisect_left(self._keys[leaf], key)
+
+    def _spans(self, key: bytes, end: bytes | None) -> Iterator[tuple[int, int, int]]:
+        """Yield each leaf of a range, with the positions where the range starts and stops in that leaf."""
+        first, start = self._position(key)
+        last, stop = self._position(end)
+        for leaf in range(first, last + 1):
+            yield leaf, start if leaf == first else 0, stop if leaf == last else len(self._keys[leaf])
+
+    def _first(self, leaves: list[list[_T]], key: bytes, end: bytes | None, limit: int) -> list[_T]:
+        found: list[_T] = []
+        for leaf, start, stop in self._spans(key, end):
+            found += leaves[leaf][start : min(stop, start + limit - len(found))]
+            if len(found) == limit:
+                break
+        return found
+
+    def _split(self, leaf: int) -> None:
+        keys, values = self._keys[leaf], self._values[leaf]
+        half = len(keys) // 2
+        self._keys[leaf : leaf + 1] = keys[:half], keys[half:]
+        self._values[leaf : leaf + 1] = values[:half], values[half:]
+        self._bounds.insert(leaf, keys[half - 1])
+
+    def _join(self, leaf: int) -> None:
+        """Join a leaf with the next one, and split the result again if it is too long."""
+        self._keys[leaf] += self._keys.pop(leaf + 1)
+        self._values[leaf] += self._values.pop(leaf + 1)
+        del self._bounds[leaf]
+        if len(self._keys[leaf]) >= 2 * self._leaf_keys:
+            self._split(leaf)
