@@ -42,7 +42,13 @@ from control_plane.apiserver.messages import (
 from control_plane.apiserver.negotiation import GZIP_THRESHOLD_BYTES, preferred
 from control_plane.apiserver.recording.authors import WORKING
 from control_plane.apiserver.router import resource_handler
-from control_plane.apiserver.routes import RequestInfo, group_version_of, request_info, with_empty_segments
+from control_plane.apiserver.routes import (
+    RequestInfo,
+    group_version_of,
+    request_info,
+    with_empty_segments,
+    with_namespace_after_slash,
+)
 from control_plane.apiserver.storage import fencing
 from control_plane.apiserver.storage.codec import Undecodable
 from control_plane.apiserver.tracing.export import Tracing
@@ -113,6 +119,8 @@ class Pipeline:
             info = request_info(request.method, request.path, request.query)
             if info.has_extra_slash:
                 info = with_empty_segments(info, request.method, request.query, self._core.registry)
+            if info.has_odd_scope and not info.namespace:
+                info = with_namespace_after_slash(info, request.method, request.query, self._core.registry)
             if request.is_strict and info.watches_object_path:
                 info = info.but(verb="get")
             response = await self._serve(request, info)

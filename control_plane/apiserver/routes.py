@@ -94,6 +94,21 @@ def with_empty_segments(info: RequestInfo, method: str, query: Query, registry: 
     return literal if resource.custom and literal.name else info
 
 
+def with_namespace_after_slash(
+    info: RequestInfo, method: str, query: Query, registry: Registry
+) -> RequestInfo:
+    """Ignore the doubled slash in a path such as `/namespaces//default/pods`, where no resource follows it.
+
+    Return `info` if a resource follows, as in `/namespaces//pods`, or if the path has no resource either way.
+    """
+    if registry.get(info.group, info.version, info.resource) is not None:
+        return info
+    single = _parse(method, info.path, re.sub("/+", "/", info.path), query)
+    if registry.get(single.group, single.version, single.resource) is None:
+        return info
+    return single.but(has_extra_slash=True)
+
+
 def _parse(method: str, path: str, read_as: str, query: Query) -> RequestInfo:
     parts = read_as.strip("/").split("/")
     verb = method.lower()

@@ -43,7 +43,7 @@ def test_the_routes_are_those_that_openapi_publishes():
         ("DELETE", "/api/v1/namespaces//secrets", 400),
         ("DELETE", "//api/v1/namespaces//secrets", 400),
         ("DELETE", "/api/v1/namespaces//secrets/a", 400),
-        ("DELETE", "/api/v1/namespaces//{namespace}", 404),
+        ("DELETE", "/api/v1/namespaces//{namespace}/unknown", 404),
         ("DELETE", "/api/v1/proxy/namespaces/{namespace}/secrets/a", 404),
         ("DELETE", "{core}/secrets/a?uid=other", 409),
         ("DELETE", "{core}/secrets/a?resourceVersion=1", 409),
@@ -63,6 +63,16 @@ def test_a_refused_request_deletes_nothing(api, site, method, path, status):
 def test_a_precondition_in_the_query_can_be_met(api, site, field):
     secret = site.create(f"{site.core}/secrets")
     assert api.request("DELETE", f"{secret}?{field}={api.get(secret)['metadata'][field]}").status == 200
+
+
+@pytest.mark.parametrize("slashes", ["//", "///"])
+@pytest.mark.parametrize("tail", ["", "/secrets", "/secrets/a"])
+def test_a_doubled_slash_before_a_namespace_is_ignored_with_a_warning(api, site, slashes, tail):
+    site.create(f"{site.core}/secrets")
+    answer = api.request("GET", f"/api/v1/namespaces{slashes}{site.name}{tail}")
+    expected = api.get(f"{site.core}{tail}")
+    assert answer.body.get("items", answer.body) == expected.get("items", expected)
+    assert "extra slash" in "".join(answer.warnings)
 
 
 def test_an_empty_namespace_lists_all_namespaces(api, site):
