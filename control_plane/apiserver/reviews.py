@@ -11,6 +11,7 @@ from typing import Any
 from control_plane.api import errors, feature_gates, field_order, meta
 from control_plane.api.meta import Object
 from control_plane.api.register.requests import BLANK_TOKEN
+from control_plane.api.register.routes import MALFORMED_COMPONENT_SELECTOR
 from control_plane.api.registry import Resource
 from control_plane.api.validation import reviews
 from control_plane.apiserver import tables
@@ -176,19 +177,26 @@ async def component_statuses(ctx: Context) -> Response:
             raise errors.not_found("", "componentstatuses", ctx.info.name)
         return respond.served_object(ctx, store)
     target = respond.target_of(ctx)
-    chosen = selection(ctx, ctx.request.first("labelSelector"), ctx.request.first("fieldSelector"))
-    is_selected = (
-        chosen.covers("etcd-0")
-        and chosen.labels.matches({})
-        and chosen.fields.matches(chosen.fields_of(store))
-    )
-    items = [store] if is_selected else []
+    items = [store] if _is_component_selected(ctx, store) else []
     if target.transform == "Table":
         include = ctx.request.first("includeObject") or "Metadata"
         shown = tables.table(ctx.resource, items, {}, target.version, include, ctx.core.clock())
     else:
         shown = {"kind": "ComponentStatusList", "apiVersion": "v1", "metadata": {}, "items": items}
     return respond.encoded(ctx, target, shown)
+
+
+def _is_component_selected(ctx: Context, component: Object) -> bool:
+    try:
+        chosen = selection(ctx, ctx.request.first("labelSelector"), ctx.request.first("fieldSelector"))
+    except errors.StatusError:
+        ctx.warn(MALFORMED_COMPONENT_SELECTOR.warning())
+        return True
+    return (
+        chosen.covers(component["metadata"]["name"])
+        and chosen.labels.matches({})
+        and chosen.fields.matches(chosen.fields_of(component))
+    )
 
 
 _HANDLERS: Mapping[str, Handler] = {

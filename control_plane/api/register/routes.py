@@ -78,6 +78,13 @@ UNKNOWN_INCLUDE_OBJECT = Difference(
     text="Kubernetes refuses an includeObject other than None, Metadata or Object",
     refusal=HTTPStatus.BAD_REQUEST,
 )
+MALFORMED_COMPONENT_SELECTOR = Difference(
+    "malformed-component-selector",
+    kubernetes="refuses a list of `componentstatuses` whose selector is malformed or has an unknown field",
+    balsa="ignores the selectors",
+    text="Kubernetes refuses this selector, because it is malformed or has an unknown field",
+    refusal=HTTPStatus.BAD_REQUEST,
+)
 CONTINUE_IN_WATCH = Difference(
     "continue-in-watch",
     kubernetes="refuses `continue` for a watch that begins with the existing objects",

@@ -376,6 +376,11 @@ def unknown_include_object(site):
 
 
 @case
+def malformed_component_selector(_):
+    return Request("GET", "/api/v1/componentstatuses?labelSelector=a%20b")
+
+
+@case
 def continue_in_watch(site):
     return Request("GET", f"{site.core}/configmaps?watch=true&continue=x&timeoutSeconds=1")
 
