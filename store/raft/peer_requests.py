@@ -39,7 +39,7 @@ class PeerRequests:
         self,
         member_id: int,
         cluster_id: int,
-        answer_repair: Callable[[Message], Message] | None,
+        answer_repair: Callable[[Message], Message | None] | None,
         answer_hash: AnswerHash | None,
     ) -> None:
         self._member_id = member_id
@@ -63,7 +63,10 @@ class PeerRequests:
             caller.greeted()
             caller.hashing = asyncio.create_task(self._send_hash_reply(caller, request))
         elif self._answer_repair is not None:
-            caller.write(self._answer_repair(request))
+            if (reply := self._answer_repair(request)) is None:
+                caller.close()
+            else:
+                caller.write(reply)
 
     async def _send_hash_reply(self, caller: Caller, request: Message) -> None:
         try:

@@ -214,7 +214,7 @@ class PeerTransport:
         listen_urls: Sequence[str],
         listen_sockets: Sequence[socket.socket] = (),
         outbox_bytes: int = 64 * 1024 * 1024,
-        answer_repair: Callable[[Message], Message] | None = None,
+        answer_repair: Callable[[Message], Message | None] | None = None,
         answer_hash: AnswerHash | None = None,
     ) -> None:
         self.faults = PartitionFaults()

@@ -18,11 +18,16 @@ from store.raft.watermark import Position
 PIECES_AT_ONCE, BYTES_AT_ONCE = 1024, 4 * 1024 * 1024
 
 
-def of_running(storage: Storage, request: Message) -> Message:
+def of_running(storage: Storage, request: Message) -> Message | None:
     """Answer another member's repair request from this running member's log in memory, which damage on the disk has
     not touched.
+
+    Return None while the member's term is not synced. After a crash, a sole voter could lead that term again, and
+    write other entries at the same indexes.
     """
     log, snapshots = storage.log, storage.snapshots
+    if log.promised:
+        return None
     return reply(request, log.end, _entries_down_from(log, request["last"]), snapshots, snapshots.latest())
 
 

@@ -139,6 +139,15 @@ def test_a_member_sends_data_only_of_the_snapshot_that_is_asked_for(asked, has_d
     assert reply["pieces"] == ((DATA[3], 3, 1, 1), (DATA[2], 2, 1, 0))
 
 
+def test_a_member_gives_no_entries_until_its_term_is_synced():
+    """After a crash, it could lead the same term again and write other entries at the same indexes."""
+    storage, request = Damaged().running.member.storage, {"last": 6, "snapshot": 0, "offset": 0}
+    storage.log.set_hard_state(storage.log.term + 1, storage.member_id)
+    assert answers.of_running(storage, request) is None
+    storage.log.sync()
+    assert answers.of_running(storage, request)["pieces"]
+
+
 def test_an_answer_ends_with_the_entry_that_fills_it(monkeypatch):
     monkeypatch.setattr(answers, "BYTES_AT_ONCE", 2 * len(DATA[2]))
     storage = Damaged().running.member.storage

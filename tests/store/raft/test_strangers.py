@@ -79,6 +79,8 @@ def test_a_certificate_without_a_name_is_not_that_of_a_member_that_has_none_yet(
 
 async def test_a_member_that_cannot_answer_says_nothing(caller):
     assert await caller.say("m1", HASH | {"revision": 0}) == ["closed"]
+    caller.member.transport._requests._answer_repair = lambda _: None
+    assert await caller.say("m1", REPAIR) == ["closed"]
     caller.member.transport._requests._answer_repair = caller.member.transport._requests._answer_hash = None
     assert (await caller.say("m1", HASH), await caller.say("m1", REPAIR)) == (["closed"], [])
 
