@@ -106,7 +106,7 @@ def with_namespace_after_slash(
     single = _parse(method, info.path, re.sub("/+", "/", info.path), query)
     if registry.get(single.group, single.version, single.resource) is None:
         return info
-    return single.but(has_extra_slash=True)
+    return msgspec.structs.replace(single, has_extra_slash=True)
 
 
 def _parse(method: str, path: str, read_as: str, query: Query) -> RequestInfo:
