@@ -48,6 +48,11 @@ def _record_of(added: Mapping[str, str]) -> dict[str, str]:
     return store_variables.record_of(added)
 
 
+def _leading_to_store(own: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables to set in this process so that clients find the store with the variables `own`."""
+    return store_variables.leading_to(own, os.environ)
+
+
 @contextmanager
 def _wrapping_etcdctl(home: Path) -> Iterator[None]:
     """Put etcdctl's wrapper first on the PATH while the block runs. Other changes to the PATH outlast the block."""

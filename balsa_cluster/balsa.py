@@ -35,6 +35,7 @@ MISLEADING = (
     "KUBERNETES_SERVICE_PORT",
 )
 _OF_A_STORE: tuple[str, ...] = load("cluster.store_variables").OF_A_STORE
+_DEFAULTS: str = load("cluster.store_variables").DEFAULTS
 
 
 class Balsa:
@@ -63,7 +64,9 @@ class Balsa:
         """Return the environment for the `balsa` command, without variables that would point it at another
         cluster."""
         kept = {name: value for name, value in os.environ.items() if not name.startswith(UNWANTED)}
-        kept = {name: value for name, value in kept.items() if name not in (*MISLEADING, *_OF_A_STORE)}
+        kept = {
+            name: value for name, value in kept.items() if name not in (*MISLEADING, *_OF_A_STORE, _DEFAULTS)
+        }
         return {**kept, "BALSA_HOME": str(self.home)}
 
     def __call__(self, *words: str, timeout_s: float = TIMEOUT_S) -> str:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
@@ -43,7 +43,8 @@ def running(home: Path) -> Iterator[Cluster]:
 def connected(cluster: Cluster) -> Iterator[BlockingStore]:
     """Yield a connection to the store, with etcdctl's variables pointing to it."""
     # A test that asks for this connection may use the certificates with any endpoint, such as a proxy's.
-    with ambient._variables(_etcdctl_variables(cluster) | ambient._record_of({})), connect() as store:
+    exported = cluster._balsa.store_variables() | ambient._record_of({})
+    with ambient._variables(_only(exported)), connect() as store:
         yield store
 
 
@@ -81,7 +82,8 @@ class _Tests:
         self._variables.close()
         if uses_store:
             home = {} if uses_cluster else {"BALSA_HOME": str(self._cluster._balsa.home), "BALSA_NAME": None}
-            self._variables.enter_context(ambient._variables({**_etcdctl_variables(self._cluster), **home}))
+            store = ambient._leading_to_store(self._cluster._balsa.store_variables())
+            self._variables.enter_context(ambient._variables({**_only(store), **home}))
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_setup(self, item: pytest.Item) -> None:
@@ -142,8 +144,6 @@ class _Tests:
         return bool(absent) and 2 * len(absent) >= len(members)
 
 
-def _etcdctl_variables(cluster: Cluster) -> dict[str, str | None]:
-    """Return the store's variables, and None for etcdctl's other ones, which would be meant for another store."""
-    own = cluster._balsa.store_variables()
-    others = dict.fromkeys(name for name in os.environ if name.startswith(_PREFIX))
-    return {**others, **own, **ambient._record_of(own)}
+def _only(own: Mapping[str, str]) -> dict[str, str | None]:
+    """Return these variables, and None for etcdctl's other ones, which would be meant for another store."""
+    return {**dict.fromkeys(name for name in os.environ if name.startswith(_PREFIX)), **own}

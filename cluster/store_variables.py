@@ -3,6 +3,10 @@
 Certificates and logins belong to the endpoints that they were exported with. They are therefore kept or replaced
 together with `ETCDCTL_ENDPOINTS`, and the settings of two stores are never mixed. Balsa records which variables
 it has added to a child's environment, so that they can give way to the child's own flags.
+
+etcdctl refuses a flag whose variable is set, and a script that runs etcdctl by its full path bypasses Balsa's
+wrapper. Where possible, Balsa therefore passes the variables as defaults, which only the wrapper and Balsa's own
+clients read.
 """
 
 from __future__ import annotations
@@ -12,6 +16,7 @@ from collections.abc import Mapping, Sequence
 
 ENDPOINTS = "ETCDCTL_ENDPOINTS"
 ADDED = "BALSA_ADDED_VARIABLES"  # Its value is a JSON object of the added variables.
+DEFAULTS = "BALSA_DEFAULT_VARIABLES"  # Its value is a JSON object of the variables that are not exported.
 # Without any endpoints, clients try 127.0.0.1:2379, where a live store may listen. Nothing can listen here.
 NOWHERE = "unix:///dev/null/a-past-state-has-no-store"
 _LOCATIONS = (ENDPOINTS, "ETCDCTL_DISCOVERY_SRV")
@@ -42,8 +47,34 @@ def leading_nowhere(inherited: Mapping[str, str]) -> dict[str, str]:
     """Return an environment that leads to no store. Certificates and a login that were exported without any
     endpoints stay, for a command that passes `--endpoints`."""
     nowhere = {ENDPOINTS: NOWHERE}
-    variables = replaced(inherited, nowhere) if inherited.keys() & _LOCATIONS else {**inherited, **nowhere}
-    return variables | record_of(nowhere)
+    kept = replaced(inherited, {}) if inherited.keys() & _LOCATIONS else inherited
+    return {**kept, **leading_to(nowhere, inherited)}
+
+
+def leading_to(own: Mapping[str, str], inherited: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables to set so that clients find the store with the variables `own`.
+
+    Inherited endpoints are replaced, because a client without any would try 127.0.0.1:2379. If none are
+    inherited, `own` becomes the defaults.
+    """
+    if inherited.keys() & _LOCATIONS:
+        return {**own, **record_of(own), **as_defaults({})}
+    return record_of({}) | as_defaults(own)
+
+
+def as_defaults(own: Mapping[str, str]) -> dict[str, str]:
+    """Return the variable that passes these variables only to etcdctl's wrapper and to Balsa's own clients."""
+    return {DEFAULTS: json.dumps(dict(own))}
+
+
+def with_defaults(variables: Mapping[str, str]) -> dict[str, str]:
+    """Return the environment with the defaults that apply to it, which are recorded as added variables."""
+    defaults = json.loads(variables.get(DEFAULTS) or "{}")
+    if ENDPOINTS not in defaults:
+        return dict(variables)
+    result = completed(variables, defaults)
+    added = {name: result[name] for name in result.keys() - variables.keys()}
+    return result | record_of(_added(variables) | added) | as_defaults({})
 
 
 def completed(inherited: Mapping[str, str], own: Mapping[str, str]) -> dict[str, str]:
@@ -63,12 +94,17 @@ def record_of(added: Mapping[str, str]) -> dict[str, str]:
 def without_added(variables: Mapping[str, str]) -> dict[str, str]:
     """Return the environment without the variables that Balsa has added, unless they were changed since."""
     added = _added(variables)
-    return {name: value for name, value in variables.items() if name != ADDED and added.get(name) != value}
+    return {
+        name: value
+        for name, value in variables.items()
+        if name not in (ADDED, DEFAULTS) and added.get(name) != value
+    }
 
 
 def for_flags(variables: Mapping[str, str], arguments: Sequence[str]) -> dict[str, str]:
     """Return the environment for etcdctl with these arguments. A flag removes the added variable for the same
     setting. If the flags or the user's variables name another store, all added variables are removed."""
+    variables = with_defaults(variables)
     flags, users = _flags_as_variables(arguments), without_added(variables)
     if names_another_store(users | flags, _added(variables).get(ENDPOINTS, variables.get(ENDPOINTS, ""))):
         return users

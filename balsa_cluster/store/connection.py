@@ -27,6 +27,7 @@ _File = str | os.PathLike[str] | None
 _Stack = TypeVar("_Stack", ExitStack, AsyncExitStack)
 _PREFIX = "ETCDCTL_"
 _NOWHERE: str = load("cluster.store_variables").NOWHERE
+_with_defaults = load("cluster.store_variables").with_defaults
 # These are the open blocks, each with the thread or task that has opened it. No collection of garbage ends one.
 _blocks: list[tuple[Connection, object, ExitStack]] = []
 _async_blocks: list[tuple[Connection, object, AsyncExitStack]] = []
@@ -89,7 +90,7 @@ class Connection:
     async def _open_store(self) -> AsyncIterator[Store]:
         settings = dict(self._given)
         if "ENDPOINTS" not in settings:
-            found = _settings_from_variables(os.environ)
+            found = _settings_from_variables(_with_defaults(os.environ))
             if found.get("ENDPOINTS") == _NOWHERE:
                 raise Unavailable(
                     "`balsa at` and `balsa open` have no store; pass endpoints to use a live one"

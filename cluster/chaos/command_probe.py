@@ -21,6 +21,7 @@ from cluster.home import Home
 _LEAST_TIMEOUT_S = 15.0  # longer than a cut link, so that a request which hangs is seen to
 _TIMEOUT_FACTOR = 3  # times the length of its first run that passed
 _TAIL_BYTES = 1 << 18
+_ETCDCTL_CONFLICT = b"is shadowed by corresponding command-line flag"
 
 
 @asynccontextmanager
@@ -51,11 +52,21 @@ class _Command:
                     status = await self._run_in_own_session(output)
             except TimeoutError:
                 return f"it did not end within {self._timeout_s:.0f} s"
+            if self._withdraw_conflicting_variables(output):
+                return await self()
             if status:
                 end = f"exit status {status}" if status > 0 else f"ended by signal {-status}"
                 return f"{end}: {self._mask(_last_line(output))}".removesuffix(": ")
         self._timeout_s = self._timeout_s or max(_LEAST_TIMEOUT_S, _TIMEOUT_FACTOR * (clock() - began_s))
         return ""
+
+    def _withdraw_conflicting_variables(self, output: IO[bytes]) -> bool:
+        """If etcdctl has refused a flag, stop exporting the store's variables. Return whether that changed any."""
+        output.seek(max(output.seek(0, os.SEEK_END) - _TAIL_BYTES, 0))
+        if _ETCDCTL_CONFLICT not in output.read(_TAIL_BYTES):
+            return False
+        before, self._environment = self._environment, environment.without_exports(self._environment)
+        return self._environment != before
 
     async def _run_in_own_session(self, output: IO[bytes]) -> int:
         process = await asyncio.create_subprocess_exec(

@@ -1,18 +1,21 @@
 """Which store a command or a child process is led to."""
 
+import asyncio
 import json
 import os
 import subprocess
 import sys
+from types import SimpleNamespace
 from unittest import mock
 
 import pytest
 
 from cluster import store_variables
-from cluster.chaos import environment
+from cluster.chaos import command_probe, environment
 from cluster.commands import env, parser, suggestions
 from cluster.commands.store import connection
 from cluster.errors import ClusterError
+from cluster.home import Home
 from cluster.past import command_runner
 
 
@@ -120,6 +123,54 @@ def test_a_script_in_a_past_state_can_name_a_live_store(tmp_path, seen_by_etcdct
     past = command_runner.environment("kubeconfig", str(tmp_path / "cache"))
     assert seen_by_etcdctl("etcdctl get a", past)["ETCDCTL_ENDPOINTS"] == store_variables.NOWHERE
     assert seen_by_etcdctl("etcdctl --endpoints :1 get a", past) == variables(CACERT="mine")
+
+
+def test_a_past_state_exports_no_endpoints_unless_it_inherits_some(tmp_path, seen_by_etcdctl):
+    past = command_runner.environment("kubeconfig", str(tmp_path / "cache"))
+    assert seen_by_etcdctl(f"{tmp_path}/bin/etcdctl --endpoints :1 get a", past) == {}
+
+
+def test_a_function_under_chaos_gets_the_variables_only_through_the_wrapper(sim, tmp_path, seen_by_etcdctl):
+    sim.balsa("up --store-only")
+    given = environment.of_checks(sim.home)
+    assert seen_by_etcdctl(f"{tmp_path}/bin/etcdctl --endpoints :1 get a", given) == {}
+    assert seen_by_etcdctl("etcdctl get a", given)["ETCDCTL_ENDPOINTS"].count("https://") == 3
+
+
+# It refuses a flag whose variable is set, with the message of etcdctl 3.4, and needs one of the two.
+STRICT_ETCDCTL = """#!/bin/sh
+case "$1:$ETCDCTL_ENDPOINTS" in
+--endpoints:?*) echo 'conflicting environment variable is shadowed by corresponding command-line flag' >&2; exit 1;;
+get:) exit 2;;
+esac
+"""
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        pytest.param('"$TOOLS"/etcdctl --endpoints :1 get a 2>/dev/null && etcdctl get a', id="a full path"),
+        pytest.param("PATH=$TOOLS etcdctl --endpoints :1 get a && etcdctl get a", id="another PATH"),
+        pytest.param('"$TOOLS"/etcdctl get a', id="a full path without flags"),
+        pytest.param(
+            'to=$ETCDCTL_ENDPOINTS; unset ETCDCTL_ENDPOINTS; "$TOOLS"/etcdctl --endpoints "${to:?}" get a',
+            id="a script that reads the variable",
+        ),
+    ],
+)
+def test_a_script_that_bypasses_the_wrapper_passes_under_chaos(monkeypatch, tmp_path, script):
+    monkeypatch.setattr(environment.spec_file, "load", lambda _: "a specification")
+    monkeypatch.setattr(environment.StoreAccess, "of", lambda *_: SimpleNamespace(variables=lambda: OWN))
+    for name, text in (("etcdctl", STRICT_ETCDCTL), ("test.sh", f"#!/bin/sh\n{script}\n")):
+        (tmp_path / name).write_text(text)
+        (tmp_path / name).chmod(0o755)
+    os.environ |= {"TOOLS": str(tmp_path), "PATH": f"{tmp_path}:{os.environ['PATH']}"}
+
+    async def failure():
+        async with command_probe.opened(SimpleNamespace(subject="test.sh"), Home(tmp_path)) as probe:
+            return await probe()
+
+    assert asyncio.run(failure()) == ""
 
 
 def test_added_variables_do_not_redirect_the_store_command(sim, capsys):

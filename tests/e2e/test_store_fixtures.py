@@ -1,6 +1,7 @@
 """What the pytest fixtures undo in the store, and which store they lead to, in a pytest run of its own."""
 
 import os
+import shutil
 import subprocess
 import sys
 
@@ -124,3 +125,31 @@ def test_keys_leases_and_users_are_undone_in_the_store_of_the_fixture(tmp_path, 
     )
     assert done.returncode == 0, done.stdout
     assert "6 passed" in done.stdout
+
+
+WITHOUT_INHERITED_VARIABLES = """
+import shlex
+import subprocess
+
+from balsa_cluster.store import connect
+
+
+def test_clients(FIXTURE):
+    exported = dict(word.split("=", 1) for word in shlex.split(FIXTURE.balsa("env")) if "=" in word)
+    flags = [f"--{name.lower()}={exported['ETCDCTL_' + name]}" for name in ("ENDPOINTS", "CACERT", "CERT", "KEY")]
+    subprocess.run(["FULL_PATH", "--command-timeout=30s", *flags, "put", "a", "1"], check=True)
+    assert subprocess.check_output(["etcdctl", "--command-timeout=30s", "get", "a"]) == b"a\\n1\\n"
+    with connect(timeout_s=30) as store:
+        assert store.get("a").text == "1"
+"""
+
+
+@pytest.mark.parametrize("fixture", ["balsa_store_cluster", "balsa_cluster"])
+def test_etcdctl_can_be_run_by_its_full_path_with_flags(tmp_path, fixture):
+    inner = WITHOUT_INHERITED_VARIABLES.replace("FIXTURE", fixture)
+    (tmp_path / "test_inner.py").write_text(inner.replace("FULL_PATH", shutil.which("etcdctl")))
+    options = ["-q", "-p", "no:cacheprovider", "--balsa-small", "--balsa-up=--nodes 0", "--basetemp=t"]
+    done = subprocess.run(
+        [sys.executable, "-m", "pytest", *options], cwd=tmp_path, capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 0, done.stdout
