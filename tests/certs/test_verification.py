@@ -8,7 +8,7 @@ import time
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import padding, rsa
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
 from cryptography.x509.oid import NameOID
 
 from certs.errors import Untrusted
@@ -236,3 +236,38 @@ def test_a_request_may_be_signed_with_sha_1(is_genuine: bool) -> None:
     der = der.replace(bytes.fromhex("2a864886f70d01010b"), bytes.fromhex("2a864886f70d010105"))
     der = der.replace(request.signature, key.sign(signed, padding.PKCS1v15(), hashes.SHA1()))
     assert is_request_signed(x509.load_der_x509_csr(der)) is is_genuine
+
+
+_ECDSA_WITH_SHA_1 = "06072a8648ce3d0401"
+_RSA_WITH_MD5 = "06092a864886f70d0101040500"
+
+
+def _der(tag: int, content: bytes) -> bytes:
+    size = len(content).to_bytes((len(content).bit_length() + 7) // 8, "big")
+    return bytes([tag]) + (size if len(content) < 128 else bytes([128 + len(size)]) + size) + content
+
+
+def _request_signed_with(key, algorithm: str, *how) -> x509.CertificateSigningRequest:
+    """Assemble a request with an algorithm that the library does not offer, given as DER in hexadecimal."""
+    digest = None if isinstance(key, ed25519.Ed25519PrivateKey) else hashes.SHA256()
+    template = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([])).sign(key, digest)
+    body = template.tbs_certrequest_bytes
+    signature = _der(0x03, b"\0" + key.sign(body, *how))
+    return x509.load_der_x509_csr(_der(0x30, body + _der(0x30, bytes.fromhex(algorithm)) + signature))
+
+
+def test_a_request_may_be_signed_with_ecdsa_and_sha_1() -> None:
+    key = ec.generate_private_key(ec.SECP256R1())
+    assert is_request_signed(_request_signed_with(key, _ECDSA_WITH_SHA_1, ec.ECDSA(hashes.SHA1())))
+    assert not is_request_signed(_request_signed_with(key, _ECDSA_WITH_SHA_1, ec.ECDSA(hashes.SHA256())))
+
+
+def test_a_request_with_an_ed25519_key_may_not_claim_ecdsa_and_sha_1() -> None:
+    key = ed25519.Ed25519PrivateKey.generate()
+    assert not is_request_signed(_request_signed_with(key, _ECDSA_WITH_SHA_1))
+
+
+def test_a_request_may_not_be_signed_with_md5() -> None:
+    key = rsa.generate_private_key(65537, 1024)
+    request = _request_signed_with(key, _RSA_WITH_MD5, padding.PKCS1v15(), hashes.MD5())
+    assert not is_request_signed(request)
