@@ -242,6 +242,14 @@ async def test_a_machine_that_leaves_last_reports_no_volume_in_use() -> None:
     assert "volumesInUse" not in api.get(NODES, "worker")["status"]
 
 
+async def test_a_machine_that_leaves_without_volumes_gets_no_write_to_its_status() -> None:
+    api, leaving = FakeApi(), node("worker", "10.244.100.0/24", "192.0.2.11")
+    leaving["metadata"]["annotations"][machines.LEAVING] = "true"
+    await enrolment_of(api).reconcile(api.create(NODES, leaving))
+    assert api.list(NODES) == []
+    assert len(api.requests("PATCH", "worker")) == 1, "only the cordon"
+
+
 async def test_a_repeated_removal_spares_a_new_machine_of_the_same_name() -> None:
     api, leaving = FakeApi(), node("worker", "10.244.100.0/24", "192.0.2.11")
     leaving["metadata"]["annotations"][machines.LEAVING] = "true"
