@@ -392,6 +392,15 @@ async def test_an_aggregated_server_gets_only_the_requests_for_its_group(target,
     assert (answer.status, answer.body) == ((200, b"") if handler else (202, b"ann"))
 
 
+async def test_a_warning_in_the_response_of_a_handler_reaches_the_client():
+    async def handle(_user, _what):
+        return Response(200, b"", warnings=["from the handler"])
+
+    server = Server()
+    server.core.handle = handle
+    assert (await server.send()).warnings == ["from the handler"]
+
+
 async def test_a_resource_that_was_just_defined_is_served_with_its_deprecation():
     async def refresh():
         server.core.registry.add(widgets(server, custom_kind=SimpleNamespace(deprecation="use v2")))

@@ -56,6 +56,15 @@ async def test_the_last_of_several_common_names_is_the_user() -> None:
     assert user.name == "ann"
 
 
+@pytest.mark.parametrize(("uids", "expected"), [(("7",), "7"), ((), "")])
+async def test_the_uid_in_a_certificate_is_the_uid_of_the_user(uids: tuple[str, ...], expected: str) -> None:
+    root, oid = issue("root", ca=True), x509.ObjectIdentifier("1.3.6.1.4.1.57683.2")
+    shown = issue("ann", root, more_names=tuple(x509.NameAttribute(oid, uid) for uid in uids))
+    user = await X509Authenticator([root.certificate]).authenticate(request((), shown.der))
+    assert user is not None
+    assert user.uid == expected
+
+
 @pytest.mark.parametrize(("uids", "reason"), [(("1", "2"), "found multiple"), (("",), "empty string")])
 async def test_a_certificate_with_an_unclear_uid_is_refused(uids: tuple[str, ...], reason: str) -> None:
     root, oid = issue("root", ca=True), x509.ObjectIdentifier("1.3.6.1.4.1.57683.2")
@@ -307,3 +316,12 @@ def test_a_ca_for_both_clients_and_front_proxies_needs_allowed_names(
     build_authenticator(replace(options, client_ca_file=None), FakeReader())
     gates("", 34)
     build_authenticator(options, FakeReader())
+
+
+async def test_client_certificates_need_no_ca_for_front_proxies(
+    options: AuthenticationOptions, gates
+) -> None:
+    gates("", 35)
+    built = build_authenticator(replace(options, requestheader_client_ca_file=None), FakeReader())
+    user = await built.authenticator.authenticate(request(HEADERS, issued(CLUSTER, "bob")))
+    assert user.name == "bob"

@@ -137,7 +137,7 @@ def test_field_sets_of_an_earlier_release_are_put_in_order_once() -> None:
 def test_an_object_needs_its_version_kind_and_metadata(missing: str) -> None:
     stored = orjson.dumps({key: value for key, value in builders.config_map().items() if key != missing})
     for read in (codec.with_revision, codec.decode_stored):
-        with pytest.raises(codec.Undecodable):
+        with pytest.raises(codec.Undecodable, match="not an object"):
             read(stored, 7)
 
 

@@ -133,6 +133,15 @@ async def test_an_event_gets_a_new_lease_if_the_shared_one_was_revoked(
     assert [each.lease for each in store.kvs.values()] == [2]
 
 
+async def test_a_late_report_of_a_revoked_lease_keeps_its_replacement(store: FakeStore) -> None:
+    leases = EventLeases(store)  # type: ignore[arg-type]
+    revoked = await leases.lease()
+    leases.forget(revoked)
+    replacement = await leases.lease()
+    leases.forget(revoked)
+    assert await leases.lease() == replacement != revoked
+
+
 async def test_events_without_a_time_to_live_get_no_lease() -> None:
     store = FakeStore()
     assert (await EventLeases(store, ttl_s=0).lease(), store.leases) == (0, 0)
