@@ -178,6 +178,20 @@ async def test_a_doubled_slash_is_read_before_authorization(target, name, has_wa
 
 
 @pytest.mark.parametrize(
+    ("target", "namespace", "resource"),
+    [
+        ("/api/v1/namespaces//ns/pods", "ns", "pods"),
+        ("/api/v1/namespaces//pods", "", "pods"),
+        ("/apis/apps/v1/namespaces//status/deployments", "", "namespaces"),
+    ],
+)
+async def test_a_doubled_slash_before_a_namespace_is_read_before_authorization(target, namespace, resource):
+    server = Server()
+    await server.send(target)
+    assert [(each.namespace, each.resource) for each in server.asked] == [(namespace, resource)]
+
+
+@pytest.mark.parametrize(
     ("target", "is_indented"),
     [(f"{PODS}/a?pretty=true", True), (f"{PODS}/a", False), (f"{PODS}/a/proxy/?pretty=true", False)],
 )
