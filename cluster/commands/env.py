@@ -134,6 +134,10 @@ def run(_: Namespace) -> int:
     if not spec.etcd_servers:
         _convert_key(Path(wanted["ETCDCTL_KEY"]))
     of_stores = dict.fromkeys((*OF_SOME_STORES, *store_variables.OF_A_STORE))
+    is_of_another = store_variables.names_another_store(os.environ, wanted[store_variables.ENDPOINTS])
+    if not is_of_another and "ETCDCTL_USER" not in wanted:
+        # The user has exported these for this store, such as a password for `etcdctl --user NAME`.
+        del of_stores["ETCDCTL_PASSWORD"], of_stores["ETCDCTL_AUTH_JWT_TOKEN"]
     if stale := [each for each in of_stores if each in os.environ and each not in wanted]:
         print("unset", *stale)
     for name, value in wanted.items():

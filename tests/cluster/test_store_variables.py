@@ -5,6 +5,7 @@ import json
 import os
 import subprocess
 import sys
+from argparse import Namespace
 from types import SimpleNamespace
 from unittest import mock
 
@@ -199,6 +200,20 @@ def test_an_exported_login_applies_unless_it_is_for_another_store(sim):
     assert connection.find(args).login.user == "ann"
     os.environ |= OTHER
     assert connection.find(args).login is None
+
+
+@pytest.mark.parametrize(
+    ("exported", "is_unset"),
+    [
+        pytest.param(variables(PASSWORD="secret"), False, id="for a later --user"),
+        pytest.param(OTHER, True, id="of another store"),
+    ],
+)
+def test_env_unsets_only_the_password_of_another_store(sim, capsys, exported, is_unset):
+    sim.balsa("up --store-only")
+    os.environ |= exported
+    env.run(Namespace())
+    assert ("ETCDCTL_PASSWORD" in capsys.readouterr().out) is is_unset
 
 
 def test_flags_may_stand_before_snapshot_save():
