@@ -219,3 +219,19 @@ def test_results_may_fill_their_bound_and_a_piece_ends_when_it_is_full(monkeypat
     monkeypatch.setattr(sessions, "MAX_RESULT_BYTES", table_with(1, 2).size_bytes)
     monkeypatch.setattr(sessions, "_PIECE_BYTES", len(b"result"))
     assert [list(each.results) for each in table_with(1, 2).dump()] == [[1], [2]]
+
+
+async def test_a_member_that_is_behind_learns_that_sessions_are_on_without_asking_every_member(member):
+    async def catch_up(*_, **__):
+        await member.engine.propose(c.encode(c.SetVersion(SESSIONS_VERSION)))
+        return member.engine.index
+
+    member.engine.version, member.engine.read_index = PROTOCOL_VERSION, catch_up
+    assert (await member.write(await member.open(), 1)).revision == 2
+
+
+async def test_only_the_first_session_logs_that_sessions_are_on(member, caplog):
+    caplog.set_level("INFO")
+    await member.open()
+    await member.open()
+    assert caplog.text.count("all members read named writes") == 1

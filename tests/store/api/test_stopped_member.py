@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import os
 import stat
+from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
@@ -11,6 +12,7 @@ import pytest
 from component_base.program.process import FatalError
 from store.api import commands as c
 from store.api import flags, main, new_cluster, recovery, rejoin, snapshot_file
+from store.client import PermissionDenied, StoreClient
 from store.mvcc.messages import PutRequest
 from store.raft import Corrupted, Join, Member, RaftConfig
 from store.raft.disk import OsDisk
@@ -165,6 +167,14 @@ async def test_a_cluster_that_does_not_answer_in_time_is_called_so(tmp_path, mon
     monkeypatch.setattr(rejoin, "who_is_there", lambda *_: asyncio.Event().wait())
     with pytest.raises(FatalError, match=r"\(no answer in time\)"):
         await rejoin.take_place(arguments(tmp_path, "AB"), None)
+
+
+async def test_a_member_that_lacks_the_permission_to_rejoin_does_not_try_again():
+    client = AsyncMock(StoreClient)
+    client.members.return_value = []
+    client.member_add.side_effect = PermissionDenied("etcdserver: permission denied")
+    with pytest.raises(PermissionDenied):
+        await rejoin._is_expected(client, ["https://127.0.0.1:1"])
 
 
 async def test_a_place_is_vacant_if_another_member_answers_at_its_url(tmp_path, tls):

@@ -59,3 +59,15 @@ def test_a_deadline_without_a_lease_expires_nothing():
 def test_a_checkpoint_rounds_up():
     (deadlines := LeaseClock()).set(1, 500.1)
     assert deadlines.checkpoints([Lease(1, 1000)], 0) == [(1, 501)]
+
+
+@pytest.mark.parametrize(("kept", "remaining_s"), [(3, 35), (2, 40)])
+def test_beyond_the_bound_the_oldest_outage_moves_up_to_the_next(monkeypatch, kept, remaining_s):
+    monkeypatch.setattr(clock, "_MAX_OUTAGES", kept)
+    deadlines, lease = LeaseClock(), Lease(1, 100)
+    deadlines.note_outage(0, 10)
+    deadlines.renewed(lease, 15)
+    deadlines.note_outage(20, 30)
+    deadlines.note_outage(40, 50)
+    deadlines.take_office([lease], now=100, silence_s=0)
+    assert deadlines.remaining_s(1, 100) == remaining_s
