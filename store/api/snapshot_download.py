@@ -21,7 +21,7 @@ from component_base.program.process import FatalError
 from store import certificate_login
 from store.api import credentials
 from store.client import StatusResponse, StoreClient, login
-from store.client.errors import Code, StoreError, Unavailable
+from store.client.errors import Code, OutcomeUnknown, StoreError, Unavailable
 from store.client.refusals import error_of
 
 _Connect = Callable[[], HTTPConnection]
@@ -44,7 +44,7 @@ def download(args: argparse.Namespace, timeout_s: float) -> Iterator[bytes]:
             continue
         except (StoreError, ValueError) as error:
             failures.append(f"{endpoint}: {error}")
-            if isinstance(error, Unavailable):
+            if isinstance(error, Unavailable | OutcomeUnknown):
                 continue
             break  # The other members would refuse for the same reason.
         if endpoint in statuses and not statuses[endpoint].leader:

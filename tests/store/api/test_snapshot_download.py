@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 from argparse import Namespace
+from contextlib import asynccontextmanager
 from functools import partial
 from types import SimpleNamespace
 
@@ -12,6 +13,7 @@ import pytest
 
 from component_base.program.process import FatalError
 from store.api import credentials, snapshot_download
+from store.client.errors import Unavailable
 
 PIECE = b'{"result": {"blob": "YQ=="}}\n'
 DENIED = (403, b'{"code": 7, "message": "permission denied"}')
@@ -31,7 +33,9 @@ class Gateway:
         self.requests.append((self._scheme, path, body and orjson.loads(body)))
 
     def getresponse(self) -> io.BytesIO:
-        status, body = self.responses.pop(0)
+        if isinstance(prepared := self.responses.pop(0), OSError):
+            raise prepared
+        status, body = prepared
         response = io.BytesIO(body)
         response.status = status
         return response
@@ -39,7 +43,7 @@ class Gateway:
     def close(self) -> None:
         pass
 
-    def download(self, *responses: tuple[int, bytes], **flags) -> bytes:
+    def download(self, *responses: tuple[int, bytes] | OSError, **flags) -> bytes:
         self.responses = list(responses)
         defaults = {"endpoints": "member:2379", "cacert": None, "cert": None, "user": "", "password": ""}
         return b"".join(snapshot_download.download(Namespace(**defaults | flags), 1))
@@ -102,3 +106,63 @@ def test_the_most_up_to_date_member_is_asked_first_and_a_silent_one_last() -> No
 
     statuses = {"partitioned": status(5), "of another store": status(99, cluster_id=2), "current": status(9)}
     assert snapshot_download._best_first(["dead", *statuses], statuses) == ["current", "partitioned", "dead"]
+
+
+@pytest.fixture
+def members(gateway, monkeypatch) -> SimpleNamespace:
+    """Answers each request for a status from `statuses`, and records each client's TLS context in `contexts`."""
+    made = SimpleNamespace(statuses={}, contexts={})
+
+    async def status(url: str, _timeout_s: float) -> SimpleNamespace:
+        if url not in made.statuses:
+            raise Unavailable("no answer")
+        return SimpleNamespace(cluster_id=1, raft_applied_index=1, **made.statuses[url])
+
+    @asynccontextmanager
+    async def client(urls, tls):
+        made.contexts[urls[0]] = tls
+        yield SimpleNamespace(status=status)
+
+    monkeypatch.setattr(snapshot_download, "StoreClient", client)
+    monkeypatch.setattr(credentials, "context", lambda _: "the context")
+    return made
+
+
+@pytest.mark.parametrize(
+    ("leader", "warning"),
+    [(1, ""), (0, "warning: https://c has no leader, so the snapshot may lack recent writes\n")],
+)
+def test_the_snapshot_comes_from_the_member_with_the_latest_revision(
+    gateway, members, capsys, leader, warning
+) -> None:
+    members.statuses = {
+        "http://b": {"revision": 5, "leader": 1},
+        "https://c": {"revision": 9, "leader": leader},
+    }
+    assert gateway.download((200, PIECE), endpoints="http://a,http://b,https://c") == b"a"
+    assert [scheme for scheme, _, _ in gateway.requests] == ["https"]
+    assert members.contexts == {"http://a": None, "http://b": None, "https://c": "the context"}
+    assert capsys.readouterr().err == warning
+
+
+@pytest.mark.parametrize(
+    "unavailable",
+    [
+        (503, b'{"code": 14, "message": "etcdserver: no leader"}'),
+        (503, b'{"code": 14, "message": "etcdserver: request timed out"}'),
+        (502, b"Bad Gateway"),
+    ],
+    ids=["no leader", "a timeout", "a proxy without its member"],
+)
+def test_the_next_member_is_asked_if_one_is_unavailable(gateway, members, unavailable) -> None:
+    assert gateway.download(unavailable, (200, PIECE), endpoints="a,b") == b"a"
+
+
+def test_no_other_member_is_asked_after_a_refusal(gateway, members) -> None:
+    with pytest.raises(FatalError, match=r"^http://a: permission denied$"):
+        gateway.download(DENIED, (200, PIECE), endpoints="a,b")
+
+
+def test_a_failed_connection_is_reported_without_its_error_number(gateway) -> None:
+    with pytest.raises(FatalError, match=r"^http://member:2379: Connection refused$"):
+        gateway.download(ConnectionRefusedError(111, "Connection refused"))
