@@ -1,0 +1,60 @@
+"""Which flags for the store are refused in a cluster on several machines, and what a refusal advises."""
+
+from dataclasses import replace
+
+import pytest
+
+from cluster.cluster_spec import Identity, Server
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.lifecycle import store_flag_check
+from cluster.state import spec_file
+
+FIRST, SECOND = Server("m1", "192.0.2.1", 0, "a"), Server("m2", "192.0.2.2", 1, "b")
+
+
+@pytest.fixture
+def check(tmp_path):
+    def check_flags(spec, *flags):
+        store_flag_check.check(Home(tmp_path), replace(spec, flags={"store": list(flags)}))
+
+    return check_flags
+
+
+def on_machines(*servers):
+    spec = spec_file.create(listen="192.0.2.1:6443", stores=1)
+    return replace(spec, machine=Identity("m1", 0, "a"), servers=servers)
+
+
+def test_members_without_flags_are_accepted(check):
+    check(spec_file.create(stores=3))
+
+
+def test_the_only_member_of_a_machine_is_not_alone_if_another_machine_has_one(check):
+    check(on_machines(FIRST), "--name=a")
+    with pytest.raises(ClusterError, match=r"^--flag store=--name: several members"):
+        check(on_machines(FIRST, SECOND), "--name=a")
+
+
+def test_only_the_loopback_port_of_a_member_has_to_be_served(check):
+    spec = on_machines(FIRST, SECOND)
+    check(spec, f"--listen-client-urls=https://127.0.0.1:{spec.ports['store-1/client']}")
+
+
+def test_a_refusal_names_the_configuration_file_that_has_the_value(check, tmp_path):
+    (path := tmp_path / "etcd.yaml").write_text("listen-client-urls: https://127.0.0.1:1\n")
+    with pytest.raises(ClusterError) as refusal:
+        check(spec_file.create(stores=1), f"--config-file={path}")
+    assert f"--flag store=--config-file={path}: --listen-client-urls: " in str(refusal.value)
+
+
+@pytest.mark.parametrize(
+    ("settings", "advice"),
+    [
+        ({"store_only": "on"}, "; --port chooses"),
+        ({}, "; in a cluster made with --store-only, --port chooses"),
+    ],
+)
+def test_the_advice_on_ports_mentions_store_only_in_other_clusters(check, settings, advice):
+    with pytest.raises(ClusterError, match=advice):
+        check(spec_file.create(**settings), "--listen-client-fd=3")
