@@ -16,13 +16,16 @@ from store.raft.interface import Member
 from store.raft.membership import Membership
 
 REQUESTS = frozenset({"members_request", "repair_request", "hash_request"})
+_RETRY_S = 0.01
 
 AnswerHash = Callable[[int, bool], Awaitable[int | None]]
 """It gets a revision and whether this member is suspected, and returns its hash, or None if it cannot tell."""
 
 
 class Caller(Protocol):
-    """The connection on which a request has arrived. It cancels `hashing` when it ends."""
+    """The connection on which a request has arrived. When it ends, it cancels `hashing`, which is the task
+    of any answer that is still to come.
+    """
 
     transport: asyncio.Transport | None
     hashing: asyncio.Task[None] | None
@@ -57,14 +60,15 @@ class PeerRequests:
             )
             return
         check_member(caller.transport, request, [each.name for each in members.values()], self._cluster_id)
+        if caller.hashing is not None:
+            raise ProtocolError(f"a {request['type']} on a connection that still waits for an answer")
         if request["type"] == "hash_request":
-            if caller.hashing is not None:
-                raise ProtocolError("a second hash_request on one connection")
             caller.greeted()
             caller.hashing = asyncio.create_task(self._send_hash_reply(caller, request))
         elif self._answer_repair is not None:
             if (reply := self._answer_repair(request)) is None:
-                caller.close()
+                caller.greeted()
+                caller.hashing = asyncio.create_task(_send_when_ready(caller, request, self._answer_repair))
             else:
                 caller.write(reply)
 
@@ -76,6 +80,22 @@ class PeerRequests:
                     caller.write({"type": "hash_reply", "member_id": self._member_id, "hash": checksum})
         finally:
             caller.close()
+
+
+async def _send_when_ready(
+    caller: Caller, request: Message, answer_repair: Callable[[Message], Message | None]
+) -> None:
+    """Send the reply to a repair request as soon as there is one, which is when this member's term is synced.
+
+    A refusal would not do: a follower that gets no reply follows this member without comparing their logs, and a
+    member under repair starts its download of the snapshot again.
+    """
+    try:
+        while (reply := answer_repair(request)) is None:  # noqa: ASYNC110  # the sync may run in a thread
+            await asyncio.sleep(_RETRY_S)
+        caller.write(reply)
+    finally:
+        caller.close()
 
 
 def check_member(

@@ -3,14 +3,18 @@
 import asyncio
 import socket
 from contextlib import suppress
+from functools import partial
 
 import pytest
 
-from store.raft import peer_requests, transport
+from store.raft import Diverged, peer_requests, transport
 from store.raft.codec import FrameReader, decode, encode
 from store.raft.greeting import Verdict
 from store.raft.interface import Member
-from store.raft.repair import exchange
+from store.raft.repair import answers, exchange
+from tests.store.raft.scripted import Scripted
+from tests.store.raft.test_history_check import Member as Follower
+from tests.store.raft.test_history_check import log_of
 from tests.store.raft.test_peer_transport import CLUSTER, Pair, contexts, stale
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
@@ -79,10 +83,43 @@ def test_a_certificate_without_a_name_is_not_that_of_a_member_that_has_none_yet(
 
 async def test_a_member_that_cannot_answer_says_nothing(caller):
     assert await caller.say("m1", HASH | {"revision": 0}) == ["closed"]
-    caller.member.transport._requests._answer_repair = lambda _: None
-    assert await caller.say("m1", REPAIR) == ["closed"]
     caller.member.transport._requests._answer_repair = caller.member.transport._requests._answer_hash = None
     assert (await caller.say("m1", HASH), await caller.say("m1", REPAIR)) == (["closed"], [])
+
+
+async def test_a_leader_that_is_syncing_a_new_term_is_still_compared(caller, tls):
+    """The leader is deposed just after its first message. Without its answer, the follower would trust it."""
+    leader = Scripted()
+    leader.hear("B", "stale", term=1)
+    leader.lead()
+    leader.propose(b"written after a restore")
+    term = leader.log.term
+    follower = Follower(log_of([leader.log.entry(2), (b"acknowledged before the restore", 3, term)], 1))
+    caller.member.transport._requests._answer_repair = partial(answers.of_running, leader.member.storage)
+    leader.receive("B", "stale", term=term + 1)
+    leader.replica.step()
+    await follower.receive(term)
+    asyncio.get_running_loop().call_later(transport.GREETING_TIMEOUT_S + 1, leader.replica.sync)
+    urls = caller.member.member.peer_urls
+    follower.replies.put_nowait(await exchange.ask_entries(contexts(tls, "m1")[1], CLUSTER, urls, 3))
+    await asyncio.sleep(0)
+    assert follower.heard == []
+    assert [type(each) for each in follower.failures] == [Diverged]
+
+
+async def test_a_repair_request_waits_until_it_can_be_answered(caller):
+    replies = iter([None, None, None, ENTRIES])
+    caller.member.transport._requests._answer_repair = lambda _: next(replies)
+    assert await caller.say("m1", REPAIR) == ["repair_reply", "closed"]
+
+
+async def test_only_one_repair_request_waits_and_only_while_its_connection_lasts(caller):
+    attempts = []
+    caller.member.transport._requests._answer_repair = attempts.append
+    assert await caller.say("m1", REPAIR, REPAIR) == ["closed"]
+    attempts.clear()
+    await asyncio.sleep(1)
+    assert attempts == []
 
 
 async def test_a_connection_gets_one_hash_and_none_is_computed_once_it_is_gone(caller):
