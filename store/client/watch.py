@@ -271,7 +271,8 @@ class Watch:
         quiet_s = _PROGRESS_S if self._progress_notify else _QUIET_S
         if now - stream.last_heard < quiet_s or self._endpoint is None or not self._endpoint.duplex:
             return False
-        if self._asked_at < stream.last_heard:
+        # uvloop's clock counts milliseconds, so an answer can have the same time as its request.
+        if self._asked_at <= stream.last_heard:
             self._asked_at = now
         self._has_asked_itself |= self._send_progress_request()
         return now - self._asked_at >= stretched(self._progress_answer_s)

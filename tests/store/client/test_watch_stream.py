@@ -433,3 +433,35 @@ async def test_a_member_gets_more_time_for_each_new_stream_until_it_answers() ->
         await asyncio.sleep(12)
         assert len(member.times_s(WATCH)) == 6
         assert [shown(each) for each in it.got] == ["created 7", "8"]
+
+
+async def test_a_quiet_watch_of_an_etcd_keeps_its_connection() -> None:
+    """etcd's gateway takes no request for progress, so its silence says nothing about the connection."""
+    async with watching(member := Member()):
+        await asyncio.sleep(30)
+        assert len(member.times_s(WATCH)) == 1
+
+
+async def test_progress_that_the_watch_has_not_asked_for_reaches_the_caller() -> None:
+    member = Member(CREATED + line(result={"header": {"revision": "9"}}), b"balsa")
+    async with watching(member, progress_notify=False) as it:
+        await asyncio.sleep(0.1)
+    assert [shown(each) for each in it.got] == ["created 7", "progress 9"]
+
+
+class PromptMember(Member):
+    """Answers each request for progress before the clock has advanced."""
+
+    async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        async def read(size: int) -> bytes:
+            if b"progress_request" in (request := await reader.read(size)):
+                writer.write(line(result={"header": {"revision": "9"}}))
+            return request
+
+        await super().serve(SimpleNamespace(read=read), writer)
+
+
+async def test_an_answer_within_the_same_tick_of_the_clock_keeps_the_connection() -> None:
+    async with watching(member := PromptMember(server=b"balsa")):
+        await asyncio.sleep(30)
+        assert len(member.times_s(WATCH)) == 1
