@@ -52,6 +52,11 @@ def test_chosen_ports_follow_the_number_of_members(home):
     assert client_ports(changed(home, "port")) != [32379]
 
 
+def test_chosen_ports_leave_the_other_ports_unchanged(home):
+    before = changed(home, store_only="on", port=2379).ports
+    assert changed(home, port=3379).ports["store-1/peer"] == before["store-1/peer"]
+
+
 def test_the_order_of_keys_in_a_cluster_file_does_not_matter(home, tmp_path):
     (tmp_path / "a.yaml").write_text(
         "port: [2379, 3379]\nplain-http: true\ntls-san: [a.test]\nstore-only: true\n"

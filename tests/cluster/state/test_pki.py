@@ -156,3 +156,16 @@ def test_the_store_has_keys_for_jetcd_and_a_kubeconfig_for_fabric8_also_in_an_ex
     today = key.read_bytes()
     key.write_bytes(ca.private_pem(serialization.load_pem_private_key(today, None)))
     assert (written_by_a_start(home), key.read_bytes()) == (["peer.key"], today)
+
+
+@pytest.mark.parametrize(
+    ("authority", "names", "is_reissued"),
+    [("ca", ("a",), False), ("ca", ("a", "b", "c"), True), ("store-ca", ("a",), True)],
+    ids=["one name less", "one name more", "one name less for the store"],
+)
+def test_which_change_of_names_reissues_a_certificate(home, monkeypatch, authority, names, is_reissued):
+    leaf = Leaf("server", authority, "server", sans=("a", "b"))
+    monkeypatch.setattr(pki, "leaves", lambda _: [leaf])
+    pki.ensure(home, SPEC)
+    monkeypatch.setattr(pki, "leaves", lambda _: [Leaf("server", authority, "server", sans=names)])
+    assert ("server.crt" in written_by_a_start(home)) is is_reissued
