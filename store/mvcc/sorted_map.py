@@ -105,9 +105,11 @@ class SortedMap(Generic[_V]):
     def _split(self, leaf: int) -> None:
         keys, values = self._keys[leaf], self._values[leaf]
         half = len(keys) // 2
-        self._keys[leaf : leaf + 1] = keys[:half], keys[half:]
-        self._values[leaf : leaf + 1] = values[:half], values[half:]
-        self._bounds.insert(leaf, keys[half - 1])
+        self._keys.insert(leaf + 1, keys[half:])
+        self._values.insert(leaf + 1, values[half:])
+        # The first half stays in its lists, because the garbage collector examines every entry of a new list.
+        del keys[half:], values[half:]
+        self._bounds.insert(leaf, keys[-1])
 
     def _join(self, leaf: int) -> None:
         """Join a leaf with the next one, and split the result again if it is too long."""

@@ -65,3 +65,13 @@ def test_an_emptied_map_takes_new_keys():
     found.remove(b"", 30)
     found.add(b"a", 1)
     assert found.first_values(b"", None, 5) == [1]
+
+
+def test_a_split_keeps_the_first_half_in_its_lists():
+    """The garbage collector examines each entry of a new list, and random keys split many leaves together."""
+    found = filled(2 * LEAF_KEYS - 1)
+    keys, values = found._keys[0], found._values[0]
+    found.add(key(999), 999)
+    assert leaf_sizes(found) == [LEAF_KEYS, LEAF_KEYS]
+    assert found._keys[0] is keys
+    assert found._values[0] is values
