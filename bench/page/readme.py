@@ -32,6 +32,7 @@ _IN_WORDS = {
     r"reads of (.*) keys at once.*": r"reading \1 keys at once",
     r"the worst small put during a compaction.*": "writing during a compaction",
     r"transactions of (\d+) puts.*": r"transactions of \1 puts",
+    r"puts, 1 client, (.*) watches of other prefixes": r"writing from one client beside \1 idle watches",
     r"turns at one lock.*": "a contended lock",
     r"create .*, 1 client": "creating objects from one client",
     r"create (\w+), (\d+ clients)": r"creating \1s from \2",
