@@ -216,7 +216,7 @@ def _print_login_link(sessions: Sessions, page: str, opens: bool, home: Home | N
         return f"{page}/#login={sessions.new_code(is_personal)}"
 
     print(f"The dashboard is at\n\n  {link()}\n")
-    print(f"The link works once, within {LINK_LIFETIME_S / 60:.0f} minutes.", end=" ")
+    print(f"The link works once, within {LINK_LIFETIME_S / 60:.0f} minutes.", end=" " if home else "\n")
     if home:
         print("Your browser will warn you: the certificate is the cluster's own.")
         print(f"Its SHA-256 fingerprint is {_fingerprint(home)}.")

@@ -318,7 +318,7 @@ def test_the_command_prints_a_link_and_serves_until_a_signal(sim, members, monke
     )
     assert opened == []
     assert served(sim, f"--http --kubeconfig {sim.home.admin}") == (
-        "The dashboard is at\n\n  http://127.0.0.1:…\n\nThe link works once, within 10 minutes. "
+        "The dashboard is at\n\n  http://127.0.0.1:…\n\nThe link works once, within 10 minutes.\n"
     )
     assert [each.partition(":")[0] for each in opened] == ["http"]
     sim.home.kubeconfig.unlink()
