@@ -129,11 +129,12 @@ class Machine(Cluster):
     def __init__(self, directory):
         super().__init__(directory / "home")
         self._wanted = directory / "wanted"
+        self.compaction_interval_s = stretched(25)
 
     def up(self):
         self._wanted.write_text("2")
         flags = (
-            f"--flag=apiserver=--etcd-compaction-interval={stretched(25):.0f}s",
+            f"--flag=apiserver=--etcd-compaction-interval={self.compaction_interval_s:.0f}s",
             "--flag=store=--snapshot-count=200",
         )
         done = subprocess.run(
@@ -192,7 +193,9 @@ def test_streams_and_answers_outlast_all_housekeeping(tmp_path):
                 lambda: max(machine.servers(draining=True)) <= "apiserver-4", "unused servers have ended", 90
             )
             until(lambda: datetime.datetime.now(datetime.UTC) not in first, "a certificate has expired", 120)
-            until(lambda: "compacted the store" in logs_of_servers(machine), "a compaction", 120)
+            # The first compaction comes after two intervals, whose length depends on the load at the start.
+            limit_s = 120 + 2 * machine.compaction_interval_s
+            until(lambda: "compacted the store" in logs_of_servers(machine), "a compaction", limit_s)
             for each in held:
                 each.check("two")
             draining = machine.servers(draining=True)  # by now, only those that hold a stream
