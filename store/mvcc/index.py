@@ -189,6 +189,7 @@ class KeyIndex:
             assert entry.records[-1].mod_revision < deletion.mod_revision, "a key changes once per revision"
             entry.records.append(deletion)
         if keys:
+            assert self._live.first_keys(keys[0], None, len(keys)) == keys, "the keys are not consecutive"
             self._live.remove(keys[0], len(keys))
         self._dead.add_sorted(keys)
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import gc
 
+import pytest
+
 from store.mvcc.index import KeyIndex
 from store.mvcc.log import RevisionLog
 from store.mvcc.messages import Record
@@ -128,3 +130,10 @@ def test_the_records_of_an_index_are_freed_as_it_is_taken_apart() -> None:
     assert len(index) == 40
     index.drop_some(60)
     assert len(index) == 0
+
+
+def test_deletions_that_skip_a_live_key_are_refused() -> None:
+    index = KeyIndex()
+    index.load(Record(key, b"", 1, 1, 1) for key in (b"a", b"b", b"c"))
+    with pytest.raises(AssertionError, match="not consecutive"):
+        index.insert_deletions([Record(key, b"", 0, 2, 0) for key in (b"a", b"c")])
