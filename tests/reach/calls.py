@@ -24,6 +24,9 @@ from tests.guards.table import PACKAGES
 
 RESULTS = "BALSA_TEST_REACH"  # the directory for what is recorded
 _FILE, _BUILTIN = "calls", "__called__"
+# While Python exits, it removes the builtins that were added, and later the others, including `NameError`.
+# Finalizers run after that, so a probe does nothing if its builtin is gone.
+_PROBE = f"try: {_BUILTIN}\nexcept: pass\nelse: {_BUILTIN}[{{place!r}}]"
 _BLOCKS = ("body", "orelse", "finalbody", "handlers", "cases")
 _OWN_SOURCE = Path(__file__).read_bytes()
 _open, _write, _close = os.open, os.write, os.close  # tests replace those of `os`
@@ -146,7 +149,7 @@ def _with_probes(tree: ast.Module, file: str) -> ast.Module:
         at = int(_is_text(function.body[0]))  # after the docstring
         while isinstance(function.body[at], ast.Global | ast.Nonlocal):  # these have no line at run time
             at += 1
-        probe = ast.parse(f"{_BUILTIN}['{file}:{function.lineno}']").body[0]
+        probe = ast.parse(_PROBE.format(place=f"{file}:{function.lineno}")).body[0]
         first = (*getattr(function.body[at], "decorator_list", ()), function.body[at])[0]
         for node in ast.walk(probe):
             ast.copy_location(node, first)
