@@ -55,6 +55,10 @@ TABLE: dict[str, list[tuple[Any, str, Callable[[Any], Any]]]] = {}
 
 CONDITIONS = {
     "vouch-to-a-learner": (Replication, "vouch", " or peer not in self._electorate.voters", ""),
+    "vouched-before-noop": (
+        *(Replica, "_count_own_disk", "self.requests.has_settled_members"),
+        "self.core.applied >= self.requests._change_index",
+    ),
     "own-round-of-a-learner": (Requests, "_is_own_round", " and peer in electorate.voters", ""),
     "own-round-before-noop": (Requests, "_is_own_round", " and core.commit >= core.noop_index", ""),
     "heartbeat-unmatched": (Core, "is_heartbeat", " == self.log.entries[-1][1:]", ""),
@@ -88,7 +92,10 @@ CONDITIONS = {
 `exhaustive` finds these."""
 
 PRECAUTIONS = {
-    "vouched-during-a-change": (Replica, "_count_own_disk", " and self.requests.has_settled_members", ""),
+    "vouched-during-a-change": (
+        *(Replica, "_count_own_disk", "self.requests.has_settled_members"),
+        "self.core.applied >= self.core.noop_index",
+    ),
     "own-round-without-its-term": CONDITIONS["own-round-of-another-term"][:4],
 }
 """Conditions on which safety does not rest, as docs/maintainers/raft-safety.md argues."""

@@ -34,6 +34,7 @@ def check(history: History, name: str, before: View, views: dict[str, View], ans
     _changes_stay_applied(name, before, view)
     _log_matching(name, views)
     history = _answers(_state_machine_safety(history, name, view), name, answers)
+    history = _with_answered_entries(history, view, views, answers)
     _leader_completeness(history, views)
     return history
 
@@ -98,6 +99,16 @@ def _answers(history: History, name: str, answers: tuple) -> History:
             raise Violation(f"acknowledged write lost: {what} is not write {count} of {history.commands}")
         history = history._replace(shown=max(history.shown, count))
     return history
+
+
+def _with_answered_entries(history: History, view: View, views: dict[str, View], answers: tuple) -> History:
+    """Count the entry of an answered write as committed, even if a crash has made the member forget its commit
+    index. The crash may also have undone the member's term, so the highest term of all members stands for it."""
+    committed = {entry[0]: (entry, term) for entry, term in history.committed}
+    for command in (what for what, _ in answers if isinstance(what, bytes)):
+        if entry := next((each for each in view.log if command in each[2]), None):
+            committed.setdefault(entry[0], (entry, max(each.term for each in views.values())))
+    return history._replace(committed=tuple(sorted(committed.values())))
 
 
 def _leader_completeness(history: History, views: dict[str, View]) -> None:

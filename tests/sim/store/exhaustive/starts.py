@@ -61,6 +61,13 @@ NARROW = {
         "timeout:C lose",
         "commit-of-an-earlier-term",
     ),
+    "figure-8-forwarded": Start(
+        "ABC",
+        f"{_LED} write:B B>A drop timeout:C C>B B>C C>A drop timeout:A A>C cut:A:C "
+        "A>B B>A A>B B>A A>B write:B B>A B>A",
+        "bunch:B bunch:B crash:B timeout:C",
+        "vouched-before-noop",
+    ),
     "lost-tail": Start(
         "ABC", f"{_LED} write:A A>B B>A drop lose-tail:B", "timeout:BC", "vote-below-floor stands-below-floor"
     ),
