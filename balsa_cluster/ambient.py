@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from balsa_cluster._library import load
-from balsa_cluster.balsa import _OF_A_STORE, MISLEADING
+from balsa_cluster.balsa import MISLEADING
 
 if TYPE_CHECKING:
     from cluster import etcdctl_wrapper, store_variables
@@ -35,7 +35,7 @@ def pointing_to(environment: Mapping[str, str]) -> Iterator[None]:
     clients to another cluster.
     """
     with ExitStack() as undo:
-        undo.enter_context(_variables({**dict.fromkeys((*MISLEADING, *_OF_A_STORE)), **environment}))
+        undo.enter_context(_variables({**dict.fromkeys(MISLEADING), **environment}))
         for module in filter(None, map(sys.modules.get, _CLIENT_MODULES)):
             if hasattr(module, _CLIENT_DEFAULT):
                 undo.callback(setattr, module, _CLIENT_DEFAULT, getattr(module, _CLIENT_DEFAULT))
@@ -48,9 +48,10 @@ def _record_of(added: Mapping[str, str]) -> dict[str, str]:
     return store_variables.record_of(added)
 
 
-def _leading_to_store(own: Mapping[str, str]) -> dict[str, str]:
-    """Return the variables to set in this process so that clients find the store with the variables `own`."""
-    return store_variables.leading_to(own, os.environ)
+def _leading_to_store(own: Mapping[str, str]) -> dict[str, str | None]:
+    """Return the variables to set or unset in this process so that clients find the store with the variables
+    `own`."""
+    return {**dict.fromkeys(store_variables.misleading(own)), **store_variables.leading_to(own, os.environ)}
 
 
 @contextmanager

@@ -110,7 +110,8 @@ class Cluster(Namespace):
         """Point this process's environment variables to the running cluster and its store while the block runs."""
         store = self._balsa.store_variables()
         with (
-            ambient.pointing_to(self.environment | ambient._leading_to_store(store)),
+            ambient.pointing_to(self.environment),
+            ambient._variables(ambient._leading_to_store(store)),
             ambient._wrapping_etcdctl(self._balsa.home),
         ):
             yield

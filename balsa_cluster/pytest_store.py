@@ -83,7 +83,7 @@ class _Tests:
         if uses_store:
             home = {} if uses_cluster else {"BALSA_HOME": str(self._cluster._balsa.home), "BALSA_NAME": None}
             store = ambient._leading_to_store(self._cluster._balsa.store_variables())
-            self._variables.enter_context(ambient._variables({**_only(store), **home}))
+            self._variables.enter_context(ambient._variables({**store, **home}))
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_setup(self, item: pytest.Item) -> None:

@@ -21,15 +21,22 @@ DEFAULTS = "BALSA_DEFAULT_VARIABLES"  # Its value is a JSON object of the variab
 NOWHERE = "unix:///dev/null/a-past-state-has-no-store"
 _LOCATIONS = (ENDPOINTS, "ETCDCTL_DISCOVERY_SRV")
 _CERTIFICATE = ("ETCDCTL_CERT", "ETCDCTL_KEY")
-_LOGIN = ("ETCDCTL_USER", "ETCDCTL_PASSWORD")
+_USER, _PASSWORD = _LOGIN = ("ETCDCTL_USER", "ETCDCTL_PASSWORD")
+# A password is not among these. It has no effect without a user, and a script may use it for several stores.
 OF_A_STORE = (
     *_LOCATIONS,
     *_CERTIFICATE,
-    *_LOGIN,
+    _USER,
     "ETCDCTL_CACERT",
     "ETCDCTL_DISCOVERY_SRV_NAME",
     "ETCDCTL_AUTH_JWT_TOKEN",
 )
+
+
+def misleading(own: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the names of the variables that could keep a client from the store with the variables `own`."""
+    # Balsa's user includes its password. With a separate password, etcdctl would take all of that as the name.
+    return (*OF_A_STORE, _PASSWORD) if _USER in own else OF_A_STORE
 
 
 def replaced(inherited: Mapping[str, str], own: Mapping[str, str]) -> dict[str, str]:
@@ -37,10 +44,8 @@ def replaced(inherited: Mapping[str, str], own: Mapping[str, str]) -> dict[str, 
 
     A login that was exported without any endpoints belongs to no other store, so it stays.
     """
-    kept = () if inherited.keys() & _LOCATIONS else _LOGIN
-    return {name: value for name, value in inherited.items() if name in kept or name not in OF_A_STORE} | {
-        **own
-    }
+    dropped = set(misleading(own)) if inherited.keys() & _LOCATIONS else set(misleading(own)) - {_USER}
+    return {name: value for name, value in inherited.items() if name not in dropped} | {**own}
 
 
 def leading_nowhere(inherited: Mapping[str, str]) -> dict[str, str]:

@@ -133,11 +133,10 @@ def run(_: Namespace) -> int:
     wanted = selection.variables(home) | variables(home, spec)
     if not spec.etcd_servers:
         _convert_key(Path(wanted["ETCDCTL_KEY"]))
-    of_stores = dict.fromkeys((*OF_SOME_STORES, *store_variables.OF_A_STORE))
+    of_stores = dict.fromkeys((*OF_SOME_STORES, *store_variables.misleading(wanted)))
     is_of_another = store_variables.names_another_store(os.environ, wanted[store_variables.ENDPOINTS])
     if not is_of_another and "ETCDCTL_USER" not in wanted:
-        # The user has exported these for this store, such as a password for `etcdctl --user NAME`.
-        del of_stores["ETCDCTL_PASSWORD"], of_stores["ETCDCTL_AUTH_JWT_TOKEN"]
+        del of_stores["ETCDCTL_AUTH_JWT_TOKEN"]  # The user has exported it for this store.
     if stale := [each for each in of_stores if each in os.environ and each not in wanted]:
         print("unset", *stale)
     for name, value in wanted.items():

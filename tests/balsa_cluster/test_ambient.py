@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from balsa_cluster import ambient
+from balsa_cluster import ambient, pytest_store
 from balsa_cluster.balsa import Balsa
 
 OWN = {"KUBECONFIG": "/own/config", "BALSA_NAME": "own", "KUBERNETES_SERVICE_HOST": "127.0.0.9"}
@@ -34,6 +34,20 @@ def test_programs_find_the_cluster_of_the_test_while_it_lasts(monkeypatch: pytes
     with ambient.pointing_to(of_test):
         assert (seen(), client.KUBE_CONFIG_DEFAULT_LOCATION) == (of_test, "/test/kubeconfig")
     assert (seen(), client.KUBE_CONFIG_DEFAULT_LOCATION) == (OWN, "/own/config")
+
+
+@pytest.mark.parametrize(("login", "password"), [({}, "secret"), ({"ETCDCTL_USER": "bob:own"}, None)])
+def test_the_store_of_a_test_keeps_the_settings_that_lead_nowhere(monkeypatch, login, password) -> None:
+    exported = {"ETCDCTL_WRITE_OUT": "json", "ETCDCTL_PASSWORD": "secret", "ETCDCTL_CERT": "of another store"}
+    for name, value in exported.items():
+        monkeypatch.setenv(name, value)
+    monkeypatch.setattr(pytest_store, "OwnData", lambda *_, **__: None)
+    balsa = SimpleNamespace(home="/test", store_variables=lambda: {"ETCDCTL_ENDPOINTS": ":1", **login})
+    tests = pytest_store._Tests(SimpleNamespace(_balsa=balsa))
+    tests.point_variables({"balsa_store_cluster"})
+    during = [os.environ.get(name) for name in exported]
+    tests.point_variables(())
+    assert during == ["json", password, None]
 
 
 def test_the_commands_of_the_kit_know_no_other_name() -> None:

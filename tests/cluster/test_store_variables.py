@@ -38,14 +38,20 @@ def _own_environment():
 @pytest.mark.parametrize(
     ("inherited", "kept"),
     [
-        pytest.param(OTHER, {}, id="another store"),
+        pytest.param(OTHER, variables(PASSWORD="secret"), id="another store"),
         pytest.param(variables(DISCOVERY_SRV="example.com", USER="ann"), {}, id="discovery"),
         pytest.param(variables(USER="ann:secret"), variables(USER="ann:secret"), id="only a login"),
-        pytest.param(OTHER | variables(WRITE_OUT="json"), variables(WRITE_OUT="json"), id="a preference"),
+        pytest.param(OWN | variables(WRITE_OUT="json"), variables(WRITE_OUT="json"), id="a preference"),
     ],
 )
-def test_nothing_of_another_store_survives_a_replacement(inherited, kept):
+def test_nothing_that_leads_to_another_store_survives_a_replacement(inherited, kept):
     assert store_variables.replaced(inherited, OWN) == OWN | kept
+
+
+def test_a_store_with_a_login_replaces_the_password_too():
+    """With a separate password, etcdctl takes all of `bob:own` as the name."""
+    own = OWN | variables(USER="bob:own")
+    assert store_variables.replaced(OTHER, own) == own
 
 
 @pytest.mark.parametrize(
@@ -203,17 +209,24 @@ def test_an_exported_login_applies_unless_it_is_for_another_store(sim):
 
 
 @pytest.mark.parametrize(
-    ("exported", "is_unset"),
+    ("exported", "unset"),
     [
-        pytest.param(variables(PASSWORD="secret"), False, id="for a later --user"),
-        pytest.param(OTHER, True, id="of another store"),
+        pytest.param(variables(PASSWORD="secret"), [], id="for a later --user"),
+        pytest.param(variables(PASSWORD="secret", ENDPOINTS=":3"), [], id="for several stores"),
+        pytest.param(OTHER, ["unset ETCDCTL_USER"], id="with a user"),
+        pytest.param(variables(AUTH_JWT_TOKEN="t"), [], id="a token for this store"),
+        pytest.param(
+            variables(AUTH_JWT_TOKEN="t", ENDPOINTS=":3"),
+            ["unset ETCDCTL_AUTH_JWT_TOKEN"],
+            id="a token of another store",
+        ),
     ],
 )
-def test_env_unsets_only_the_password_of_another_store(sim, capsys, exported, is_unset):
+def test_env_keeps_a_password_and_the_token_for_this_store(sim, capsys, exported, unset):
     sim.balsa("up --store-only")
     os.environ |= exported
     env.run(Namespace())
-    assert ("ETCDCTL_PASSWORD" in capsys.readouterr().out) is is_unset
+    assert [line for line in capsys.readouterr().out.splitlines() if line.startswith("unset")] == unset
 
 
 def test_flags_may_stand_before_snapshot_save():
