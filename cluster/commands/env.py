@@ -141,6 +141,9 @@ def run(_: Namespace) -> int:
         print("unset", *stale)
     for name, value in wanted.items():
         print(f"export {name}={shlex.quote(value)}")
+    if store_variables.ADDED in os.environ or store_variables.DEFAULTS in os.environ:
+        # The variables now belong to the caller. A line with `unset` would break `eval` without quotes.
+        print(f"export {store_variables.ADDED}=\nexport {store_variables.DEFAULTS}=")
     return 0
 
 

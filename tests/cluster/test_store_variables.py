@@ -125,6 +125,17 @@ def test_a_script_under_chaos_gets_the_variables_unless_it_passes_flags(sim, see
     assert "ETCDCTL_ENDPOINTS" not in environment.of_checks(sim.home, ["/bin/etcdctl", "--endpoints=:1"])
 
 
+@pytest.mark.parametrize("argv", [["./test.sh"], []], ids=["a command", "a function"])
+def test_variables_from_env_belong_to_the_script_that_asked_for_them(sim, capsys, seen_by_etcdctl, argv):
+    sim.balsa("up --store-only")
+    os.environ |= environment.of_checks(sim.home, argv)
+    env.run(Namespace())
+    exports = capsys.readouterr().out
+    through_proxy = seen_by_etcdctl(f"{exports}ETCDCTL_ENDPOINTS=:1 etcdctl get a", os.environ)
+    assert through_proxy.keys() >= OWN.keys()
+    assert "ETCDCTL_CERT" not in seen_by_etcdctl(f"{exports}unset ETCDCTL_CERT; etcdctl get a", os.environ)
+
+
 def test_a_script_in_a_past_state_can_name_a_live_store(tmp_path, seen_by_etcdctl):
     os.environ |= variables(CACERT="mine")
     past = command_runner.environment("kubeconfig", str(tmp_path / "cache"))
