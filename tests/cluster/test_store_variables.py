@@ -136,6 +136,15 @@ def test_variables_from_env_belong_to_the_script_that_asked_for_them(sim, capsys
     assert "ETCDCTL_CERT" not in seen_by_etcdctl(f"{exports}unset ETCDCTL_CERT; etcdctl get a", os.environ)
 
 
+@pytest.mark.parametrize("argv", [["./test.sh"], []], ids=["a command", "a function"])
+def test_chaos_adds_no_endpoints_to_the_ca_of_another_store(sim, seen_by_etcdctl, argv):
+    sim.balsa("up --store-only")
+    os.environ |= variables(CACERT="mine")
+    assert seen_by_etcdctl("etcdctl get a", environment.of_checks(sim.home, argv)) == variables(CACERT="mine")
+    os.environ |= variables(CACERT=os.path.relpath(sim.home.pki / "store-ca.crt"))
+    assert seen_by_etcdctl("etcdctl get a", environment.of_checks(sim.home, argv)).keys() == OWN.keys()
+
+
 def test_a_script_in_a_past_state_can_name_a_live_store(tmp_path, seen_by_etcdctl):
     os.environ |= variables(CACERT="mine")
     past = command_runner.environment("kubeconfig", str(tmp_path / "cache"))
