@@ -22,6 +22,7 @@ _LEAST_TIMEOUT_S = 15.0  # longer than a cut link, so that a request which hangs
 _TIMEOUT_FACTOR = 3  # times the length of its first run that passed
 _TAIL_BYTES = 1 << 18
 _ETCDCTL_CONFLICT = b"is shadowed by corresponding command-line flag"
+_CONFLICT_CHECK_S = 10.0  # This is long enough for most commands to end by themselves, and to clean up.
 
 
 @asynccontextmanager
@@ -52,7 +53,8 @@ class _Command:
                     status = await self._run_in_own_session(output)
             except TimeoutError:
                 return f"it did not end within {self._timeout_s:.0f} s"
-            if self._withdraw_conflicting_variables(output):
+            if self._has_conflict(output):
+                self._environment = environment.without_exports(self._environment)
                 return await self()
             if status:
                 end = f"exit status {status}" if status > 0 else f"ended by signal {-status}"
@@ -60,15 +62,15 @@ class _Command:
         self._timeout_s = self._timeout_s or max(_LEAST_TIMEOUT_S, _TIMEOUT_FACTOR * (clock() - began_s))
         return ""
 
-    def _withdraw_conflicting_variables(self, output: IO[bytes]) -> bool:
-        """If etcdctl has refused a flag, stop exporting the store's variables. Return whether that changed any."""
-        output.seek(max(output.seek(0, os.SEEK_END) - _TAIL_BYTES, 0))
-        if _ETCDCTL_CONFLICT not in output.read(_TAIL_BYTES):
-            return False
-        before, self._environment = self._environment, environment.without_exports(self._environment)
-        return self._environment != before
+    def _has_conflict(self, output: IO[bytes]) -> bool:
+        """Tell whether etcdctl has refused a flag while Balsa exports the store's variables."""
+        start = max(os.fstat(output.fileno()).st_size - _TAIL_BYTES, 0)
+        # A seek would move the position at which a running command writes.
+        is_refused = _ETCDCTL_CONFLICT in os.pread(output.fileno(), _TAIL_BYTES, start)
+        return is_refused and environment.without_exports(self._environment) != self._environment
 
     async def _run_in_own_session(self, output: IO[bytes]) -> int:
+        """Return the command's status. End the command after a conflict, because it may retry etcdctl for ever."""
         process = await asyncio.create_subprocess_exec(
             *self._argv,
             stdin=subprocess.DEVNULL,
@@ -78,11 +80,15 @@ class _Command:
             start_new_session=True,
         )
         try:
-            return await process.wait()
+            while process.returncode is None and not self._has_conflict(output):
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(_CONFLICT_CHECK_S):
+                        await process.wait()
         finally:
             with suppress(ProcessLookupError, PermissionError):
                 os.killpg(process.pid, signal.SIGKILL)
-            await process.wait()
+            status = await process.wait()
+        return status
 
 
 def _last_line(output: IO[bytes]) -> str:

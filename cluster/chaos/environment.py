@@ -59,7 +59,8 @@ def _has_another_ca(variables: Mapping[str, str], own: Mapping[str, str]) -> boo
 
 def _bypasses_wrapper(argv: Sequence[str]) -> bool:
     """Tell whether the command, or a script that it names, runs etcdctl by its path with connection flags."""
-    text = "\n".join([*argv, *map(_script, (shutil.which(argv[0]) or argv[0], *argv[1:]))])
+    paths = [value for value in os.environ.values() if value.endswith("/etcdctl")]
+    text = "\n".join([*argv, *paths, *map(_script, (shutil.which(argv[0]) or argv[0], *argv[1:]))])
     reads_variable = re.search(r"\$\{?ETCDCTL_ENDPOINTS", text)
     return "/etcdctl" in text and bool(_CONNECTION_FLAG.search(text)) and not reads_variable
 

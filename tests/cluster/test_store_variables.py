@@ -178,6 +178,10 @@ esac
     [
         pytest.param('"$TOOLS"/etcdctl --endpoints :1 get a 2>/dev/null && etcdctl get a', id="a full path"),
         pytest.param("PATH=$TOOLS etcdctl --endpoints :1 get a && etcdctl get a", id="another PATH"),
+        pytest.param('"$CTL" --endpoints :1 get a 2>/dev/null', id="a path in a variable"),
+        pytest.param(
+            "until PATH=$TOOLS etcdctl --endpoints :1 get a; do sleep 0.1; done", id="a loop that tries again"
+        ),
         pytest.param('"$TOOLS"/etcdctl get a', id="a full path without flags"),
         pytest.param(
             'to=$ETCDCTL_ENDPOINTS; unset ETCDCTL_ENDPOINTS; "$TOOLS"/etcdctl --endpoints "${to:?}" get a',
@@ -192,10 +196,13 @@ def test_a_script_that_bypasses_the_wrapper_passes_under_chaos(monkeypatch, tmp_
         (tmp_path / name).write_text(text)
         (tmp_path / name).chmod(0o755)
     os.environ |= {"TOOLS": str(tmp_path), "PATH": f"{tmp_path}:{os.environ['PATH']}"}
+    if "$CTL" in script:
+        os.environ["CTL"] = str(tmp_path / "etcdctl")
+    monkeypatch.setattr(command_probe, "_CONFLICT_CHECK_S", 0.05)
 
     async def failure():
         async with command_probe.opened(SimpleNamespace(subject="test.sh"), Home(tmp_path)) as probe:
-            return await probe()
+            return await asyncio.wait_for(probe(), 30)
 
     assert asyncio.run(failure()) == ""
 
