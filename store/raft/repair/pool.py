@@ -7,7 +7,7 @@ one thing to find out at each step is the term of the entry before.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from store.raft.entry import Kind
@@ -27,6 +27,11 @@ class Assembled(NamedTuple):
 
     entries: list[Entry]
     wanted: int
+
+
+def last_shared(entries: Iterable[Entry], end: Position) -> int:
+    """Return the highest index up to which a log is certain to equal the log that ends at `end`, or else 0."""
+    return max((index for _, index, term in entries if term == end[0] and index <= end[1]), default=0)
 
 
 class Pool:

@@ -28,9 +28,9 @@ from store.raft.errors import Corrupted, NewerFormat
 from store.raft.log import FIRST
 from store.raft.membership import Membership
 from store.raft.repair import answers, salvage
-from store.raft.repair.pool import Assembled
+from store.raft.repair.pool import Assembled, last_shared
 from store.raft.snapshot import SnapshotStore
-from store.raft.wal import Wal, WalState, segment_numbers, segment_path
+from store.raft.wal import Entry, Wal, WalState, segment_numbers, segment_path
 from store.raft.watermark import Position
 
 KEPT = "damaged"
@@ -63,7 +63,7 @@ class Repairer:
         self._membership = Membership.unpack(members)
         self._snapshots = SnapshotStore(disk, self._directory / "snap")
         self._fetched = SnapshotStore(disk, self._directory / "fetched")
-        listed_at = self._learn_from_heads()
+        self._head = listed_at = self._learn_from_heads()
         self._base = _Base((FIRST[2], FIRST[1]))
         if (intact := self._snapshots.newest_intact()) is not None:
             path, meta = intact
@@ -135,7 +135,7 @@ class Repairer:
         assert found.promises is not None
         (term, index), kept = self._base.position, self._directory / KEPT
         entries = [(b"", index, term), *self._whole.entries]
-        state = WalState(found.metadata, *found.promises, min(found.commit, entries[-1][1]), entries)
+        state = WalState(found.metadata, *found.promises, self._commit_of(entries), entries)
         old = [segment_path(wal, number) for number in segment_numbers(self._disk, wal)]
         self._make_empty_directory(kept)
         self._move_durably([each for each in self._snapshots.all() if each != self._base.path], kept)
@@ -149,9 +149,17 @@ class Repairer:
             self._spare_identity.write()
         _log.warning("repaired the damage", snapshot=index, last_entry=entries[-1][1], old_files=kept)
 
+    def _commit_of(self, entries: Sequence[Entry]) -> int:
+        """Return the index up to which the rebuilt log is known to be committed.
+
+        The member's files name an index in its old log, and a peer's log may have another entry there.
+        """
+        by_wal = min(self._found.commit, last_shared(entries, self._own_end))
+        return max(by_wal, last_shared(entries, self._head))
+
     def _learn_from_heads(self) -> Position:
-        """Take the members and the commit index from the newest snapshot whose head is intact, even if its rest is
-        not. Return its position, or that at which every log begins. Raises NewerFormat."""
+        """Take the members from the newest snapshot whose head is intact, even if its rest is not. Return its
+        position, or that at which every log begins. Raises NewerFormat."""
         for path in reversed(self._snapshots.all()):
             try:
                 meta = self._snapshots.read_meta(path)
@@ -160,7 +168,6 @@ class Repairer:
             except Corrupted:
                 continue
             self._membership = meta.membership
-            self._found.commit = max(self._found.commit, meta.index)
             return meta.term, meta.index
         return FIRST[2], FIRST[1]
 

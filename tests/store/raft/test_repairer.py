@@ -223,3 +223,33 @@ def test_a_member_compares_its_own_data_only_if_it_has_an_identity():
     for name in ("identity", "spare/identity"):
         member.disk.remove(Path("/A/member", name))
     assert not Repairer(member.config, member.disk).is_other_cluster(listing_with_data("A"))
+
+
+@pytest.mark.parametrize(
+    ("terms", "commit"),
+    [((1, 1, 1, 1, 3), 6), ((1, 1, 1, 2), 6), ((1, 1, 2), 4), ((2,), 2)],
+    ids=["extends its own", "completes its own", "lacks two", "lacks all"],
+)
+def test_the_commit_index_covers_no_entry_of_a_log_that_conflicts_with_its_own(terms, commit):
+    """As in figure 8 of the paper, the leader of term 3 has committed entries that the leader of term 2 lacks."""
+    member = Damaged()
+    member.running.append(term=3, commit_index=6)
+    member.running.log.wal.require_sync()
+    member.running.log.sync()
+    pieces = [(DATA[at], at, term, (1, *terms)[at - 3]) for at, term in enumerate(terms, 3)]
+    end = terms[-1], len(terms) + 2
+    assert member.damage().attempt(end, pieces)
+    assert member.finish()[2] == commit
+
+
+@pytest.mark.parametrize(("terms", "commit"), [((1, 1, 1, 1), 2), ((1, 1, 2, 2, 2, 2), 7)])
+def test_a_damaged_snapshot_commits_only_the_log_that_it_was_taken_of(terms, commit):
+    """A crash has left the leader's snapshot beside the log that it was to replace."""
+    member = Damaged()
+    writer = member.running.member.storage.snapshots.write(SnapshotMeta(7, 2, member.members))
+    writer.write(b"state")
+    writer.finish()
+    member.disk.corrupt(writer.path, member.disk.size(writer.path) - 1)
+    pieces = [(DATA[at], at, term, (1, *terms)[at - 3]) for at, term in enumerate(terms, 3)]
+    assert member.damage().attempt((terms[-1], len(terms) + 2), pieces)
+    assert member.finish()[2] == commit
