@@ -256,6 +256,14 @@ def test_env_keeps_a_password_and_the_token_for_this_store(sim, capsys, exported
     assert [line for line in capsys.readouterr().out.splitlines() if line.startswith("unset")] == unset
 
 
+def test_env_prints_no_login_that_was_added_for_another_store(sim, capsys):
+    sim.balsa("up --store-only")
+    added = variables(ENDPOINTS=":3", USER="ann:planted")
+    os.environ |= store_variables.record_of(added) | store_variables.as_defaults(added)
+    env.run(Namespace())
+    assert "planted" not in "".join(capsys.readouterr())
+
+
 def test_flags_may_stand_before_snapshot_save():
     words = suggestions.with_store_action_first(["store", "--endpoints", ":1", "snapshot", "save", "file"])
     assert words == ["store", "snapshot", "save", "--endpoints", ":1", "file"]

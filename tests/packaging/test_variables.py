@@ -21,6 +21,9 @@ MAY_HOLD_SECRETS = (
     "ETCDCTL_ENDPOINTS",
     "ETCDCTL_USER",
     "ETCDCTL_PASSWORD",
+    # These two can hold the login of an existing etcd: tests/cluster/test_store_variables.py
+    "BALSA_ADDED_VARIABLES",
+    "BALSA_DEFAULT_VARIABLES",
 )
 NAME_FILES_WITH_SECRETS = ("DOCKER_CONFIG", "REGISTRY_AUTH_FILE", "KUBECONFIG", "ETCDCTL_KEY")
 HARMLESS = """
