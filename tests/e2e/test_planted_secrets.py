@@ -43,8 +43,9 @@ def test_nothing_that_is_printed_or_exported_has_a_password(tmp_path: Path, monk
     planted: dict[str, str] = defaultdict(lambda: f"planted{len(planted):03}".ljust(16, "x"))
     nobody = f"127.0.0.1:{free_port()}"
     for name in MAY_HOLD_SECRETS:
+        value = planted[name] if "PASSWORD" in name else f"http://u:{planted[name]}@{nobody}"
         monkeypatch.setenv(
-            name, planted[name] if "PASSWORD" in name else f"http://u:{planted[name]}@{nobody}"
+            name, json.dumps({"ETCDCTL_USER": value}) if name.endswith("_VARIABLES") else value
         )
     monkeypatch.setenv("NO_PROXY", "127.0.0.1")
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
