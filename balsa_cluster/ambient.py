@@ -51,7 +51,8 @@ def _record_of(added: Mapping[str, str]) -> dict[str, str]:
 def _leading_to_store(own: Mapping[str, str]) -> dict[str, str | None]:
     """Return the variables to set or unset in this process so that clients find the store with the variables
     `own`."""
-    return {**dict.fromkeys(store_variables.misleading(own)), **store_variables.leading_to(own, os.environ)}
+    unset = dict.fromkeys(store_variables.superseded(own, os.environ))
+    return {**unset, **store_variables.leading_to(own, os.environ)}
 
 
 @contextmanager

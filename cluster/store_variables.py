@@ -17,6 +17,8 @@ from collections.abc import Mapping, Sequence
 ENDPOINTS = "ETCDCTL_ENDPOINTS"
 ADDED = "BALSA_ADDED_VARIABLES"  # Its value is a JSON object of the added variables.
 DEFAULTS = "BALSA_DEFAULT_VARIABLES"  # Its value is a JSON object of the variables that are not exported.
+# Among the defaults, this key lists the variables that the user had exported for another store.
+_FOREIGN = "foreign"
 # Without any endpoints, clients try 127.0.0.1:2379, where a live store may listen. Nothing can listen here.
 NOWHERE = "unix:///dev/null/a-past-state-has-no-store"
 _LOCATIONS = (ENDPOINTS, "ETCDCTL_DISCOVERY_SRV")
@@ -60,11 +62,18 @@ def leading_to(own: Mapping[str, str], inherited: Mapping[str, str]) -> dict[str
     """Return the variables to set so that clients find the store with the variables `own`.
 
     Inherited endpoints are replaced, because a client without any would try 127.0.0.1:2379. If none are
-    inherited, `own` becomes the defaults.
+    inherited, `own` becomes the defaults. Inherited certificates and logins then stay for a command that names
+    another store, and do not apply together with the defaults.
     """
     if inherited.keys() & _LOCATIONS:
         return {**own, **record_of(own), **as_defaults({})}
-    return record_of({}) | as_defaults(own)
+    foreign = {name: inherited[name] for name in misleading(own) if name in inherited}
+    return record_of({}) | {DEFAULTS: json.dumps({**own, _FOREIGN: foreign})}
+
+
+def superseded(own: Mapping[str, str], inherited: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the names of the variables to unset before those of `leading_to` are set."""
+    return misleading(own) if inherited.keys() & _LOCATIONS else ()
 
 
 def as_defaults(own: Mapping[str, str]) -> dict[str, str]:
@@ -77,6 +86,9 @@ def with_defaults(variables: Mapping[str, str]) -> dict[str, str]:
     defaults = json.loads(variables.get(DEFAULTS) or "{}")
     if ENDPOINTS not in defaults:
         return dict(variables)
+    foreign = defaults.pop(_FOREIGN, {})
+    if not names_another_store(variables, defaults[ENDPOINTS]):
+        variables = {name: value for name, value in variables.items() if foreign.get(name) != value}
     result = completed(variables, defaults)
     added = {name: result[name] for name in result.keys() - variables.keys()}
     return result | record_of(_added(variables) | added) | as_defaults({})
@@ -109,13 +121,13 @@ def without_added(variables: Mapping[str, str]) -> dict[str, str]:
 def for_flags(variables: Mapping[str, str], arguments: Sequence[str]) -> dict[str, str]:
     """Return the environment for etcdctl with these arguments. A flag removes the added variable for the same
     setting. If the flags or the user's variables name another store, all added variables are removed."""
-    variables = with_defaults(variables)
+    given, variables = variables, with_defaults(variables)
     flags, users = _flags_as_variables(arguments), without_added(variables)
     if names_another_store(users | flags, _added(variables).get(ENDPOINTS, variables.get(ENDPOINTS, ""))):
-        return users
+        return without_added(given)
     chosen = (users | flags).keys()
-    superseded = {*flags, *(name for group in (_CERTIFICATE, _LOGIN) if group[0] in chosen for name in group)}
-    return {name: value for name, value in variables.items() if name not in superseded} | users
+    dropped = {*flags, *(name for group in (_CERTIFICATE, _LOGIN) if group[0] in chosen for name in group)}
+    return {name: value for name, value in variables.items() if name not in dropped} | users
 
 
 def _added(variables: Mapping[str, str]) -> dict[str, str]:

@@ -12,6 +12,7 @@ import pytest
 
 from balsa_cluster import ambient, pytest_store
 from balsa_cluster.balsa import Balsa
+from cluster import store_variables
 
 OWN = {"KUBECONFIG": "/own/config", "BALSA_NAME": "own", "KUBERNETES_SERVICE_HOST": "127.0.0.9"}
 
@@ -45,7 +46,7 @@ def test_the_store_of_a_test_keeps_the_settings_that_lead_nowhere(monkeypatch, l
     balsa = SimpleNamespace(home="/test", store_variables=lambda: {"ETCDCTL_ENDPOINTS": ":1", **login})
     tests = pytest_store._Tests(SimpleNamespace(_balsa=balsa))
     tests.point_variables({"balsa_store_cluster"})
-    during = [os.environ.get(name) for name in exported]
+    during = [store_variables.for_flags(os.environ, ["get", "a"]).get(name) for name in exported]
     tests.point_variables(())
     assert during == ["json", password, None]
 

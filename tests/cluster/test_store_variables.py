@@ -11,6 +11,7 @@ from unittest import mock
 
 import pytest
 
+from balsa_cluster import ambient
 from cluster import store_variables
 from cluster.chaos import command_probe, environment
 from cluster.commands import env, parser, suggestions
@@ -150,6 +151,26 @@ def test_a_script_in_a_past_state_can_name_a_live_store(tmp_path, seen_by_etcdct
     past = command_runner.environment("kubeconfig", str(tmp_path / "cache"))
     assert seen_by_etcdctl("etcdctl get a", past)["ETCDCTL_ENDPOINTS"] == store_variables.NOWHERE
     assert seen_by_etcdctl("etcdctl --endpoints :1 get a", past) == variables(CACERT="mine")
+
+
+def test_a_test_keeps_the_credentials_that_were_exported_for_the_flags_of_another_store(
+    tmp_path, seen_by_etcdctl
+):
+    mine = variables(CACERT="mine", CERT="my-crt", KEY="my-key", USER="ann:secret")
+    os.environ |= mine
+    with ambient._variables(ambient._leading_to_store(OWN)), ambient._wrapping_etcdctl(tmp_path):
+        assert seen_by_etcdctl("etcdctl get a", os.environ) == OWN
+        assert seen_by_etcdctl("ETCDCTL_USER=bob etcdctl get a", os.environ) == OWN | variables(USER="bob")
+        assert seen_by_etcdctl("etcdctl --endpoints :3 get a", os.environ) == mine
+        assert seen_by_etcdctl(f"{tmp_path}/bin/etcdctl --endpoints :3 get a", os.environ) == mine
+        other = variables(ENDPOINTS=":3")
+        assert seen_by_etcdctl("etcdctl get a", os.environ | other) == mine | other
+
+
+def test_a_test_loses_the_credentials_that_were_exported_with_other_endpoints(tmp_path, seen_by_etcdctl):
+    os.environ |= variables(ENDPOINTS=":3", USER="ann:secret")
+    with ambient._variables(ambient._leading_to_store(OWN)):
+        assert seen_by_etcdctl("etcdctl get a", os.environ) == OWN
 
 
 def test_a_past_state_exports_no_endpoints_unless_it_inherits_some(tmp_path, seen_by_etcdctl):
