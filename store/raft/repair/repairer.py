@@ -3,6 +3,7 @@
 The goal is an intact snapshot, and behind it a log that is at least as up to date (Raft §5.4.1) as the member's
 was. Such a log has every committed entry that the member has acknowledged. Its own log is one, and so is that of
 any member that is no further behind, which helps when the damage has hit an entry that was never committed.
+Another member's log must also be known to have the entries up to this member's commit index.
 
 The files change only once the goal is reached, and the damaged ones are kept in `member/damaged` until the next
 repair. A crash at any step leaves a directory that can be repaired again.
@@ -121,7 +122,8 @@ class Repairer:
                 if end > self._own_end:
                     later_ends.setdefault(name, end)
             ends = [self._own_end, *sorted(set(later_ends.values()))]
-            tried = [self._found.pool.assemble(self._base.position, end) for end in ends]
+            own, *others = (self._found.pool.assemble(self._base.position, end) for end in ends)
+            tried = [own, *(each for each in others if each.wanted or self._has_committed(each.entries))]
             self._whole = next((each for each in tried if not each.wanted), None)
             if self._whole is None and not (yield from self._fetch([each.wanted for each in tried])):
                 return False
@@ -135,7 +137,8 @@ class Repairer:
         assert found.promises is not None
         (term, index), kept = self._base.position, self._directory / KEPT
         entries = [(b"", index, term), *self._whole.entries]
-        state = WalState(found.metadata, *found.promises, self._commit_of(entries), entries)
+        commit = max(min(found.commit, entries[-1][1]), last_shared(entries, self._head))
+        state = WalState(found.metadata, *found.promises, commit, entries)
         old = [segment_path(wal, number) for number in segment_numbers(self._disk, wal)]
         self._make_empty_directory(kept)
         self._move_durably([each for each in self._snapshots.all() if each != self._base.path], kept)
@@ -149,13 +152,16 @@ class Repairer:
             self._spare_identity.write()
         _log.warning("repaired the damage", snapshot=index, last_entry=entries[-1][1], old_files=kept)
 
-    def _commit_of(self, entries: Sequence[Entry]) -> int:
-        """Return the index up to which the rebuilt log is known to be committed.
-
-        The member's files name an index in its old log, and a peer's log may have another entry there.
-        """
-        by_wal = min(self._found.commit, last_shared(entries, self._own_end))
-        return max(by_wal, last_shared(entries, self._head))
+    def _has_committed(self, entries: Sequence[Entry]) -> bool:
+        """Tell whether the snapshot and these entries of a peer are certain to include all that this member knew
+        to be committed. A more up-to-date log can lack such an entry, as in figure 8 of the Raft paper."""
+        found = self._found
+        assert found.promises is not None
+        if any(term >= found.promises.term for _, _, term in entries):
+            return True  # Their leader has all that was committed up to this member's term.
+        if any((term, index) == (found.commit_term, found.commit) for _, index, term in entries):
+            return True
+        return found.commit <= max(self._base.position[1], last_shared(entries, self._own_end))
 
     def _learn_from_heads(self) -> Position:
         """Take the members from the newest snapshot whose head is intact, even if its rest is not. Return its

@@ -35,7 +35,7 @@ class _Promises(NamedTuple):
 @dataclass(slots=True)
 class Salvage:
     """What could be read from a damaged WAL. `end` is that of the log before the damage. `last_batch` is the
-    highest number that any batch has had."""
+    highest number that any batch has had. `commit_term` is the term of the entry at `commit`, if it is known."""
 
     metadata: bytes = b""
     promises: _Promises | None = None
@@ -44,6 +44,9 @@ class Salvage:
     commit: int = 0
     last_batch: int = 0
     pool: Pool = field(default_factory=Pool)
+    commit_term: int | None = None
+    # These are the terms of the entries since the last gap, by index.
+    terms: dict[int, int] = field(default_factory=dict)
 
 
 def read(disk: Disk, directory: Path) -> Salvage:
@@ -148,6 +151,7 @@ def _replay_item(found: Salvage, item: Found | Gap | Mark) -> None:
         found.promises, found.end = _Promises(item.term, item.vote), item.last
     elif isinstance(item, Gap):
         found.promises = None
+        found.terms.clear()
         found.end = found.end if item.size_bytes < _CHANGING_BYTES else None
     else:
         _replay_record(found, *item.record)
@@ -158,16 +162,18 @@ def _replay_item(found: Salvage, item: Found | Gap | Mark) -> None:
 def _replay_record(found: Salvage, kind: Kind, payload: bytes) -> None:
     if kind is Kind.METADATA:
         found.metadata = payload
+        found.terms.clear()  # An earlier repair may have written this segment, with another log.
     elif kind is Kind.HARD_STATE:
         found.promises = _Promises(*msgpack.unpackb(payload))
     elif kind is Kind.COMMIT:
-        found.commit = max(found.commit, int.from_bytes(payload, "little"))
+        if (commit := int.from_bytes(payload, "little")) > found.commit:
+            found.commit, found.commit_term = commit, found.terms.get(commit)
     elif kind is Kind.ENTRY:
         (data, index, term), previous_term = unpack_entry(payload)
         if previous_term is None:
             previous_term = found.end[0] if found.end and found.end[1] == index - 1 else UNKNOWN
         found.pool.add(data, index, term, previous_term)
-        found.end = (term, index)
+        found.end, found.terms[index] = (term, index), term
     else:
         index, term = _PAIR.unpack_from(payload)
         found.end = (term, index - 1 if kind is Kind.TRUNCATE else index)

@@ -225,21 +225,57 @@ def test_a_member_compares_its_own_data_only_if_it_has_an_identity():
     assert not Repairer(member.config, member.disk).is_other_cluster(listing_with_data("A"))
 
 
-@pytest.mark.parametrize(
-    ("terms", "commit"),
-    [((1, 1, 1, 1, 3), 6), ((1, 1, 1, 2), 6), ((1, 1, 2), 4), ((2,), 2)],
-    ids=["extends its own", "completes its own", "lacks two", "lacks all"],
-)
-def test_the_commit_index_covers_no_entry_of_a_log_that_conflicts_with_its_own(terms, commit):
-    """As in figure 8 of the paper, the leader of term 3 has committed entries that the leader of term 2 lacks."""
+def log_of(*terms):
+    """Return the end and the pieces of a peer's log, whose entries from 3 on have these terms."""
+    pieces = [(DATA[at], at, term, (1, *terms)[at - 3]) for at, term in enumerate(terms, 3)]
+    return (terms[-1], len(terms) + 2), pieces
+
+
+def told_of_commit(commit):
+    """The leader of term 3 has committed entries of term 1, and the member has none of that leader's entries."""
     member = Damaged()
-    member.running.append(term=3, commit_index=6)
+    member.running.append(term=3, commit_index=commit)
     member.running.log.wal.require_sync()
     member.running.log.sync()
-    pieces = [(DATA[at], at, term, (1, *terms)[at - 3]) for at, term in enumerate(terms, 3)]
-    end = terms[-1], len(terms) + 2
-    assert member.damage().attempt(end, pieces)
+    return member
+
+
+@pytest.mark.parametrize(
+    ("commit", "terms", "is_taken"),
+    [
+        pytest.param(6, (1, 1, 2, 2), False, id="figure 8 of the paper"),
+        pytest.param(5, (1, 1, 2), False, id="only the last committed entry differs"),
+        pytest.param(4, (2,), False, id="too short"),
+        pytest.param(4, (1, 1, 2), True, id="it differs only after the commit index"),
+        pytest.param(2, (2,), True, id="the snapshot has all that is committed"),
+    ],
+)
+def test_another_log_replaces_its_own_only_if_it_has_the_committed_entries(commit, terms, is_taken):
+    member = told_of_commit(commit).damage()
+    assert member.attempt(*log_of(*terms)) is is_taken
+    assert is_taken or member.attempt(*log_of(1, 1, 1, 1, 3))
     assert member.finish()[2] == commit
+
+
+@pytest.mark.parametrize(
+    ("damaged", "later_term", "is_taken"),
+    [
+        pytest.param([b"<7>"], 3, True, id="its record of the committed entry is intact"),
+        pytest.param([b"<5>", b"<7>"], 3, False, id="a gap may have replaced that entry"),
+        pytest.param([b"<5>", b"<7>"], 4, True, id="the log is from the leader of its own term"),
+    ],
+)
+def test_a_log_without_the_members_last_term_needs_other_proof(damaged, later_term, is_taken):
+    member = Damaged()
+    member.running.append(term=2, commit_index=4)
+    member.running.append(DATA[7], term=2)
+    member.running.append(term=4)
+    member.running.log.sync()
+    for text in damaged:
+        member.disk.corrupt(SEGMENT, member.disk.read(SEGMENT).index(text))
+    member.repairer = Repairer(member.config, member.disk)
+    assert member.attempt(*log_of(1, 1, later_term)) is is_taken
+    assert not is_taken or member.finish() == (2, (later_term, 5), 4)
 
 
 @pytest.mark.parametrize(("terms", "commit"), [((1, 1, 1, 1), 2), ((1, 1, 2, 2, 2, 2), 7)])
@@ -250,6 +286,5 @@ def test_a_damaged_snapshot_commits_only_the_log_that_it_was_taken_of(terms, com
     writer.write(b"state")
     writer.finish()
     member.disk.corrupt(writer.path, member.disk.size(writer.path) - 1)
-    pieces = [(DATA[at], at, term, (1, *terms)[at - 3]) for at, term in enumerate(terms, 3)]
-    assert member.damage().attempt((terms[-1], len(terms) + 2), pieces)
+    assert member.damage().attempt(*log_of(*terms))
     assert member.finish()[2] == commit

@@ -173,3 +173,21 @@ def test_the_metadata_counts_even_in_a_torn_write():
 
 def test_an_old_mark_states_the_vote_for_the_records_after_it():
     assert read("... .x ... .", "old 2", [*BATCHES[:3], [entry(5, 2)]]).promises == (2, 77)
+
+
+@pytest.mark.parametrize(
+    ("last_batch", "pattern", "expected"),
+    [
+        pytest.param([commit(3)], ".", (3, 2), id="an intact entry"),
+        pytest.param([entry(4, 2), commit(3), vote(2)], "x..", (3, None), id="a gap may have replaced it"),
+        pytest.param([OPENING[0], commit(3)], "..", (3, None), id="a repair may have replaced it"),
+        pytest.param([OPENING[0], commit(2)], "..", (2, 1), id="a new segment repeats the commit index"),
+        pytest.param([commit(1)], ".", (2, 1), id="a lower commit index"),
+    ],
+)
+def test_the_term_at_the_commit_index_is_known_only_if_nothing_can_have_replaced_the_entry(
+    last_batch, pattern, expected
+):
+    batches = [OPENING, [entry(2, 1), vote(2), entry(3, 2), commit(2)], last_batch, [vote(3), entry(5, 3)]]
+    found = read(f"... .... {pattern} ..", batches=batches)
+    assert (found.commit, found.commit_term) == expected
