@@ -9,8 +9,8 @@ from control_plane.api.register.difference import Difference
 DEFAULT_WITH_UNTYPED_FORMAT = Difference(
     "default-with-untyped-format",
     kubernetes=(
-        "refuses a default other than a string or list if an `allOf`, `anyOf` or `oneOf` gives it a format "
-        "such as `int32`"
+        "refuses a default in a CustomResourceDefinition if an `allOf`, `anyOf` or `oneOf` gives it a "
+        "format such as `int32`, unless the default is a string or a list"
     ),
     balsa="accepts it",
     text="Kubernetes refuses a default that is checked against a format inside allOf, anyOf or oneOf",
@@ -30,10 +30,11 @@ CUSTOM_VALUE = Difference(
 CEL_RULE_VALUE = Difference(
     "cel-rule-value",
     kubernetes=(
-        "fails the CEL rule `self == oldSelf` if a null field disappears or an undeclared `1` becomes "
-        "`1.0`, and fails a rule that reads a `format: byte` value with `+` or `/`"
+        "fails the CEL rule `self == oldSelf` if a null field is removed, or if a field that the schema "
+        "does not declare changes from `1` to `1.0`. It also fails a rule that reads a `format: byte` value "
+        "that contains `+` or `/`."
     ),
-    balsa="sees no change, and decodes the value",
+    balsa="treats the old and new values as equal, and decodes base64 that contains `+` or `/`",
     text=(
         "Balsa accepts this, but Kubernetes refuses it, since its rules count null fields, tell an "
         "undeclared 1.0 from 1, and cannot read base64 with + or /"
@@ -45,9 +46,9 @@ DELETION_WITHOUT_CONVERSION = Difference(
     kubernetes=(
         "converts the objects of a deleted CustomResourceDefinition, so a failing webhook blocks the deletion"
     ),
-    balsa="deletes them in their stored version",
+    balsa="deletes the objects without converting them",
     text="Kubernetes needs the conversion webhook to delete objects that are stored in an earlier version",
-    condition="if several versions are stored",
+    condition="if objects are stored in several API versions",
 )
 DELETION_WITH_UNREADABLE_OBJECTS = Difference(
     "deletion-with-unreadable-objects",

@@ -6,15 +6,19 @@ from control_plane.api.register.difference import Difference, Notice
 
 STOP_DURING_POST_START = Difference(
     "stop-during-post-start",
-    kubernetes="lets a `postStart` hook end before it stops a pod, so a hook that hangs keeps the pod",
+    kubernetes=(
+        "waits for a `postStart` hook to finish before it stops a pod, so a hook that hangs blocks the stop"
+    ),
     balsa="stops the pod at once",
     text="Kubernetes would not stop this pod until the postStart hook of container {name} has ended",
     notice=Notice.EVENT,
 )
 POD_IP_DURING_POST_START = Difference(
     "pod-ip-during-post-start",
-    kubernetes="leaves out `podIP` during a pod's first `postStart` hooks",
-    balsa="reports it",
+    kubernetes=(
+        "does not report `podIP` until the `postStart` hooks of a pod's first containers have finished"
+    ),
+    balsa="reports `podIP` while the hooks run",
     text=(
         "Kubernetes would not report status.podIP until the postStart hook of container {name} has ended, "
         "so the hook must not wait for anything that needs that field"
@@ -24,35 +28,38 @@ POD_IP_DURING_POST_START = Difference(
 )
 SHORTENED_GRACE_PERIOD = Difference(
     "shortened-grace-period",
-    kubernetes="finishes a container's stop with the grace period that it began with",
-    balsa="follows a later, shorter period",
+    kubernetes="keeps the original grace period once a container has begun to stop",
+    balsa="switches to a shorter grace period if a later request sets one",
     text="Kubernetes would let container {name} use the longer grace period with which its stop began",
     notice=Notice.EVENT,
 )
 PRE_STOP_WITHOUT_GRACE_PERIOD = Difference(
     "pre-stop-without-grace-period",
     kubernetes=(
-        "runs no `preStop` hook if a pod with a grace period of 0 reaches its deadline, or its main "
-        "containers end"
+        "skips the `preStop` hooks of a pod with a grace period of 0 when the pod reaches its deadline or "
+        "its main containers exit"
     ),
-    balsa="gives the hook a second",
+    balsa="runs the hooks for up to one second",
     text="Kubernetes would skip the preStop hook of container {name}, as the grace period is 0",
     notice=Notice.EVENT,
 )
 READMITTED_POD = Difference(
     "readmitted-pod",
-    kubernetes="admits running pods again when the kubelet restarts, and may then fail them",
-    balsa="lets them run",
+    kubernetes=(
+        "repeats the admission checks for running pods when the kubelet restarts, and fails the pods that "
+        "no longer pass"
+    ),
+    balsa="keeps the pods running",
     text="Kubernetes would have failed this pod when its kubelet restarted: {reason}",
     notice=Notice.EVENT,
 )
 ENDED_CONTAINER_IN_NEW_SANDBOX = Difference(
     "ended-container-in-new-sandbox",
     kubernetes=(
-        "runs a container with its own `restartPolicy: Never` again in a new sandbox, unless the pod has "
-        "init containers"
+        "restarts an exited container when the pod's sandbox is recreated, even if the container has its "
+        "own `restartPolicy: Never`. This does not apply to a pod with init containers."
     ),
-    balsa="does not run it again",
+    balsa="does not restart the container",
     text="Kubernetes would run container {name} again in a new sandbox, despite restartPolicy: Never",
     notice=Notice.EVENT,
 )
@@ -66,25 +73,25 @@ INIT_CONTAINER_OUT_OF_MEMORY = Difference(
 KEPT_LOG = Difference(
     "kept-log",
     kubernetes=(
-        "removes the logs of an init container's earlier runs, of earlier runs in an ended pod, and of a "
-        "deleted pod that a finalizer keeps"
+        "removes the logs of an init container's earlier runs, and of any container's earlier runs once the "
+        "pod has finished. It also removes the logs of a deleted pod that is waiting for a finalizer."
     ),
-    balsa="keeps them while the pod's object exists",
+    balsa="keeps these logs as long as the Pod object exists",
     text="A log of container {name} was read that Kubernetes would have removed",
     notice=Notice.EVENT,
-    condition="when one is read",
+    condition="when such a log is read",
 )
 UNSTARTED_POD_UNDER_PRESSURE = Difference(
     "unstarted-pod-under-pressure",
-    kubernetes="evicts first the pods that have no container yet",
-    balsa="spares them",
+    kubernetes="under node pressure, first evicts the pods that have not started a container yet",
+    balsa="does not evict those pods",
     text="The node is low on {resource}, and Kubernetes would also evict pods that have not started",
     notice=Notice.EVENT,
 )
 ZERO_EVICTION_THRESHOLD = Difference(
     "zero-eviction-threshold",
     kubernetes="refuses an eviction threshold of 0",
-    balsa="never meets it",
+    balsa="accepts the threshold, which never triggers an eviction",
     text="a kubelet refuses an eviction threshold of 0; write 0%",
     notice=Notice.LOG,
 )
@@ -97,33 +104,40 @@ STATIC_POD_WITH_REFERENCES = Difference(
 )
 OWNER_OF_RENEWED_TOKEN = Difference(
     "owner-of-renewed-token",
-    kubernetes="gives a renewed token to root once an ephemeral container has another user than the pod",
-    balsa="still gives it to the pod's user",
+    kubernetes=(
+        "makes root the owner of a renewed service account token file if an ephemeral container runs as a "
+        "different user than the pod"
+    ),
+    balsa="keeps the pod's user as the owner",
     text=(
         "Kubernetes would give the next token in volume {volume} to root, because an ephemeral container "
         "has another user"
     ),
     notice=Notice.EVENT,
-    condition="if that user could not read it",
+    condition="if the pod's user could not read the file in Kubernetes",
 )
 GROUP_OF_IMAGE_USER = Difference(
     "group-of-image-user",
     kubernetes="ignores the group in an image's user, such as `USER 1000:2000`",
-    balsa="gives the container that group, except with containerd",
+    balsa="runs the container with that group, unless the runtime is containerd",
     text="Kubernetes would ignore the group in the image's USER for container {name}; set runAsGroup",
     notice=Notice.EVENT,
-    condition="if it is not the user's own group",
+    condition="if the group is not the user's own group",
 )
 MEMORY_VOLUME_ON_DISK = Difference(
     "memory-volume-on-disk",
-    kubernetes="keeps an `emptyDir` in memory even if only an ephemeral container mounts it",
-    balsa="keeps it on the disk, where writes beyond its size succeed",
+    kubernetes=(
+        "keeps an `emptyDir` with `medium: Memory` in memory even if only an ephemeral container mounts it"
+    ),
+    balsa="keeps such a volume on disk, where writes beyond its size limit succeed",
     text="Kubernetes would keep volume {volume} in memory, and refuse writes beyond its size",
     notice=Notice.EVENT,
 )
 MODE_OF_VOLUME_ROOT = Difference(
     "mode-of-volume-root",
-    kubernetes="makes the root of a Secret, ConfigMap, downward API or projected volume world-writable",
+    kubernetes=(
+        "makes the root directory of a Secret, ConfigMap, downward API or projected volume world-writable"
+    ),
     balsa="gives it the mode 0755",
     text=(
         "Kubernetes would make {path} world-writable, so sshd with StrictModes would refuse "
@@ -134,8 +148,8 @@ MODE_OF_VOLUME_ROOT = Difference(
 )
 CHILDREN_OF_TIMED_OUT_PROBE = Difference(
     "children-of-timed-out-probe",
-    kubernetes="with containerd, leaves the children of a timed-out probe running",
-    balsa="kills them, except with containerd",
+    kubernetes="with containerd, leaves the child processes of a timed-out exec probe running",
+    balsa="kills the child processes, unless the runtime is containerd",
     text=(
         "Kubernetes with containerd would leave the command's child processes running after the timeout, "
         "and may wait for them; give them a timeout of their own"
@@ -144,8 +158,11 @@ CHILDREN_OF_TIMED_OUT_PROBE = Difference(
 )
 OPEN_OUTPUT_OF_PROBE = Difference(
     "open-output-of-probe",
-    kubernetes="with containerd, waits beyond a probe's timeout for children that hold its output",
-    balsa="takes the command's result at the timeout, except with containerd",
+    kubernetes=(
+        "with containerd, waits beyond an exec probe's timeout if child processes keep the command's output "
+        "open"
+    ),
+    balsa="stops waiting at the timeout and uses the command's exit code, unless the runtime is containerd",
     text=(
         "Kubernetes with containerd would wait beyond the timeout for the command's background processes; "
         "redirect their output"
@@ -156,63 +173,69 @@ EARLIER_OUTPUT_ON_ATTACH = Difference(
     "earlier-output-on-attach",
     kubernetes="sends only new output to a client that attaches",
     balsa=(
-        "also sends the first client of an interactive container up to 64 KiB of earlier output, except "
-        "with containerd"
+        "also sends up to 64 KiB of earlier output to the first client that attaches to an interactive "
+        "container, unless the runtime is containerd"
     ),
     text="Kubernetes would not send an attached client what the container wrote earlier; read its log",
     notice=Notice.EVENT,
-    condition="if that includes a whole line",
+    condition="if the earlier output includes a complete line",
 )
 EXEC_WITHOUT_CLIENT = Difference(
     "exec-without-client",
-    kubernetes="lets the command of an exec go on when its client leaves",
-    balsa="[may send it SIGHUP](#streams-and-logs)",
+    kubernetes="keeps the command of an exec running when the client disconnects",
+    balsa="[may send SIGHUP to the command](#streams-and-logs)",
     text="Kubernetes would let the command of an exec go on without its client; it got SIGHUP",
     notice=Notice.EVENT,
 )
 HALF_CLOSED_FORWARD = Difference(
     "half-closed-forward",
-    kubernetes="over WebSocket channels, closes a forwarded connection a second after the pod has ended its side",
-    balsa="waits until the client is silent for a second",
+    kubernetes=(
+        "closes a port-forward connection over WebSocket channels one second after the pod has closed its "
+        "side"
+    ),
+    balsa="keeps the connection open until the client has sent nothing for one second",
     text="Kubernetes would close a forwarded connection a second after the pod has ended its side",
     notice=Notice.EVENT,
-    condition="if data comes later",
+    condition="if the client sends data after the first second",
 )
 DAMAGED_LOG_RECORD = Difference(
     "damaged-log-record",
-    kubernetes="fails if the first record that it reads of a log is damaged",
+    kubernetes="fails a log request if the first record that it reads is damaged",
     balsa="skips the record",
     text="Kubernetes would fail to read this log, because its first record is damaged",
     notice=Notice.EVENT,
 )
 SLOW_LOG_FOLLOWER = Difference(
     "slow-log-follower",
-    kubernetes="skips rotated files of a log when a follower is slow",
-    balsa="follows through all that are still there",
+    kubernetes="skips rotated log files if a client that follows the log reads too slowly",
+    balsa="sends all rotated files that still exist",
     text="Kubernetes would skip rotated files of this log, because its follower is too slow",
     notice=Notice.EVENT,
 )
 ADDED_CONTENT_LENGTH = Difference(
     "added-content-length",
-    kubernetes="with ingress-nginx, adds no length to a POST, PUT or PATCH without a body",
+    kubernetes="with ingress-nginx, does not add `Content-Length` to a POST, PUT or PATCH without a body",
     balsa="adds `Content-Length: 0`",
     text="ingress-nginx would not add Content-Length: 0 to this request, and some servers need it",
     notice=Notice.INGRESS_HEADER,
 )
 STREAMED_REQUEST = Difference(
     "streamed-request",
-    kubernetes="with ingress-nginx, holds a chunked request until it is whole",
-    balsa="streams it if it is unfinished 1 s after its first MiB or its `Expect: 100-continue`",
+    kubernetes="with ingress-nginx, buffers a chunked request until it is complete",
+    balsa=(
+        "starts to stream the request to the backend if it is still incomplete 1 s after its first MiB, or "
+        "1 s after its `Expect: 100-continue` header"
+    ),
     text="ingress-nginx would wait for the whole request; set proxy-request-buffering to off",
     notice=Notice.INGRESS_HEADER,
-    condition="if the backend accepts the request before its end",
+    condition="if the backend sends a success response before the request is complete",
 )
 REQUEST_SENT_IN_CHUNKS = Difference(
     "request-sent-in-chunks",
-    kubernetes="with ingress-nginx, gives every chunked request a length",
+    kubernetes="with ingress-nginx, forwards every chunked request with a `Content-Length`",
     balsa=(
-        "sends chunks if it streams the request, or if the request [does not fit in "
-        "memory](#ingress-beside-nginx)"
+        "forwards the request in chunks if it streams the request (see `streamed-request`), or if the "
+        "request [does not fit in memory](#ingress-beside-nginx)"
     ),
     text="ingress-nginx would send this request with a Content-Length, and Balsa sent chunks",
     notice=Notice.INGRESS_HEADER,

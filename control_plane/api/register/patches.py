@@ -30,14 +30,16 @@ DIRECTIVE_AFTER_ORDERED_ITEMS = Difference(
 PATCH_REMOVES_API_VERSION = Difference(
     "patch-removes-api-version",
     kubernetes="refuses a patch that removes `apiVersion`",
-    balsa="keeps the version",
+    balsa="applies the patch, but keeps `apiVersion`",
     text="Kubernetes refuses a patch that removes apiVersion",
     refusal=HTTPStatus.BAD_REQUEST,
 )
 UNESCAPED_PATCH_TEST = Difference(
     "unescaped-patch-test",
-    kubernetes="fails a JSON patch's `test` of a text with an unescaped `<`, `>` or `&`",
-    balsa="compares the texts",
+    kubernetes=(
+        "fails the `test` operation of a JSON patch if its value contains an unescaped `<`, `>` or `&`"
+    ),
+    balsa="passes the test if the values are equal",
     text="Kubernetes fails a test in a JSON patch unless <, > and & are written as Unicode escapes",
     refusal=HTTPStatus.UNPROCESSABLE_ENTITY,
 )
@@ -54,7 +56,7 @@ SHARED_EMPTY_LIST = Difference(
         "reports a conflict if a second manager applies an empty list that is stored as `null`, such as "
         "`rules: []`"
     ),
-    balsa="lets both own it",
+    balsa="lets both field managers own the list",
     text=(
         "an empty list has another field manager: Balsa shares it, but Kubernetes stores it as null and "
         "reports a conflict"
@@ -64,15 +66,19 @@ SHARED_EMPTY_LIST = Difference(
 LAST_APPLIED_OF_OTHER_VERSION = Difference(
     "last-applied-of-other-version",
     kubernetes=(
-        "ignores a last-applied annotation of another API version, so `kubectl apply --server-side` conflicts"
+        "ignores a last-applied annotation that has a different `apiVersion`, so `kubectl apply "
+        "--server-side` reports a conflict"
     ),
-    balsa="follows the annotation",
+    balsa="uses the annotation, and reports no conflict for the fields in it",
     text="Kubernetes reports a conflict, since it ignores a last-applied annotation of another version",
     refusal=HTTPStatus.CONFLICT,
 )
 APPLIED_SET_OF_MAPS = Difference(
     "applied-set-of-maps",
-    kubernetes="refuses a server-side apply of a set whose items are maps or lists",
+    kubernetes=(
+        "refuses a server-side apply of a list with `x-kubernetes-list-type: set` whose items are maps or "
+        "lists"
+    ),
     balsa="applies it",
     text="Kubernetes refuses a server-side apply of a set whose items are maps or lists",
     refusal=HTTPStatus.INTERNAL_SERVER_ERROR,
@@ -93,7 +99,10 @@ APPLIED_SCALE_WITH_UNKNOWN_FIELDS = Difference(
 )
 APPLIED_CUSTOM_SCALE = Difference(
     "applied-custom-scale",
-    kubernetes="answers 500 to an apply of a custom object's Scale if the replicas change or have no manager",
+    kubernetes=(
+        "returns 500 for a server-side apply to a custom object's `scale` subresource if the replica count "
+        "changes or has no field manager"
+    ),
     balsa="applies it",
     text="Kubernetes answers 500 to this apply of a custom object's Scale; use a merge patch",
     refusal=HTTPStatus.INTERNAL_SERVER_ERROR,

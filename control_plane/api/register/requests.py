@@ -9,7 +9,7 @@ from control_plane.api.register.difference import Difference
 TOLERATE_UNREADY_ANNOTATION = Difference(
     "tolerate-unready-annotation",
     kubernetes="ignores the annotation `service.alpha.kubernetes.io/tolerate-unready-endpoints`",
-    balsa='takes `"true"` for `publishNotReadyAddresses`',
+    balsa='treats the value `"true"` like `publishNotReadyAddresses: true`',
     text="Kubernetes ignores the annotation {annotation}; set spec.publishNotReadyAddresses instead",
 )
 SHARED_HEALTH_CHECK_PORT = Difference(
@@ -28,8 +28,11 @@ RESERVED_CLUSTER_IP = Difference(
 )
 NODE_PORT_OUTSIDE_RANGE = Difference(
     "node-port-outside-range",
-    kubernetes="refuses a `nodePort` outside the range with `allocateLoadBalancerNodePorts: false`",
-    balsa="allocates it",
+    kubernetes=(
+        "refuses a `nodePort` outside the node port range, even if the Service has "
+        "`allocateLoadBalancerNodePorts: false`"
+    ),
+    balsa="allocates the port for such a Service",
     text="Kubernetes refuses the node port {port}, which is outside the range {ports}",
     refusal=HTTPStatus.UNPROCESSABLE_ENTITY,
 )
@@ -39,7 +42,10 @@ LOOPBACK_ENDPOINT = Difference(
     balsa="accepts it",
     text="Kubernetes refuses an endpoint in the loopback range (127.0.0.0/8, ::1/128)",
     refusal=HTTPStatus.UNPROCESSABLE_ENTITY,
-    condition="unless it has a `targetRef`: pods on a node without namespaces have such addresses",
+    condition=(
+        "unless the endpoint has a `targetRef`, because pods have loopback addresses on a node without "
+        "network namespaces"
+    ),
 )
 NODE_WITHOUT_SWAP_CAPACITY = Difference(
     "node-without-swap-capacity",
@@ -50,28 +56,28 @@ NODE_WITHOUT_SWAP_CAPACITY = Difference(
 )
 IMAGE_VOLUME_WITHOUT_REFERENCE = Difference(
     "image-volume-without-reference",
-    kubernetes="after 1.36, refuses a template whose image volume has no reference",
-    balsa="refuses only the pod",
+    kubernetes="after 1.36, refuses a pod template whose image volume has no `reference`",
+    balsa="accepts the template, but refuses the pods that are created from it",
     text="Kubernetes refuses a pod template whose image volume has no reference",
     refusal=HTTPStatus.UNPROCESSABLE_ENTITY,
 )
 EMPTY_CLASS_PARAMETERS = Difference(
     "empty-class-parameters",
     kubernetes="refuses `parameters: {}` in an update of a StorageClass",
-    balsa="sees no change",
+    balsa="treats the empty map as unset, and accepts the update",
     text="Kubernetes refuses `parameters: {{}}` in an update of a StorageClass; leave the field out",
     refusal=HTTPStatus.UNPROCESSABLE_ENTITY,
 )
 TEMPLATE_GENERATION_NOT_A_NUMBER = Difference(
     "template-generation-not-a-number",
     kubernetes="refuses a DaemonSet whose annotation `deprecated.daemonset.template.generation` is not a number",
-    balsa="overwrites it",
+    balsa="overwrites the annotation",
     text="Kubernetes refuses an annotation {annotation} that is not a number",
     refusal=HTTPStatus.BAD_REQUEST,
 )
 EMPTY_POD_CLAIMS = Difference(
     "empty-pod-claims",
-    kubernetes="refuses `claims: []` in the resources of a whole pod",
+    kubernetes="refuses `claims: []` in a pod's `spec.resources`",
     balsa="drops the field",
     text="Kubernetes refuses `claims: []` in the resources of a whole pod; leave the field out",
     refusal=HTTPStatus.UNPROCESSABLE_ENTITY,
@@ -79,7 +85,7 @@ EMPTY_POD_CLAIMS = Difference(
 ZERO_DELETION_TIMESTAMP = Difference(
     "zero-deletion-timestamp",
     kubernetes="refuses an update that adds the `deletionTimestamp` `0001-01-01T00:00:00Z`",
-    balsa="takes the time as unset",
+    balsa="treats that timestamp as unset",
     text="Kubernetes refuses an update that adds a deletionTimestamp, even the zero time",
     refusal=HTTPStatus.UNPROCESSABLE_ENTITY,
 )
@@ -89,20 +95,26 @@ EMPTY_IMMUTABLE_DATA = Difference(
         "refuses an update of an immutable Secret with `data: {}`, or of an immutable ConfigMap with "
         "`binaryData: {}`"
     ),
-    balsa="sees no change",
+    balsa="treats the empty map as unset, and accepts the update",
     text="Kubernetes refuses `{key}: {{}}` in an update of an immutable object; leave the field out",
     refusal=HTTPStatus.UNPROCESSABLE_ENTITY,
 )
 MISSPELLED_TYPE_KEY = Difference(
     "misspelled-type-key",
-    kubernetes="reads a key such as `Apiversion` or `Kind` as the object's type, and refuses a wrong one",
-    balsa="treats it as an unknown field",
+    kubernetes=(
+        "reads a wrongly capitalised key, such as `Apiversion` or `Kind`, as `apiVersion` or `kind`, and "
+        "refuses the request if the value is wrong"
+    ),
+    balsa="treats the key as an unknown field",
     text="Kubernetes reads the key {key} as {field}, and refuses its value",
     refusal=HTTPStatus.BAD_REQUEST,
 )
 REVIVED_CONTAINER = Difference(
     "revived-container",
-    kubernetes="refuses a pod's status in which a container that may not restart is no longer terminated",
+    kubernetes=(
+        "refuses a pod status update that moves a container out of the terminated state, if the container "
+        "is not allowed to restart"
+    ),
     balsa="accepts it",
     text="Kubernetes refuses a status in which the container {name} is no longer terminated",
     refusal=HTTPStatus.UNPROCESSABLE_ENTITY,
@@ -123,21 +135,29 @@ EMPTY_PRECONDITION = Difference(
 )
 BLANK_TOKEN = Difference(
     "blank-token",
-    kubernetes="answers a TokenReview of a token of blanks with the anonymous user, as authenticated",
-    balsa="answers that the token is invalid",
+    kubernetes=(
+        "reports a token that contains only whitespace as authenticated in a TokenReview, with the "
+        "anonymous user"
+    ),
+    balsa="reports that the token is invalid",
     text="Kubernetes authenticates a token of blanks as system:anonymous if anonymous requests are allowed",
 )
 NO_CONTAINER_NAMED = Difference(
     "no-container-named",
-    kubernetes="refuses a log, exec or attach request without a container if the pod has several",
-    balsa="follows the annotation `kubectl.kubernetes.io/default-container`",
+    kubernetes=(
+        "refuses a log, exec or attach request that does not name a container if the pod has several "
+        "containers"
+    ),
+    balsa="uses the container that the annotation `kubectl.kubernetes.io/default-container` names",
     text="Kubernetes refuses a request that names no container if the pod has several",
     refusal=HTTPStatus.BAD_REQUEST,
 )
 LOG_STREAM_OPTION = Difference(
     "log-stream-option",
-    kubernetes="refuses `stream=` for logs, unless an alpha gate is on",
-    balsa="serves it, also with `tailLines`",
+    kubernetes=(
+        "refuses the log option `stream`, unless the alpha feature gate `PodLogsQuerySplitStreams` is enabled"
+    ),
+    balsa="supports the option, even together with `tailLines`",
     text="Kubernetes refuses the option `stream`, unless the alpha gate PodLogsQuerySplitStreams is on",
     refusal=HTTPStatus.UNPROCESSABLE_ENTITY,
 )
@@ -150,8 +170,8 @@ ENCODED_SLASH_IN_PROXY = Difference(
 OVERHEAD_DIFFERS_FROM_CLASS = Difference(
     "overhead-differs-from-class",
     kubernetes=(
-        "refuses a pod whose overhead a reinvoked webhook or policy has made differ from that of its "
-        "RuntimeClass"
+        "refuses a pod if a reinvoked webhook or policy changes its `overhead` so that it no longer matches "
+        "the RuntimeClass"
     ),
     balsa="accepts it",
     text="Kubernetes refuses a pod whose overhead differs from that of its RuntimeClass",
@@ -159,8 +179,8 @@ OVERHEAD_DIFFERS_FROM_CLASS = Difference(
 )
 OVERHEAD_MEETS_LIMIT_RANGE = Difference(
     "overhead-meets-limit-range",
-    kubernetes="refuses a pod that meets a LimitRange's minimum or ratio only if its overhead is counted",
-    balsa="accepts it",
+    kubernetes="does not count a pod's `overhead` towards a LimitRange's minimum or ratio",
+    balsa="also accepts a pod that satisfies the LimitRange only when the overhead is counted",
     text="Kubernetes does not count overhead, and refuses this pod: {violation}",
     refusal=HTTPStatus.FORBIDDEN,
 )
@@ -187,7 +207,10 @@ UNKNOWN_PARAM_KIND = Difference(
 )
 ESCALATE_BY_NAME_ON_CREATE = Difference(
     "escalate-by-name-on-create",
-    kubernetes="refuses a POST of a role that needs `escalate`, if that verb is limited by `resourceNames`",
+    kubernetes=(
+        "refuses a POST of a role that requires the `escalate` permission, if the user has that permission "
+        "only for certain `resourceNames`"
+    ),
     balsa="accepts it if the role has one of those names",
     text="Kubernetes refuses to create this role: the verb escalate with resourceNames does not apply to a POST",
     refusal=HTTPStatus.FORBIDDEN,

@@ -15,7 +15,10 @@ EXTRA_SLASH = Difference(
 )
 EXTRA_PATH_SEGMENT = Difference(
     "extra-path-segment",
-    kubernetes="refuses a path that continues after a built-in subresource, or that has a Namespace in a namespace",
+    kubernetes=(
+        "refuses a path with extra segments after a built-in subresource, and a path such as "
+        "`/api/v1/namespaces/a/namespaces/a`"
+    ),
     balsa="ignores the extra segments",
     text="Kubernetes does not serve this path, because it has extra segments",
     refusal=HTTPStatus.NOT_FOUND,
@@ -30,7 +33,7 @@ WATCH_WITHOUT_NAMESPACE = Difference(
 WATCH_OF_OBJECT_PATH = Difference(
     "watch-of-object-path",
     kubernetes="ignores `?watch=true` on the path of one object, and returns the object",
-    balsa="watches the object, but returns it under the strict setting",
+    balsa="starts a watch of the object. With the strict setting, it returns the object as Kubernetes does.",
     text="Kubernetes ignores the option watch for one object; use fieldSelector=metadata.name=NAME on its collection",
 )
 UNPUBLISHED_METHOD = Difference(
@@ -45,8 +48,11 @@ UNPUBLISHED_METHOD = Difference(
 )
 MALFORMED_NUMBER = Difference(
     "malformed-number",
-    kubernetes="refuses an empty number in a query, such as `limit=`, and a log option such as `tailLines=1_000`",
-    balsa="ignores the empty parameter, and reads the number",
+    kubernetes=(
+        "refuses a numeric query parameter that is empty, such as `limit=`, and a malformed number in a log "
+        "option, such as `tailLines=1_000`"
+    ),
+    balsa="ignores the empty parameter, and reads `1_000` as 1000",
     text="Kubernetes refuses the query parameter {name}, because its value is not a 64-bit integer",
     refusal=HTTPStatus.BAD_REQUEST,
 )
@@ -67,7 +73,7 @@ EMPTY_PROPAGATION_POLICY = Difference(
 EMPTY_ORPHAN_OPTION_WITH_POLICY = Difference(
     "empty-orphan-option-with-policy",
     kubernetes="refuses a deletion whose query has a `propagationPolicy` and an empty `orphanDependents=`",
-    balsa="follows the policy",
+    balsa="ignores `orphanDependents`, and uses the `propagationPolicy`",
     text="Kubernetes refuses an empty orphanDependents together with a propagationPolicy; leave the option out",
     refusal=HTTPStatus.UNPROCESSABLE_ENTITY,
 )
@@ -94,29 +100,36 @@ CONTINUE_IN_WATCH = Difference(
 )
 COLLECTION_VERSION_AS_PRECONDITION = Difference(
     "collection-version-as-precondition",
-    kubernetes="also requires each object to have the `resourceVersion` in the query of a collection's deletion",
-    balsa="uses it only to list the objects",
+    kubernetes=(
+        "when it deletes a collection, treats the `resourceVersion` in the query as a precondition for each "
+        "object"
+    ),
+    balsa="uses the `resourceVersion` only to list the objects",
     text="Kubernetes refuses to delete objects whose resourceVersion differs from the one in the query",
     refusal=HTTPStatus.CONFLICT,
 )
 MALFORMED_SCALE_VERSION = Difference(
     "malformed-scale-version",
-    kubernetes="refuses to read a `scale` if the `resourceVersion` in the query is not a number",
-    balsa="ignores it",
+    kubernetes=(
+        "refuses a GET of the `scale` subresource if the `resourceVersion` in the query is not a number"
+    ),
+    balsa="ignores the `resourceVersion`",
     text="Kubernetes refuses a resourceVersion that is not a number",
     refusal=HTTPStatus.INTERNAL_SERVER_ERROR,
 )
 PROBE_WITH_INVALID_CREDENTIALS = Difference(
     "probe-with-invalid-credentials",
     kubernetes="refuses invalid credentials for `/healthz`, `/livez` and `/readyz`",
-    balsa="answers if anonymous requests are allowed",
+    balsa="serves the health check if anonymous requests are allowed",
     text="Kubernetes refuses a health check with invalid credentials",
     refusal=HTTPStatus.UNAUTHORIZED,
 )
 PROBE_WITHOUT_PERMISSION = Difference(
     "probe-without-permission",
-    kubernetes="requires a role such as `system:monitoring` for a single health check, such as `/readyz/etcd`",
-    balsa="answers if anonymous requests are allowed",
+    kubernetes=(
+        "requires a role such as `system:monitoring` for an individual health check, such as `/readyz/etcd`"
+    ),
+    balsa="serves the health check without that role if anonymous requests are allowed",
     text="Kubernetes refuses this health check, because the user has no permission for its path",
     refusal=HTTPStatus.FORBIDDEN,
 )
