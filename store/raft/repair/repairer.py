@@ -137,7 +137,7 @@ class Repairer:
         assert found.promises is not None
         (term, index), kept = self._base.position, self._directory / KEPT
         entries = [(b"", index, term), *self._whole.entries]
-        commit = max(min(found.commit, entries[-1][1]), last_shared(entries, self._head))
+        commit = max(index, min(found.commit, entries[-1][1]), last_shared(entries, self._head))
         state = WalState(found.metadata, *found.promises, commit, entries)
         old = [segment_path(wal, number) for number in segment_numbers(self._disk, wal)]
         self._make_empty_directory(kept)
@@ -157,11 +157,12 @@ class Repairer:
         to be committed. A more up-to-date log can lack such an entry, as in figure 8 of the Raft paper."""
         found = self._found
         assert found.promises is not None
-        if any(term >= found.promises.term for _, _, term in entries):
-            return True  # Their leader has all that was committed up to this member's term.
-        if any((term, index) == (found.commit_term, found.commit) for _, index, term in entries):
+        if found.commit <= max(self._base.position[1], last_shared(entries, self._own_end)):
             return True
-        return found.commit <= max(self._base.position[1], last_shared(entries, self._own_end))
+        if found.commit_term is not None:
+            return any((term, index) == (found.commit_term, found.commit) for _, index, term in entries)
+        # A leader has all that was committed up to its term.
+        return any(term >= found.promises.term for _, _, term in entries)
 
     def _learn_from_heads(self) -> Position:
         """Take the members from the newest snapshot whose head is intact, even if its rest is not. Return its

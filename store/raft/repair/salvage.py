@@ -173,7 +173,13 @@ def _replay_record(found: Salvage, kind: Kind, payload: bytes) -> None:
         if previous_term is None:
             previous_term = found.end[0] if found.end and found.end[1] == index - 1 else UNKNOWN
         found.pool.add(data, index, term, previous_term)
-        found.end, found.terms[index] = (term, index), term
+        _set_end(found, term, index)
     else:
         index, term = _PAIR.unpack_from(payload)
-        found.end = (term, index - 1 if kind is Kind.TRUNCATE else index)
+        _set_end(found, term, index - 1 if kind is Kind.TRUNCATE else index)
+
+
+def _set_end(found: Salvage, term: int, index: int) -> None:
+    found.end, found.terms[index] = (term, index), term
+    if index == found.commit:
+        found.commit_term = term

@@ -257,6 +257,21 @@ def test_another_log_replaces_its_own_only_if_it_has_the_committed_entries(commi
     assert member.finish()[2] == commit
 
 
+def test_a_log_of_its_own_term_must_agree_with_what_a_fetched_snapshot_has_committed():
+    """The leader of term 3 has committed entry 5 of term 1, and the member has never learnt of that term."""
+    member = Damaged()
+    member.running.append(term=2)
+    member.running.log.sync()
+    assert member.damage().attempt(offer=5, data=member.snapshot(5))
+    member.repairer.finish()
+    storage = open_storage(member.config, member.disk)
+    storage.log.wal.close()
+    member.disk.corrupt(storage.snapshots.latest(), 0)
+    member.repairer = Repairer(member.config, member.disk)
+    end, pieces = log_of(1, 1, 2)
+    assert not member.attempt(end, [(DATA[2], 2, 1, 0), *pieces])
+
+
 @pytest.mark.parametrize(
     ("damaged", "later_term", "is_taken"),
     [

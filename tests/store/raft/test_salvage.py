@@ -182,6 +182,8 @@ def test_an_old_mark_states_the_vote_for_the_records_after_it():
         pytest.param([entry(4, 2), commit(3), vote(2)], "x..", (3, None), id="a gap may have replaced it"),
         pytest.param([OPENING[0], commit(3)], "..", (3, None), id="a repair may have replaced it"),
         pytest.param([OPENING[0], commit(2)], "..", (2, 1), id="a new segment repeats the commit index"),
+        pytest.param([OPENING[0], commit(3), entry(3, 3)], "...", (3, 3), id="a repair has written it"),
+        pytest.param([pair(Kind.RESET, 4, 3), commit(4)], "..", (4, 3), id="the last entry of a snapshot"),
         pytest.param([commit(1)], ".", (2, 1), id="a lower commit index"),
     ],
 )
