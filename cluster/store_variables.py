@@ -86,12 +86,20 @@ def with_defaults(variables: Mapping[str, str]) -> dict[str, str]:
     defaults = json.loads(variables.get(DEFAULTS) or "{}")
     if ENDPOINTS not in defaults:
         return dict(variables)
-    foreign = defaults.pop(_FOREIGN, {})
-    if not names_another_store(variables, defaults[ENDPOINTS]):
-        variables = {name: value for name, value in variables.items() if foreign.get(name) != value}
-    result = completed(variables, defaults)
+    variables = without_foreign(variables)
+    result = completed(variables, {name: value for name, value in defaults.items() if name != _FOREIGN})
     added = {name: result[name] for name in result.keys() - variables.keys()}
     return result | record_of(_added(variables) | added) | as_defaults({})
+
+
+def without_foreign(variables: Mapping[str, str]) -> dict[str, str]:
+    """Return the environment without the certificates and the login that were inherited together with no endpoints,
+    and that the defaults replace. They stay if they were changed since, or if the variables name another store."""
+    defaults = json.loads(variables.get(DEFAULTS) or "{}")
+    foreign = (
+        {} if names_another_store(variables, defaults.get(ENDPOINTS, "")) else defaults.get(_FOREIGN, {})
+    )
+    return {name: value for name, value in variables.items() if foreign.get(name) != value}
 
 
 def completed(inherited: Mapping[str, str], own: Mapping[str, str]) -> dict[str, str]:

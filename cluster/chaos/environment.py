@@ -29,7 +29,7 @@ def of_checks(home: Home, argv: Sequence[str] = ()) -> dict[str, str]:
     if (spec := spec_file.load(home)) is None:
         return variables
     own = StoreAccess.of(home, spec).variables()
-    variables = store_variables.without_added(variables)
+    variables = store_variables.without_added(store_variables.without_foreign(variables))
     if _has_another_ca(variables, own):
         return variables
     variables |= store_variables.as_defaults(own)

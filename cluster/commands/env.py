@@ -62,7 +62,8 @@ def lead_to_own_store(words: list[str]) -> None:
     if "--endpoints" in flags:
         _export(store_variables.for_flags(os.environ, words))
         return
-    _export(store_variables.without_added(os.environ))  # The caller may have chosen another cluster since.
+    # The caller may have chosen another cluster since.
+    _export(store_variables.without_added(store_variables.without_foreign(os.environ)))
     if "--endpoint" not in flags:
         moment.require_present("store")
     if selection.typed_name:

@@ -167,6 +167,17 @@ def test_a_test_keeps_the_credentials_that_were_exported_for_the_flags_of_anothe
         assert seen_by_etcdctl("etcdctl get a", os.environ | other) == mine | other
 
 
+def test_balsas_commands_in_a_test_ignore_the_credentials_of_another_store(sim, capsys):
+    sim.balsa("up --store-only")
+    os.environ |= variables(CACERT="mine", USER="ann:secret")
+    os.environ |= store_variables.leading_to(env.variables(sim.home, sim.spec), os.environ)
+    assert connection.find(parser._parse(["store", "get", "a"])).login is None
+    assert environment.of_checks(sim.home, ["./test.sh"])["ETCDCTL_ENDPOINTS"].count("https://") == 3
+    env.lead_to_own_store(["store", "snapshot", "save", "file"])
+    assert os.environ["ETCDCTL_ENDPOINTS"].count("https://") == 3
+    assert "warning" not in capsys.readouterr().err
+
+
 def test_a_test_loses_the_credentials_that_were_exported_with_other_endpoints(tmp_path, seen_by_etcdctl):
     os.environ |= variables(ENDPOINTS=":3", USER="ann:secret")
     with ambient._variables(ambient._leading_to_store(OWN)):

@@ -105,7 +105,7 @@ def _timeout_s(args: Namespace) -> float:
 
 def _exported_login(args: Namespace, access: StoreAccess) -> Login | None:
     """Return the login of `ETCDCTL_USER`, unless it belongs to another store or to another client certificate."""
-    user = os.environ.get("ETCDCTL_USER", "")
+    user = store_variables.without_foreign(os.environ).get("ETCDCTL_USER", "")
     if not user or args.cert or store_variables.names_another_store(os.environ, access.servers):
         return None
     password = args.password or os.environ.get("ETCDCTL_PASSWORD", "")
