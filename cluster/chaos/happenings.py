@@ -37,6 +37,7 @@ _FIELD = re.compile(r' (\w+)=(?:"([^"]*)"|(\S*))')
 _MAX_READ_BYTES = 1024 * 1024  # of one log at a time
 _SUCCESSOR_S = 2.0  # the end of the store's leader waits so long to be told together with its successor
 _REORDER_S = 0.3  # the supervisor may log an end after the members have logged the election that it caused
+_ROUNDING_S = 0.05  # An uptime may be rounded up by this much, which would put a restart before the end.
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,7 +115,7 @@ def changes(before: Sequence[health.Row], after: Sequence[health.Row], now: floa
     for row in after:
         name, old = row["name"], known.get(row["name"])
         if old and row["pid"] not in (0, old["pid"]):
-            yield Happening(now - row["uptime_s"], STARTED, name)
+            yield Happening(now - row["uptime_s"] + _ROUNDING_S, STARTED, name)
         if what := _change(old, row, was_away.get(name), is_away.get(name)) if old else "added":
             is_cause = name in is_away and row["component"] == "store"
             at = now if row["pid"] else now + _REORDER_S  # after the ends of all that were killed with it

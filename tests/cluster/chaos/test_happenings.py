@@ -119,3 +119,10 @@ def test_the_end_of_the_cluster_is_reported_and_its_terms_may_start_again():
         "the cluster is not running any more; `balsa up` starts it again",
         "store-1 leads the store, in term 1",
     ]
+
+
+def test_an_immediate_restart_is_told_after_the_end_although_the_uptime_was_rounded_up(logs):
+    logs.write("supervisor", 1, KILLED.format("store-1"))
+    started = changes(members(), members({"pid": 2, "uptime_s": round(0.26, 1)}), NOON + 1.27)
+    told = Narrator("store-2", 1).tell([*logs._reader.news(), *started], NOON + 5)
+    assert [text for _, text in told] == ["store-1 was killed", "store-1 was started again"]
