@@ -64,13 +64,13 @@ class Repairer:
         self._membership = Membership.unpack(members)
         self._snapshots = SnapshotStore(disk, self._directory / "snap")
         self._fetched = SnapshotStore(disk, self._directory / "fetched")
-        self._head = listed_at = self._learn_from_heads()
+        self._head = self._learn_from_heads()
         self._base = _Base((FIRST[2], FIRST[1]))
         if (intact := self._snapshots.newest_intact()) is not None:
             path, meta = intact
             self._base = _Base((meta.term, meta.index), path)
-        known = self._found.pool.longest(listed_at, self._own_end)
-        self._membership = after_changes(self._membership, known, listed_at[1], self._found.commit)
+        known = self._found.pool.longest(self._head, self._own_end)
+        self._membership = after_changes(self._membership, known, self._head[1], self._found.commit)
         self._ends: dict[str, Position] = {}  # where the log ends at each member that has answered
         self._refused: set[tuple[str, int]] = set()  # (member, index) of the snapshots that are of no use
         self._whole: Assembled | None = None
