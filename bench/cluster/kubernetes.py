@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 
+from bench import peer_etcd
 from bench.versions import Code
 from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec
@@ -76,6 +77,7 @@ def _commands(home: Home, ports: dict[str, int]) -> Iterator[list[str]]:
             f"--listen-peer-urls=http://127.0.0.1:{ports['store-1/peer']}",
         ),
         *(f"--listen-client-urls={store}", f"--advertise-client-urls={store}"),
+        *peer_etcd.http_flags(store),
         *(
             f"--cert-file={pki}/store-1.crt",
             f"--key-file={pki}/store-1.key",
@@ -102,6 +104,7 @@ def member_command(home: Home, spec: ClusterSpec, name: str) -> list[str]:
         *("etcd", f"--name={name}", f"--data-dir={home.root / 'etcd' / name}"),
         *(f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"),
         *(f"--listen-client-urls={client}", f"--advertise-client-urls={client}"),
+        *peer_etcd.http_flags(client),
         f"--initial-cluster={members}",
         *(f"--{side}{each}" for side in ("", "peer-") for each in files),
     ]

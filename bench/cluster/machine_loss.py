@@ -20,6 +20,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from bench import peer_etcd
 from bench.cluster.kubernetes import apiserver_command
 from cluster import outages
 from cluster.home import Home
@@ -168,6 +169,7 @@ def _start_kubernetes(host: Host, servers: list[Host], stack: ExitStack) -> None
         *("etcd", f"--name={host.name}", f"--data-dir={host.directory}/etcd"),
         *(f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"),
         *(f"--listen-client-urls={client}", f"--advertise-client-urls={client}"),
+        *peer_etcd.http_flags(client),
         f"--initial-cluster={','.join(f'{each.name}=https://{each.address}:2380' for each in servers)}",
         *(f"--{side}{each}" for side in ("", "peer-") for each in files),
     ]

@@ -13,6 +13,7 @@ from functools import partial
 
 import orjson
 
+from bench import peer_etcd
 from bench.cluster.home import fresh_home, start
 from bench.cluster.kubernetes import apiserver_command, member_command, member_url
 from cluster import client as http
@@ -94,7 +95,10 @@ class Kubernetes:
             until(partial(self._is_healthy, name))
 
     def _is_healthy(self, name: str) -> bool:
-        return bool((self._client.store(f"{self._url(name)}/health")[0] or {}).get("health") == "true")
+        return bool(
+            (self._client.store(f"{peer_etcd.http_url(self._url(name))}/health")[0] or {}).get("health")
+            == "true"
+        )
 
     def _member(self, leads: bool) -> str:
         leader = until(lambda: next(filter(self._leads, self._members), None))
@@ -102,7 +106,7 @@ class Kubernetes:
 
     def _leads(self, name: str) -> bool:
         with suppress(*http.FAILURES):
-            url = f"{self._url(name)}/v3/maintenance/status"
+            url = f"{peer_etcd.http_url(self._url(name))}/v3/maintenance/status"
             status = orjson.loads(http.request("POST", url, self._client.store_context, b"{}")[1])
             return "leader" in status and status["leader"] == status["header"]["member_id"]
         return False

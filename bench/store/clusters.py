@@ -14,6 +14,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 
+from bench import peer_etcd
 from bench.versions import ROOT
 from certs.tls import client_context
 from cluster.bench import chores, etcd, etcd_cluster, key_space
@@ -30,7 +31,12 @@ PER_TRANSACTION = 100
 
 
 class Cluster:
-    def __init__(self, program: list[str], directory: Path, pki: Path) -> None:
+    def __init__(
+        self, program: list[str], directory: Path, pki: Path, etcd: etcd_cluster.Program | None
+    ) -> None:
+        """`etcd` describes the program, unless it is Balsa's."""
+        self._etcd = etcd
+        self._http_urls: list[str] = []
         self.urls: list[str] = []
         self._peer_urls: list[str] = []
         self._program = program
@@ -45,7 +51,8 @@ class Cluster:
 
     def server(self) -> Server:
         """Describe this store to the clients of the load generator."""
-        return Server(self.urls, self.client_context)
+        has_http_port = self._etcd is not None and self._etcd.has_http_port
+        return Server(self.urls, self.client_context, http_urls=self._http_urls if has_http_port else ())
 
     async def fill(self, prefix: bytes, keys: int, value_bytes: int) -> None:
         """Write the keys from 0 to `keys` in transactions, each with a value of its own."""
@@ -58,8 +65,8 @@ class Cluster:
         await chores.for_each(GrpcClient, self.server(), range(0, keys, PER_TRANSACTION), write)
 
     async def start(self) -> None:
-        urls = [f"https://127.0.0.1:{port}" for port in free_ports(2 * len(NAMES))]
-        self.urls, self._peer_urls = urls[: len(NAMES)], urls[len(NAMES) :]
+        urls = [f"https://127.0.0.1:{port}" for port in free_ports(3 * len(NAMES))]
+        self.urls, self._peer_urls, self._http_urls = urls[0::3], urls[1::3], urls[2::3]
         began = time.monotonic()
         for number in range(len(NAMES)):
             self.processes.append(await self._spawn(number))
@@ -71,6 +78,8 @@ class Cluster:
         flags = etcd_cluster.member_flags(
             NAMES[number], self.urls[number], peer_urls, self.directories[number], self.pki
         )
+        if self._etcd:
+            flags += self._etcd.http_flags(self._http_urls[number])
         return await asyncio.create_subprocess_exec(
             *self._program,
             *flags,
@@ -143,7 +152,10 @@ async def running(
     with tempfile.TemporaryDirectory(prefix=".bench-", dir=ROOT) as name:
         directory = Path(name)
         etcd_cluster.write_certificates(directory, NAMES)
-        clusters = {kind: Cluster(programs[kind], directory / kind, directory) for kind in kinds}
+        described = {"etcd": peer_etcd.program(programs["etcd"][0])} if "etcd" in kinds else {}
+        clusters = {
+            kind: Cluster(programs[kind], directory / kind, directory, described.get(kind)) for kind in kinds
+        }
         for kind in clusters:
             (directory / kind).mkdir()
         try:

@@ -35,6 +35,7 @@ from component_base.program.waiting import Polls
 _KEEPER = Path(__file__).with_name("etcd_keeper.py")
 _VERSION_TIMEOUT_S, _START_TIMEOUT_S, _HEALTH_TIMEOUT_S, _POLL_S = 20.0, 60.0, 2.0, 0.1
 _MAX_LOG_CHARS = 400
+_HTTP_FLAG = "--listen-client-http-urls"
 _VERSION = re.compile(r"^etcd Version: (\d[\w.+-]*)", re.MULTILINE)
 _ELECTED = re.compile(r'"ts":"([^"]+)".* became leader at term (\d+)')
 _HOW_TO_INSTALL = (
@@ -47,27 +48,49 @@ _HOW_TO_INSTALL = (
 class Program:
     path: str
     version: str
+    has_http_port: bool = True
+
+    def http_flags(self, url: str) -> list[str]:
+        """Return the flags that move HTTP to `url`, if this version has them.
+
+        If gRPC and HTTP share a TLS port, etcd serves gRPC through Go's HTTP server, which nearly halves its
+        concurrent reads. etcd's makers recommend a separate port.
+        """
+        return [f"{_HTTP_FLAG}={url}"] if self.has_http_port else []
+
+    def handicaps(self) -> list[str]:
+        """Describe what keeps this version from running at etcd's full speed."""
+        if self.has_http_port:
+            return []
+        return [
+            f"etcd {self.version} lacks {_HTTP_FLAG}, so it serves gRPC and HTTP on one TLS port. That makes it "
+            "slower under concurrent load. For a fair comparison, install etcd 3.4.25, 3.5.8 or later."
+        ]
 
 
-def find_program() -> Program:
-    """Find `etcd` on the PATH, and ask it for its version. Raises BadUsage."""
-    if (found := shutil.which("etcd")) is None:
+def find_program(name: str = "etcd") -> Program:
+    """Find etcd on the PATH, and ask it for its version and its flags. Raises BadUsage."""
+    if (found := shutil.which(name)) is None:
         raise BadUsage(f"--with-etcd needs the program etcd, which is not on the PATH. {_HOW_TO_INSTALL}")
     path = str(Path(found).absolute())
+    if (version := _VERSION.search(_ask(path, "--version"))) is None:
+        raise BadUsage(f"`{path} --version` does not print a version of etcd. {_HOW_TO_INSTALL}")
+    return Program(path, version[1], _HTTP_FLAG in _ask(path, "--help"))
+
+
+def _ask(path: str, flag: str) -> str:
     try:
-        printed = subprocess.run(
-            [path, "--version"],
+        return subprocess.run(
+            [path, flag],
             env=_environment(),
             stdin=subprocess.DEVNULL,
-            capture_output=True,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
             timeout=_VERSION_TIMEOUT_S,
             check=False,
         ).stdout.decode(errors="replace")
     except (OSError, subprocess.TimeoutExpired) as error:
         raise BadUsage(f"cannot run {path}: {error}") from error
-    if (version := _VERSION.search(printed)) is None:
-        raise BadUsage(f"`{path} --version` does not print a version of etcd. {_HOW_TO_INSTALL}")
-    return Program(path, version[1])
 
 
 def _environment() -> dict[str, str]:
@@ -113,13 +136,20 @@ def member_flags(name: str, url: str, peer_urls: Mapping[str, str], data: Path, 
 class EtcdCluster:
     """The members of a temporary etcd. They have the names of Balsa's members, such as store-1. All calls block."""
 
-    def __init__(self, keeper: subprocess.Popen[str], command: Sequence[str], size: int) -> None:
-        self._keeper, self._command = keeper, command
+    def __init__(
+        self, keeper: subprocess.Popen[str], program: Program, flags: Sequence[str], size: int
+    ) -> None:
+        self._keeper = keeper
+        self._program = program
+        self._command = [program.path, "--logger=zap", *flags]
         self.directory = Path(json.loads(self._read_answer()))
         names = [f"store-{number}" for number in range(1, size + 1)]
-        urls = [f"https://127.0.0.1:{port}" for port in free_ports(2 * size)]
+        urls = [f"https://127.0.0.1:{port}" for port in free_ports(3 * size)]
         self.urls = dict(zip(names, urls[:size], strict=True))
-        self._peer_urls = dict(zip(names, urls[size:], strict=True))
+        self._peer_urls = dict(zip(names, urls[size : 2 * size], strict=True))
+        self.http_urls = (
+            dict(zip(names, urls[2 * size :], strict=True)) if program.has_http_port else self.urls
+        )
         self._pids: dict[str, int] = {}
         pki = self.directory
         # The load generator sends this function to its processes, so it must not refer to the cluster.
@@ -132,6 +162,7 @@ class EtcdCluster:
     def start(self, name: str) -> None:
         """Start or restart a member. Raises ClusterError."""
         flags = member_flags(name, self.urls[name], self._peer_urls, self.directory / name, self.directory)
+        flags += self._program.http_flags(self.http_urls[name])
         with suppress(BrokenPipeError):  # Reading the answer reports that the keeper has exited.
             print(json.dumps([name, *self._command, *flags]), file=self._keeper.stdin, flush=True)
         self._pids[name] = int(self._read_answer())
@@ -146,7 +177,7 @@ class EtcdCluster:
         for _ in Polls(_START_TIMEOUT_S, _POLL_S):
             if exited := self.urls.keys() - self.pids().keys():
                 return f"{min(exited)} has exited: {self._last_words(min(exited))}"
-            unhealthy = (name for name, url in self.urls.items() if not _is_healthy(url, context))
+            unhealthy = (name for name, url in self.http_urls.items() if not _is_healthy(url, context))
             problem = next((f"{name} is not healthy: {self._last_words(name)}" for name in unhealthy), "")
             if not problem or is_interrupted():
                 return ""
@@ -201,7 +232,7 @@ def running(
     )
     cluster = None
     try:
-        cluster = EtcdCluster(keeper, [program.path, "--logger=zap", *flags], size)
+        cluster = EtcdCluster(keeper, program, flags, size)
         write_certificates(cluster.directory, list(cluster.urls))
         for name in cluster.urls:
             cluster.start(name)

@@ -57,7 +57,7 @@ async def room_bytes(server: Server) -> int | None:
     """Return how many bytes a store can still grow before it reaches its quota, or None if no member reports
     its size."""
     quota_bytes = DEFAULT_QUOTA_BYTES
-    with HttpClient(server, timeout_s=ROOM_TIMEOUT_S) as web, suppress(Failed):
+    with HttpClient(server.for_http(), timeout_s=ROOM_TIMEOUT_S) as web, suppress(Failed):
         if found := _QUOTA.search(await web.request("GET", "/metrics", accept="text/plain", keep=True)):
             quota_bytes = int(float(found[1])) or quota_bytes
     with GrpcClient(server, timeout_s=ROOM_TIMEOUT_S) as client:

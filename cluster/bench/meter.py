@@ -61,7 +61,7 @@ def read(target: Target) -> Reading:
     urls = {row["name"]: f"https://127.0.0.1:{row['port']}" for row in health.store_rows(rows)}
     context = target.own.store_context if target.own and urls else None
     if etcd := target.temporary_etcd:
-        pids, urls, context = etcd.pids(), etcd.urls, etcd.client_context()
+        pids, urls, context = etcd.pids(), etcd.http_urls, etcd.client_context()
     at_s, ticks = monotonic(), _ticks()
     cpu_s = {(name, pid): process_table.cpu_s(pid) for name, pid in pids.items()}
     cgroups = quotas.read([os.getpid(), *pids.values()])

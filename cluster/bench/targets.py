@@ -78,7 +78,9 @@ def in_home(home: Home) -> Target:
 
 
 def of_temporary_etcd(cluster: EtcdCluster) -> Target:
-    store = Server(list(cluster.urls.values()), cluster.client_context)
+    store = Server(
+        list(cluster.urls.values()), cluster.client_context, http_urls=list(cluster.http_urls.values())
+    )
     return Target("the temporary etcd", store=store, is_temporary=True, temporary_etcd=cluster)
 
 

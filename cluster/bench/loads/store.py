@@ -286,7 +286,7 @@ class _GatewayClient(HttpClient):
 
 class GatewayLoad(StoreLoad[HttpClient]):
     def client(self, index: int) -> HttpClient:
-        return _GatewayClient(self._space.server, index)
+        return _GatewayClient(self._space.server.for_http(), index)
 
 
 class JsonPut(GatewayLoad):

@@ -97,6 +97,8 @@ def measure(args: Namespace) -> int:
         cores=len(os.sched_getaffinity(0)),
         load_average=round(os.getloadavg()[0], 2),
     )
+    if etcd:
+        outcome.remarks += etcd.handicaps()
     if etcd and settings.faults and not args.rate:
         outcome.remarks.append(
             "etcd holds a write that it has forwarded to a lost leader for about 7 s. If that blocks all clients, "

@@ -56,7 +56,23 @@ def reported(cluster, name):
 
 def test_the_program_is_asked_for_its_version(etcd):
     etcd.install('[ "$1" = --version ] && printf "a warning\\netcd Version: 3.6.0-rc.1\\nGit SHA: 1a2b\\n"')
-    assert etcd_cluster.find_program() == etcd_cluster.Program(str(etcd.path), "3.6.0-rc.1")
+    assert etcd_cluster.find_program().version == "3.6.0-rc.1"
+
+
+def test_http_gets_a_port_of_its_own_if_the_help_shows_the_flag(etcd):
+    etcd.install(
+        '[ "$1" = --version ] && echo "etcd Version: 3.7.1" || echo "  --listen-client-http-urls" >&2'
+    )
+    program = etcd_cluster.find_program()
+    assert program.http_flags("https://127.0.0.1:1") == ["--listen-client-http-urls=https://127.0.0.1:1"]
+    assert program.handicaps() == []
+
+
+def test_a_version_without_that_flag_is_reported_as_slower(etcd):
+    etcd.install('[ "$1" = --version ] && echo "etcd Version: 3.4.23" || echo "  --listen-client-urls" >&2')
+    program = etcd_cluster.find_program()
+    assert program.http_flags("https://127.0.0.1:1") == []
+    assert "etcd 3.4.23 lacks --listen-client-http-urls" in program.handicaps()[0]
 
 
 def test_a_missing_or_wrong_program_is_a_usage_error(etcd, monkeypatch):
@@ -78,12 +94,13 @@ def test_the_members_form_one_cluster_that_requires_certificates_and_is_removed(
         members, pids = {name: reported(cluster, name) for name in cluster.urls}, cluster.pids()
         assert list(pids) == ["store-1", "store-2", "store-3"]
         peers = {name: flags["--listen-peer-urls"] for name, flags in members.items()}
-        assert len({*peers.values(), *cluster.urls.values()}) == 6
+        assert len({*peers.values(), *cluster.urls.values(), *cluster.http_urls.values()}) == 9
         for name, flags in members.items():
             expected = {
                 "--name": name,
                 "--data-dir": str(cluster.directory / name),
                 "--listen-client-urls": cluster.urls[name],
+                "--listen-client-http-urls": cluster.http_urls[name],
                 "--initial-cluster": ",".join(f"{peer}={url}" for peer, url in peers.items()),
                 "--client-cert-auth": "true",
                 "--peer-client-cert-auth": "true",
