@@ -1,3 +1,23 @@
+"""Finds the etcd with which the drivers compare Balsa, so that each of them starts it as its makers recommend."""
+
+from __future__ import annotations
+
+import sys
+from functools import cache
+
+from cluster.bench import etcd_cluster
+from tests.support.ports import free_port
+
+
+@cache
+def program(name: str = "etcd") -> etcd_cluster.Program:
+    """Describe this etcd, and say once if its version is at a disadvantage."""
+    etcd = etcd_cluster.find_program(name)
+    for handicap in etcd.handicaps():
+        print(handicap, file=sys.stderr)
+    return etcd
+
+
 @cache
 def http_url(url: str) -> str:
     """Return where the member that serves gRPC over TLS at `url` serves HTTP."""
