@@ -36,7 +36,7 @@ class Cluster:
     ) -> None:
         """`etcd` describes the program, unless it is Balsa's."""
         self._etcd = etcd
-        self._http_urls: list[str] = []
+        self.http_urls: list[str] = []  # Balsa's Python client uses etcd's JSON gateway.
         self.urls: list[str] = []
         self._peer_urls: list[str] = []
         self._program = program
@@ -51,8 +51,8 @@ class Cluster:
 
     def server(self) -> Server:
         """Describe this store to the clients of the load generator."""
-        has_http_port = self._etcd is not None and self._etcd.has_http_port
-        return Server(self.urls, self.client_context, http_urls=self._http_urls if has_http_port else ())
+        http_urls = dict(zip(self.urls, self.http_urls, strict=True))
+        return Server(self.urls, self.client_context, http_urls=http_urls)
 
     async def fill(self, prefix: bytes, keys: int, value_bytes: int) -> None:
         """Write the keys from 0 to `keys` in transactions, each with a value of its own."""
@@ -66,7 +66,9 @@ class Cluster:
 
     async def start(self) -> None:
         urls = [f"https://127.0.0.1:{port}" for port in free_ports(3 * len(NAMES))]
-        self.urls, self._peer_urls, self._http_urls = urls[0::3], urls[1::3], urls[2::3]
+        self.urls = urls[0::3]
+        self._peer_urls = urls[1::3]
+        self.http_urls = urls[2::3] if self._etcd and self._etcd.has_http_port else self.urls
         began = time.monotonic()
         for number in range(len(NAMES)):
             self.processes.append(await self._spawn(number))
@@ -79,7 +81,7 @@ class Cluster:
             NAMES[number], self.urls[number], peer_urls, self.directories[number], self.pki
         )
         if self._etcd:
-            flags += self._etcd.http_flags(self._http_urls[number])
+            flags += self._etcd.http_flags(self.http_urls[number])
         return await asyncio.create_subprocess_exec(
             *self._program,
             *flags,
@@ -88,13 +90,13 @@ class Cluster:
         )
 
     async def leader_term(self) -> int:
-        async with StoreClient(self.urls, self.client_context()) as client:
-            return (await client.status(self.urls[0])).raft_term
+        async with StoreClient(self.http_urls, self.client_context()) as client:
+            return (await client.status(self.http_urls[0])).raft_term
 
     async def leader(self) -> int:
         """Which of the members leads."""
         statuses = []
-        for url in self.urls:
+        for url in self.http_urls:
             async with StoreClient([url], self.client_context()) as client:
                 statuses.append(await client.status(url))
         return next(number for number, each in enumerate(statuses) if each.leader == each.member_id)
@@ -129,7 +131,7 @@ class Cluster:
 
     async def wait_ready(self) -> None:
         async with asyncio.timeout(START_TIMEOUT_S):
-            for url in self.urls:
+            for url in self.http_urls:
                 async with StoreClient([url], self.client_context()) as client:
                     while True:
                         with contextlib.suppress(StoreError):

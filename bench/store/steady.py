@@ -45,7 +45,7 @@ async def _puts(cluster: Cluster) -> Figures:
     """Measure part by part, and compact during each part what is older than the one before."""
     found, revisions, pace = Figures(), list[int](), Pace(_STEP.clients, scaled(_PART_S))
     async with (
-        StoreClient(cluster.urls, cluster.client_context()) as client,
+        StoreClient(cluster.http_urls, cluster.client_context()) as client,
         loads.of(_STEP, KeySpace(cluster.server(), target.RUN)) as load,
     ):
         for number in range(_PARTS):

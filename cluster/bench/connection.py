@@ -10,7 +10,7 @@ import asyncio
 import os
 import ssl
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import ClassVar, Generic, Self, TypeVar, cast
 from urllib.parse import urlsplit
@@ -38,12 +38,13 @@ class Server:
     server_name: str = ""
     token: str = ""
     renew_token: Callable[[], str] | None = None
-    http_urls: Sequence[str] = ()  # Only an etcd that serves HTTP apart from gRPC has these.
+    # An etcd may serve HTTP apart from gRPC. This maps each of `urls` to that member's URL for HTTP.
+    http_urls: Mapping[str, str] = field(default_factory=dict)
     _contexts: dict[str, ssl.SSLContext] = field(default_factory=dict)
 
     def for_http(self) -> Server:
         """Return the server as its HTTP clients reach it."""
-        return replace(self, urls=self.http_urls) if self.http_urls else self
+        return replace(self, urls=[self.http_urls[url] for url in self.urls]) if self.http_urls else self
 
     def tls(self, alpn: str) -> ssl.SSLContext:
         if alpn not in self._contexts:

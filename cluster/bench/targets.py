@@ -78,9 +78,8 @@ def in_home(home: Home) -> Target:
 
 
 def of_temporary_etcd(cluster: EtcdCluster) -> Target:
-    store = Server(
-        list(cluster.urls.values()), cluster.client_context, http_urls=list(cluster.http_urls.values())
-    )
+    http_urls = {url: cluster.http_urls[name] for name, url in cluster.urls.items()}
+    store = Server(list(cluster.urls.values()), cluster.client_context, http_urls=http_urls)
     return Target("the temporary etcd", store=store, is_temporary=True, temporary_etcd=cluster)
 
 
