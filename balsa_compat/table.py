@@ -830,7 +830,6 @@ NAMES = {
         "OWN_TMPFS": "balsa_compat.constants",
         "ROOT_KINDS": "balsa_compat.constants",
         "MAX_CHILDREN": "node.runtime.process.shim.host_view",
-        "OWN_TOP_LEVEL": "node.runtime.process.shim.host_view",
         "MAX_DATA_MOUNTS": "node.runtime.process.shim.host_view",
         "DEVICES": "node.runtime.process.shim.kernel_files",
         "MASKED": "node.runtime.process.shim.kernel_files",

@@ -12,6 +12,7 @@ routes       where Services and Ingresses lead, and which edit would turn one in
 doubts       why a file may not mean a deletion; `sources` finds the files, and `outlines` the half-saved ones
 losses       what a deletion would take with it; nothing that holds data goes without the user's consent
 hindered     which workloads this machine keeps from running
+waiting      which of a cluster's workloads lack an image or namespaces
 image_check  whether pods run what was built; `unused_images` decides, `image_lines` finds the line to change
 base_images  on which images a build is based
 answers      which URLs answer, and why the others do not

@@ -14,6 +14,7 @@ from cluster.client import FAILURES, ClusterClient
 from cluster.why import images
 from control_plane.api import meta, selectors
 from control_plane.api.meta import Object
+from node.agent import not_isolated
 from node.runtime.process.shim import one_user
 
 _INTERVAL_S = 1.0
@@ -75,7 +76,7 @@ def _is_hindered(pod: Object) -> bool:
 
 def _is_of_machine(message: str) -> bool:
     return images.is_of_machine(message) or any(
-        each in message for each in (one_user.WHY, one_user.WHY_NO_OWNER)
+        each in message for each in (one_user.WHY, one_user.WHY_NO_OWNER, not_isolated.WHY)
     )
 
 

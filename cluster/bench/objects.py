@@ -11,6 +11,7 @@ import orjson
 from cluster.bench import plan
 from control_plane.api import protobuf
 from control_plane.api.meta import Object
+from node.images.reference import HOST_IMAGE
 
 LABEL = "balsa.dev/bench"  # the label of all that a run creates; its value is the run's ID
 STAMP = "balsa.dev/bench-sent"  # an annotation: when the write was due
@@ -68,7 +69,9 @@ def annotation_patch() -> Object:
 
 
 def pod_to_start(run: str, image: str) -> Object:
-    container = {"name": "pause", "image": image, "imagePullPolicy": "IfNotPresent"}
+    container: Object = {"name": "pause", "image": image, "imagePullPolicy": "IfNotPresent"}
+    if image == HOST_IMAGE:
+        container["command"] = ["sleep", "infinity"]
     spec = {
         "serviceAccountName": SERVICE_ACCOUNT,
         "terminationGracePeriodSeconds": 1,

@@ -60,7 +60,7 @@ class Settings:
     seconds: float
     warm_up_s: float
     faults: Sequence[Entry]
-    image: str
+    image: str  # If this is empty, the target's default is used.
     max_write_bytes: int = 0
     processes: int = 0  # With 0, the number is chosen for each step.
     requests: int = 0  # If this is set, it replaces `seconds`.
@@ -242,14 +242,15 @@ class Run:
         place, clients_by_role = await self._aim(step, place)
         processes = division.process_count(step, _usable_cores(), settings.processes)
         # Workers open the watches themselves.
-        load = loads.of(step if processes == 1 else replace(step, watchers=0), place, settings.image)
+        image = settings.image or self._target.default_image()
+        load = loads.of(step if processes == 1 else replace(step, watchers=0), place, image)
         if load.fill_bytes + load.write_bytes * (settings.requests or 1) > allowance_bytes:
             raise ClusterError(f"it would write {budget.exceeded(allowance_bytes)}")
         most = (allowance_bytes - load.fill_bytes) // load.write_bytes if load.write_bytes else math.inf
         pace = Pace(step.clients, settings.seconds, settings.warm_up_s, step.rate, most)
         if settings.requests:
             pace = replace(pace, seconds=math.inf, warm_up_s=0.0, max_requests=settings.requests)
-        job = Job(step, place, settings.image, pace, measures_outages=bool(faults))
+        job = Job(step, place, image, pace, measures_outages=bool(faults))
         generator = (
             Generator(load, pace, self._stop) if processes == 1 else Workers(load, job, processes, self._stop)
         )

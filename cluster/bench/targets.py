@@ -25,12 +25,14 @@ from certs.kubeconfig import KubeConfig
 from cluster import health
 from cluster.bench.connection import Server
 from cluster.bench.etcd_cluster import EtcdCluster
+from cluster.bench.objects import PAUSE_IMAGE
 from cluster.bench.plan import BadUsage
 from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.state import spec_file
+from node.images.reference import HOST_IMAGE
 
 PLUGIN_TIMEOUT_S = 120.0  # a credential plugin may wait for a login in the browser
 
@@ -54,6 +56,12 @@ class Target:
         that the store, or with `api` the API, cannot answer."""
         if self.own:
             health.require(self.own.home, api=api)
+
+    def default_image(self) -> str:
+        """Return the image for `pod-start`. On Balsa's built-in runtime, it needs no registry."""
+        if self.own and self.own.spec.flag_value("node", "--container-runtime", "") != "containerd":
+            return HOST_IMAGE
+        return PAUSE_IMAGE
 
     def pids(self) -> dict[str, int]:
         """Map the name of each running process of the user's own cluster, or of a temporary etcd, to its PID.

@@ -7,29 +7,31 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from cluster import control
+from cluster import control, settings
 from cluster.cluster_spec import ClusterSpec, NetworkMode
 from cluster.commands.hints import as_typed
 from cluster.errors import ClusterError
 from cluster.home import HOME_VARIABLE, Home
 from cluster.host import description, needs, obstacles, overlaps
 from cluster.lifecycle.progress import Progress
-from cluster.state import project_link
+from cluster.state import images, project_link
 from cluster.supervisor import network
 from cluster.wording import some
 from control_plane.api.meta import Object
-from node.images.reference import repository
-from node.runtime.interface import ImageError
-from node.runtime.process import set_images
-from node.runtime.process.known_images import KNOWN
+from node.images.interface import PullMode
+from node.images.reference import HOST_IMAGE
 
 _WITHOUT_NAMESPACES = (
-    "Until then pods run this machine's programs, mount no volumes, and resolve no Service names."
+    f"Until then images cannot run. Pods of the image {HOST_IMAGE} run this machine's programs.",
+    "They are not isolated: they can change your files, mount no volumes, and resolve no Service names.",
 )
 _MADE_WITHOUT = (
     "this cluster was made without network namespaces, so its pods resolve no Service names.",
     "To recreate the cluster with its objects and volumes:",
     "  balsa save cluster.balsa && balsa down --delete && balsa up --from cluster.balsa",
+)
+_ALTERNATIVES = (
+    "--pull=off runs this machine's programs in place of images, and --wait=0s starts the cluster anyway"
 )
 _STILL_RUNS = "The running cluster keeps its namespaces until it stops."
 
@@ -53,13 +55,13 @@ def check(
         return
     if found:
         _warn(
-            [*obstacles.summary(found), *([_WITHOUT_NAMESPACES] if host.without_namespaces else [])], progress
+            [*obstacles.summary(found), *(_WITHOUT_NAMESPACES if host.without_namespaces else ())], progress
         )
     if host.without_namespaces:
-        if unmet := list(needs.unmet(awaited, partial(_has_stand_in, home))):
-            raise ClusterError(
-                f"nothing was changed, since {some(unmet)}; --wait=0s starts the cluster anyway"
-            )
+        setting = settings.by_key()["pull"]
+        mode = PullMode(chosen.get(setting.key) or (setting.get(stored) if stored else setting.default))
+        if unmet := list(needs.unmet(awaited, partial(images.runs_on_machine, home, mode))):
+            raise ClusterError(f"nothing was changed, since {some(unmet)}; {_ALTERNATIVES}")
     elif stored is None:  # only a new cluster can have other ranges
         ranges = {key: chosen[key] for key in ("cluster_cidr", "service_cidr") if key in chosen}
         _warn(overlaps.warnings(host.routes, ClusterSpec(**ranges)), progress)
@@ -82,14 +84,6 @@ def _runs_in_namespaces(home: Home) -> bool:
     with suppress(ClusterError):
         return bool(control.call(home, {"op": "status"})["network"] == NetworkMode.NETNS)
     return False
-
-
-def _has_stand_in(home: Home, image: str) -> bool:
-    try:
-        reference = set_images.normalise(image)
-        return repository(reference) in KNOWN or set_images.find(home.images, reference) is not None
-    except ImageError:
-        return False
 
 
 def _warn(lines: Sequence[str], progress: Progress) -> None:

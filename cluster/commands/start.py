@@ -186,9 +186,12 @@ def start(
     stored, was_running = _try_load_spec(home), home.is_running()  # pulls and builds may have taken minutes
     has_ports = "ports" in wish.chosen or bool(stored and settings.PORTS.of(stored))
     converges = has_objects or _has_applied(home, described)
+    may_have_workloads = stored is not None or bool(wish.source)
     if not (converges or has_ports or described.builds):
         up.up(home, wish, exec_=exec_, meanwhile=meanwhile, progress=progress)
         started()
+        if may_have_workloads:
+            _warn_of_waiting_workloads(home, progress)
         return []
     from cluster.commands import application
 
@@ -214,7 +217,19 @@ def start(
         _image_check(client, described, contents, progress).run([], is_settled=True)
     if missing:
         raise missing
+    if may_have_workloads:
+        _warn_of_waiting_workloads(home, progress)
     return application.urls(client, contents.objects)
+
+
+def _warn_of_waiting_workloads(home: Home, progress: Progress) -> None:
+    if (spec := spec_file.load(home)) is None or spec.is_store_only:
+        return
+    from cluster.application import waiting
+    from cluster.commands.hints import as_typed
+
+    for each in waiting.warnings(ClusterClient(home, spec)):
+        progress.warn(as_typed(each))
 
 
 def _refuse_half_saved(home: Home, described: Description, contents: Contents) -> None:

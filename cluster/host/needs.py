@@ -10,9 +10,12 @@ from control_plane.api.meta import Object
 _WAITED_FOR = ("Deployment", "StatefulSet", "DaemonSet", "Job")
 _FINDS_ITS_VOLUMES = "BALSA_VOLUMES"  # the variable that leads to them where nothing can be mounted
 
+# Takes an image and whether the container has a command. Tells whether it runs the machine's programs.
+HasStandIn = Callable[[str, bool], bool]
 
-def unmet(objects: Iterable[Object], has_stand_in: Callable[[str], bool]) -> Iterator[str]:
-    """Say for each such workload what it needs. `has_stand_in` tells whether a command replaces an image."""
+
+def unmet(objects: Iterable[Object], has_stand_in: HasStandIn) -> Iterator[str]:
+    """Say for each such workload what it needs."""
     for each in objects:
         if each.get("kind") not in _WAITED_FOR or _runs_no_pod(each):
             continue
@@ -30,10 +33,10 @@ def _runs_no_pod(workload: Object) -> bool:
     )
 
 
-def _isolation_needs_of(pod: Object, has_stand_in: Callable[[str], bool]) -> Iterator[str]:
+def _isolation_needs_of(pod: Object, has_stand_in: HasStandIn) -> Iterator[str]:
     empty = [each.get("name") for each in _listed(pod, "volumes") if "emptyDir" in each]
     for container in (*_listed(pod, "initContainers"), *_listed(pod, "containers")):
-        if not container.get("command") and not has_stand_in(image := str(container.get("image"))):
+        if not has_stand_in(image := str(container.get("image")), bool(container.get("command"))):
             yield f"the image {image}"
         words = str([container.get("command"), container.get("args")])
         for mount in _listed(container, "volumeMounts"):

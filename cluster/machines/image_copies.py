@@ -29,7 +29,6 @@ from node.images.engines import CHUNK_BYTES
 from node.images.errors import ImagesError
 from node.images.store import LOADED, Name, Store, directory
 from node.machine import image_server
-from node.runtime.process import decisions
 
 INTERVAL_S = 2.0
 FILE = "copied-images.json"
@@ -149,7 +148,6 @@ class ImageCopies:
         finally:
             self._in_transit = ""
             file.unlink(missing_ok=True)
-        decisions.forget(self._home.images, name)
         log.info("copied an image", image=name)
 
     def _own(self) -> dict[str, Version]:

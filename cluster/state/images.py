@@ -6,38 +6,38 @@ from collections.abc import Callable, Iterable
 from functools import cache
 from typing import Any
 
-from cluster import control
-from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.state import spec_file
 from cluster.wording import some
+from node.images.interface import PullMode
+from node.images.reference import is_host, repository
 from node.offline import is_offline
-from node.runtime.process import decisions
 
 _OWN_RUNTIME = "process://"  # begins the id of a container; simulated nodes run nothing
 
 
-def decided_for_host(home: Home) -> dict[str, str]:
-    """Return the images for which the running cluster could reach no registry, each with the reason. Their
-    containers run the host's programs instead."""
-    if not (home.images / decisions.FOLDER).exists():
-        return {}
+def runs_on_machine(home: Home, mode: PullMode, image: str, has_command: bool) -> bool:
+    """Tell whether the user has asked that containers of this image do without a pulled or loaded image."""
+    from node.runtime.interface import ImageError  # these are slow to import
+    from node.runtime.process import known_images, set_images
+
     try:
-        status = control.call(home, {"op": "status"})
-    except ClusterError:
-        return {}
-    return decisions.on_host(home.images, status["supervisor_pid"], status.get("run", ""))
+        reference = set_images.normalise(image)
+        if is_host(reference) or set_images.find(home.images, reference) is not None:
+            return True
+    except ImageError:
+        return False
+    return mode is PullMode.OFF and (has_command or repository(reference) in known_images.KNOWN)
 
 
 def host_files_check(home: Home) -> Callable[[str], bool]:
     """Return a function that tells, for an image name, whether its containers run the host's own programs
-    because the cluster has no files of that image."""
+    in place of that image. `balsa.internal/host` replaces nothing, so it does not count."""
     from node.images.store import Store, directory  # these are slow to import
     from node.runtime.interface import ImageError
     from node.runtime.process import set_images
 
     store = Store(directory(), home.images)
-    on_host = decided_for_host(home)
 
     def check(image: str) -> bool:
         try:
@@ -47,7 +47,7 @@ def host_files_check(home: Home) -> Callable[[str], bool]:
             return False
         if own is not None:
             return not own.layers
-        return reference in on_host or store.name_of(reference) is None
+        return not is_host(reference) and store.name_of(reference) is None
 
     return check
 
@@ -71,17 +71,11 @@ def remark(pods: Iterable[dict[str, Any]], runs_host_files: Callable[[str], bool
 
 def situation(home: Home) -> str:
     """Return what a user should know about where images come from, or "" if nothing is unusual."""
+    if (spec := spec_file.load(home)) is not None and spec.flag_value("node", "--pull", "") == PullMode.OFF:
+        return "--pull=off is set: a container whose image was not loaded runs this machine's programs"
     if is_offline():
-        spec = spec_file.load(home)
-        must_pull = spec is not None and spec.flag_value("node", "--pull", "") == "always"
         return (
             "BALSA_OFFLINE is set: only registries on this machine are asked. A container whose image is missing "
-            + ("does not start" if must_pull else "runs this machine's programs instead")
-            + "; see `balsa image --help`"
-        )
-    if names := decided_for_host(home):
-        return (
-            f"no registry could be reached for {', '.join(names)}: their containers run the programs of this "
-            "machine until the next `balsa up`"
+            "waits until you load the image with `balsa image load`"
         )
     return ""

@@ -28,7 +28,6 @@ from component_base.program import logs
 from component_base.program.process import allow_open_files
 from component_base.program.ticks import until_tick
 from node import linux
-from node.runtime.process import decisions
 
 HOUSEKEEPING_S = 30.0
 _ERROR_DELAY_S = 0.5  # the loop pauses this long after a failed iteration
@@ -78,8 +77,6 @@ class Supervisor(HandingOverSupervisor):
         if self.owner is not None:
             self.selector.register(self.owner, selectors.EVENT_READ)
         self._tidy_at = time.monotonic() + HOUSEKEEPING_S
-        run = self.facts.setdefault("run", decisions.session_of(os.getpid()))
-        os.environ[decisions.SESSION_VARIABLE] = run
         self.facts.pop("code", None)
         for _, wave in groupby(sorted(self.children.values(), key=_wave), _wave):
             self._adopt_children(list(wave), is_upgrade)

@@ -12,7 +12,7 @@ from cluster.why.world import World, age
 from control_plane.api import meta
 from control_plane.api.meta import Object
 from node.images.errors import InvalidName
-from node.images.reference import normalise, split
+from node.images.reference import HOST_IMAGE, normalise, split
 
 REASONS = (
     "ErrImagePull",
@@ -36,9 +36,11 @@ _CONTAINER_NAME = re.compile(r"(?!localhost:)[\w-]+:\d+/")  # such a host resolv
 _NO_SECRET = re.compile(r"image pull secrets \((.*?)\)")
 # `--fix` is not advised here: in a container it can change nothing, and `balsa doctor` names what helps.
 _DOCTOR = "see what this machine lacks: balsa doctor"
+_GO_ONLINE = "check the image's name, unset BALSA_OFFLINE, and start the cluster again"
 ADVICE = (  # the advice by the error of the registry or its client; the first match is used
     ("pods are not isolated from the host", _DOCTOR),
     ("overlays cannot be mounted", _DOCTOR),
+    ("not available on this node (BALSA_OFFLINE is set)", _GO_ONLINE),
     ("proxyconnect tcp", _PROXY),
     ("Proxy Authentication Required", _PROXY),
     ("429 Too Many Requests", _LOGIN),
@@ -86,7 +88,8 @@ def remedy(image: str, message: str) -> str:
 
 def is_of_machine(message: str) -> bool:
     """Tell whether a pull has failed for a cause in this machine or its proxy, which no waiting removes."""
-    return any(words in message for words, advice in ADVICE if advice in (_DOCTOR, _PROXY, _CERTIFICATE))
+    lasting = (_DOCTOR, _GO_ONLINE, _PROXY, _CERTIFICATE)
+    return any(words in message for words, advice in ADVICE if advice in lasting)
 
 
 def _pull_failure_advice(image: str, reason: str, message: str) -> tuple[str, ...]:
@@ -99,10 +102,12 @@ def _pull_failure_advice(image: str, reason: str, message: str) -> tuple[str, ..
     elif "failed to do request" in message and _CONTAINER_NAME.match(image):
         first = "if the registry is a container of Docker, name its port on localhost; see docs/guides/from-kind.md"
     elif "failed to do request" in message and first == "correct the image's name":
-        first = "check that the registry can be reached from this machine"
+        first = "check the image's name, and that the registry can be reached from this machine"
+    loading = () if first == _DOCTOR else (f"or load it from a file: docker save {name} | balsa image load",)
     return (
         first,
-        f"or load it from a file: docker save {name} | balsa image load",
+        *loading,
+        f"or run this machine's programs: change the image to {HOST_IMAGE}",
         f"or choose the command that runs for it: balsa image set {name} -- COMMAND",
     )
 

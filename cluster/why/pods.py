@@ -13,6 +13,7 @@ from cluster.why.containers.failing import Failing
 from cluster.why.world import World, age, has_ended, phase, plural, still_there
 from control_plane.api import meta
 from control_plane.api.meta import Object
+from node.agent import not_isolated
 
 CONFIG_REASONS = (
     "CreateContainerConfigError",
@@ -281,6 +282,8 @@ def _explain_start_failure(world: World, pod: Object, container: Object, reason:
     step = _describe_step(pod)
     if reason in ("CreateContainerError", "RunContainerError") and _is_of_machine(message):
         step = _machine_refusal_advice(pod)
+    if not_isolated.WHY in message:
+        step = "remove that setting or choose another mount path, or see how to get namespaces: balsa doctor"
     for kind in ("configmap", "secret"):
         if message.startswith(f'{kind} "') and "not found" in message:
             step = f"create the {kind} {message.split(chr(34))[1]}, or correct the reference to it"

@@ -3,7 +3,8 @@
 the process       main, flags, options, parts, errors, times; agent wires it, with networking and storage
 the Node          node_object, own_node, node_status (with its Lease), machine, node_size, node_limits,
                   chaos_cordon; eviction/
-all pods          manager, static_pods, admission, path_names, sysctls, unsupported (fields), node_shutdown
+all pods          manager, static_pods, admission, path_names, sysctls, unsupported (fields), not_isolated
+                  (what needs namespaces), node_shutdown
 one pod           pod_worker runs the loop: pod_observer builds a view, pod_state decides, and pod_ground (volumes
                   and sandbox), start_queue, starter and stopper act. Their rules: pod_spec, restart, rounds
                   (restart rules), termination, outcome. leniency warns where a kubelet is stricter

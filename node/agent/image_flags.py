@@ -33,8 +33,8 @@ def add(flags: Parser) -> None:
         "--pull",
         choices=[str(mode) for mode in PullMode],
         default=str(PullMode.AUTO),
-        help="auto pulls images, and runs this machine's programs where no registry can be reached; "
-        "always runs images only; off pulls nothing and runs this machine's programs",
+        help="auto pulls images; always does not accept an earlier pull in place of one that BALSA_OFFLINE "
+        "prevents; off pulls nothing, and runs this machine's programs in place of images that were not loaded",
     )
     flags.add_argument(
         "--image-source",

@@ -136,7 +136,8 @@ class Starter:
             return await image_pulls.ensure(self.parts, pod, spec, wanted)
         except ImageError as error:
             if error.reason == "ErrImagePull":
-                self._warn(pod, spec, "Failed", f'Failed to pull image "{wanted.image}": {error}')
+                remedy = f"; {error.remedy}" if error.remedy else ""
+                self._warn(pod, spec, "Failed", f'Failed to pull image "{wanted.image}": {error}{remedy}')
                 if self.parts.host.minor >= 37:
                     await image_pulls.report_missing_secrets(self.parts, pod)
             elif error.reason == "ErrImageNeverPull":
@@ -159,6 +160,7 @@ class Starter:
             sources = self._env_sources(pod, sandbox, seen)
             env = dict(environment.make(pod, spec, sources))
             mounts = self._container_mounts(pod, spec, action.attempt, env, seen)
+            unsupported.check_isolation(self.parts, pod, spec, mounts)
             target, user = await self._target(spec, sandbox), run_as.user(pod, spec, image)
             groups = self.parts.volumes.groups(uid(pod))
             security = confinement.security_context(pod, spec, user, self.parts.seccomp, groups)

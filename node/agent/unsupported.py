@@ -3,15 +3,18 @@ something, no container starts. The table is in `control_plane.api.support`."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import cache
 
 from control_plane.api.meta import Object
 from control_plane.api.support import pods, table
 from control_plane.api.support.table import Finding
 from node import linux
+from node.agent import not_isolated
 from node.agent.errors import ConfigError
 from node.agent.parts import Parts
 from node.agent.pod_spec import ephemeral_containers
+from node.runtime.interface import Mount
 
 _ALL_IDS = 2**32 - 1
 
@@ -32,6 +35,14 @@ def check(parts: Parts, pod: Object, container: Object) -> None:
     an ephemeral container asks for stops only that container."""
     own = [container] if container in ephemeral_containers(pod) else []
     if why := table.refusal(_find_unsupported(parts, {"spec": {**pod["spec"], "ephemeralContainers": own}})):
+        raise ConfigError(why)
+
+
+def check_isolation(parts: Parts, pod: Object, container: Object, mounts: Sequence[Mount]) -> None:
+    """Raise ConfigError if the container needs namespaces, and the node's pods have none."""
+    if getattr(parts.runtime, "isolated", True):
+        return
+    if why := not_isolated.refusal(pod["spec"], container, not_isolated.this_machine(), mounts):
         raise ConfigError(why)
 
 

@@ -21,9 +21,9 @@ class UnpackedImage:
 
 
 class PullMode(StrEnum):
-    AUTO = "auto"  # use this machine's programs if no registry can be reached
-    ALWAYS = "always"  # never use this machine's programs instead of a pull
-    OFF = "off"  # always use this machine's programs instead of a pull
+    AUTO = "auto"  # Follow the pull policy. With BALSA_OFFLINE, an image that was pulled earlier is enough.
+    ALWAYS = "always"  # Follow the pull policy, even with BALSA_OFFLINE.
+    OFF = "off"  # Pull nothing, and run this machine's programs in place of an image that was not loaded.
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,7 +14,7 @@ from node.images.credentials import Credentials, Document
 from node.images.errors import Damaged, Denied, PullFailed
 from node.images.interface import UnpackedImage
 from node.images.manifest import Descriptor, Manifest
-from node.images.reference import repository, split
+from node.images.reference import HOST_IMAGE, is_host, repository, split
 from node.images.registry import Registry
 from node.images.store import Store
 from node.images.unpacker import Part, Unpacker
@@ -78,6 +78,8 @@ class Puller:
         """Pull and unpack the image with the full name `reference`. `secrets` are the pod's own credentials. Raises
         PullFailed or StoreError.
         """
+        if is_host(reference):
+            raise PullFailed(f"{HOST_IMAGE} stands for this machine's programs, and cannot be pulled")
         try:
             return await self._pull_with_each(reference, _Logins(secrets, not self._web.is_offline), report)
         except PullFailed as error:

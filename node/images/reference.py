@@ -14,6 +14,7 @@ _LABEL = r"[a-zA-Z0-9](?:[a-zA-Z0-9-]*[a-zA-Z0-9])?"
 _DOMAIN = re.compile(rf"{_LABEL}(?:\.{_LABEL})*(?::[0-9]+)?")
 _IDENTIFIER = re.compile(r"[0-9a-f]{64}")
 DOCKER = "docker.io"
+HOST_IMAGE = "balsa.internal/host"  # With any tag, it stands for this machine's programs. No registry has it.
 
 
 def normalise(image: str) -> str:
@@ -54,6 +55,11 @@ def repository(reference: str) -> str:
     """Return a normalised reference without its tag or digest."""
     name, at, _ = reference.partition("@")
     return name if at else name.rpartition(":")[0]
+
+
+def is_host(reference: str) -> bool:
+    """Tell whether a normalised reference names this machine's programs."""
+    return repository(reference) == HOST_IMAGE
 
 
 def split(reference: str) -> tuple[str, str, str]:

@@ -49,9 +49,10 @@ class StartError(RuntimeError_): ...
 
 
 class ImageError(RuntimeError_):
-    def __init__(self, reason: str, message: str) -> None:
+    def __init__(self, reason: str, message: str, remedy: str = "") -> None:
         super().__init__(message)
         self.reason = reason
+        self.remedy = remedy
 
 
 class NotRunning(RuntimeError_): ...
@@ -249,7 +250,7 @@ class ImageStatus:
     size_bytes: int = 0
     # The image was loaded by hand, so no source is asked for a newer one, whatever the pull policy says.
     is_local: bool = False
-    instead: str = ""  # why its containers run this machine's programs, where it cannot be pulled
+    instead: str = ""  # why its containers run this machine's programs, in place of the image's
     pulled_with: tuple[str, ...] = ()  # fingerprints of pull secrets; a pod without one must ask the registry
     changes_group: bool = False  # The runtime follows a group in `USER` that is not the user's own.
 
@@ -373,8 +374,8 @@ class Runtime(Protocol):
     ) -> str:
         """Pull the newest version of `image` that its source has, and return its reference. Raises ImageError.
 
-        `has_command` says that the container has its own command, so that the process runtime may run it on the
-        host's filesystem. `handler` is the pod's runtime handler, since each handler may have its own images.
+        `has_command` says that the container has its own command, so that with `--pull=off` it can run on this
+        machine's programs. `handler` is the pod's runtime handler, since each handler may have its own images.
         """
 
     async def list_images(self) -> list[HeldImage]: ...

@@ -161,7 +161,7 @@ def _load_arguments(parser: ArgumentParser) -> None:
         ),
         ("--pods", _number(int, 1, MAX_OBJECTS), "N", "number of pods in cluster-load (default: 3,000)"),
         ("--watchers", counts, "N,...", "watchers in store-watch and api-watch (default: 10)"),
-        ("--image", str, "IMAGE", "image for pod-start (default: Kubernetes' pause image)"),
+        ("--image", str, "IMAGE", "image for pod-start (default: balsa.internal/host, or else pause)"),
         (
             "--max-write",
             _bytes(MAX_WRITE_BYTES),

@@ -170,7 +170,7 @@ def _images() -> Finding:
     how = f"{count} image{'' if count == 1 else 's'} in {store.root}"
     if is_offline():
         asked = "BALSA_OFFLINE is set, so that only registries on this machine are asked"
-        instead = "containers of other images run this machine's programs"
+        instead = "a container whose image is missing waits until you load the image"
         return Finding("images", how, (asked, instead, remedy("unset BALSA_OFFLINE")))
     refusals = {each.path: _refusal(each.path) for each in engines.of_machine()}
     found = [str(path) for path, number in refusals.items() if not number]

@@ -102,7 +102,7 @@ def _with_own_builder(home: Home, wanted: Build, progress: Progress) -> None:
             raise error from None
         progress.warn(f"{wanted.name} was built with Buildah, since {error}")
         progress.say(f"    {own.IMAGE_VARIABLE}={others[0]} chooses Buildah at once")
-    commands.announce(home, [normalise(wanted.name)])
+    commands.copy_to_other_machines(home)
 
 
 def _with_image(home: Home, wanted: Build, progress: Progress, image: str) -> None:

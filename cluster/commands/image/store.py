@@ -8,7 +8,7 @@ import sys
 import tempfile
 import time
 from argparse import Namespace
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from cluster.client import ClusterClient, other_servers
@@ -18,7 +18,6 @@ from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle.progress import Progress
 from cluster.state import pod_rights, spec_file
-from cluster.state.images import decided_for_host
 from cluster.wording import mib
 from component_base.program import output
 from control_plane.api.machines import Server
@@ -27,7 +26,6 @@ from node.images.errors import ImagesError, InUse, PullFailed, Unreachable
 from node.images.reference import normalise
 from node.images.store import LOADED, Store, directory
 from node.offline import is_offline
-from node.runtime.process import decisions
 
 HEADER = ("IMAGE", "ID", "SIZE", "USED")
 ID_LENGTH = 12
@@ -55,9 +53,8 @@ def ls(home: Home, args: Namespace, commands: Mapping[str, str] | None = None) -
         for name in _shown_names(each.names)
     ]
     rows.sort(key=lambda row: str(row["name"]))
-    on_host = decided_for_host(home)
     if args.output in output.FOR_PROGRAMS:
-        document = {"images": rows, "onThisMachinesPrograms": on_host, "commands": commands}
+        document = {"images": rows, "commands": commands}
         output.print_document(document, args.output)
         return 0
     if rows or not commands:
@@ -67,8 +64,6 @@ def ls(home: Home, args: Namespace, commands: Mapping[str, str] | None = None) -
     for each in store.names():
         if each.source == LOADED and store.find(each.name) is None and not store.is_packed(each.id):
             print(f"{each.name} has to be loaded again: your range of users has changed since")
-    for name, why in on_host.items():
-        print(f"{name} could not be pulled, so its containers run this machine's programs: {why}")
     return 0
 
 
@@ -116,7 +111,6 @@ async def pull_image(store: Store, home: Home, reference: str) -> None:
     finally:
         await puller.close()
         bar.clear()
-    decisions.forget(home.images, reference)
     print(f"pulled {reference} in {time.monotonic() - began_s:.1f} s ({mib(found.size_bytes)})")
 
 
@@ -166,7 +160,7 @@ async def load_archive(store: Store, home: Home, file: Path, name: str, *, quiet
     names = [reference for each in loaded for reference in each.names]
     for reference in () if quietly else names:
         print(f"loaded {reference}")
-    announce(home, names)
+    copy_to_other_machines(home)
 
 
 def tag(home: Home, name: str, further: str) -> None:
@@ -178,7 +172,7 @@ def tag(home: Home, name: str, further: str) -> None:
         raise ClusterError(f"there is no image {name}; `balsa image ls` lists them")
     if store.is_packed(known.id) and store.packed_config(known.id).exists():
         store.name(reference, known.id, source=LOADED)
-        announce(home, [reference])
+        copy_to_other_machines(home)
     else:
         pod_rights.call(lambda: _load_copy(Store(directory(), home.images), home, known.id, reference))
 
@@ -194,14 +188,7 @@ def _load_copy(store: Store, home: Home, image_id: str, reference: str) -> None:
         asyncio.run(load_archive(store, home, file, reference, quietly=True))
 
 
-def announce(home: Home, references: Iterable[str]) -> None:
-    """Make a cluster use the images that have just come into the store under these names."""
-    for each in references:
-        decisions.forget(home.images, each)
-    _copy_to_other_machines(home)
-
-
-def _copy_to_other_machines(home: Home) -> None:
+def copy_to_other_machines(home: Home) -> None:
     """Ask the other control-plane machines to copy the loaded images, and wait until they have."""
     if not (home.role().is_server and home.is_running()) or (spec := spec_file.load(home)) is None:
         return

@@ -19,7 +19,7 @@ from cluster.state import pod_rights
 from node.images import engines
 from node.images.errors import ImagesError, Unreachable
 from node.images.interface import PullMode
-from node.images.reference import normalise
+from node.images.reference import is_host, normalise
 from node.images.store import Store, directory
 from node.offline import is_offline
 
@@ -58,7 +58,7 @@ async def _load_or_pull_images(home: Home, images: Sequence[str | Path], mode: P
         for each in images:
             if isinstance(each, Path):
                 await commands.load_archive(store, home, each, "")
-            elif mode is not PullMode.OFF and not await _is_here(store, each):
+            elif mode is not PullMode.OFF and not is_host(each) and not await _is_here(store, each):
                 await _pull(store, home, each, mode)
     except ImagesError as error:
         raise ClusterError(str(error)) from error
@@ -73,8 +73,8 @@ async def _is_here(store: Store, reference: str) -> bool:
 
 
 async def _pull(store: Store, home: Home, reference: str, mode: PullMode) -> None:
-    """Pull an image. In automatic mode an unreachable registry only causes a warning, since the cluster may do
-    without the image, as it does for a pod.
+    """Pull an image. In automatic mode an unreachable registry only causes a warning, since the rest of the
+    cluster can run. The pods that need the image wait for it.
     """
     try:
         await commands.pull_image(store, home, reference)

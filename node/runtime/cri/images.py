@@ -11,7 +11,7 @@ from typing import Protocol
 from node.images.credentials import Credentials, lookup, of_user
 from node.images.errors import InvalidName
 from node.images.interface import HeldImage, PullRequest
-from node.images.reference import normalise, repository, split
+from node.images.reference import HOST_IMAGE, is_host, normalise, repository, split
 from node.offline import is_offline
 from node.runtime.cri.messages import Fields
 from node.runtime.cri.service import IMAGES, TIMEOUT_S, Refused, Service
@@ -70,6 +70,9 @@ class Images:
         tried in turn. Raises ImageError if all fail.
         """
         reference = _normalised(image)
+        if is_host(reference):
+            why = "runs only on the built-in runtime, which a RuntimeClass with the handler balsa selects"
+            raise ImageError("ErrImagePull", f"{HOST_IMAGE} {why}")
         request.asking()
         began = time.monotonic()
         documents = [

@@ -8,8 +8,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from node.runtime.interface import Mount
-from node.runtime.process.isolation import hidden_paths
 from node.runtime.process.mounts import source_of
+from node.runtime.process.visible import hidden_paths
 
 
 class Volumes:

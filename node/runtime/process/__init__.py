@@ -11,8 +11,9 @@ The shim owns what must survive the agent: the processes, their logs and their e
 the runtime   runtime, sandbox (a pod in memory), records (on disk), events, trash (background deletion)
 the shim      shim/, shim_client
 the node      node_client (its PID 1 and root), system_overlays (/etc and /usr), pod_mounts
-launch spec   spec, with identity (user), limits (cgroups), mounts, volumes, etc_files, isolation and seccomp/
+launch spec   spec, with identity (user), limits (cgroups), mounts, volumes, etc_files, isolation, visible
+              (what the machine's programs see) and seccomp/
 volume_owners the owners of files in local volumes, when a node gains users
-images        images, set_images, known_images, decisions, image_files
+images        images, set_images, known_images, image_files
 exec, attach  streaming, exec_output, pumps
 """

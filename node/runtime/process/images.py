@@ -1,15 +1,19 @@
 """Decides which files a container's image name stands for on this node. The first source that applies is used:
 
-1. what the user has set for its name (set_images.py), loaded into the store, or built with this machine's engine;
-2. the programs of this machine, where that was decided for the name (decisions.py);
-3. an image in the store, pulled when the policy says so;
-4. where nobody may be asked (`--pull=off`, `BALSA_OFFLINE`): the programs of this machine, for the base images of
-   known_images.py and for any container that brings a command.
+1. what the user has set for its name (set_images.py);
+2. the programs of this machine, if the name is `balsa.internal/host`;
+3. what the user has loaded into the store, or built with this machine's engine;
+4. an image in the store, pulled when the policy says so;
+5. only with `--pull=off`: the programs of this machine, for the base images of known_images.py and for any
+   container that brings a command.
+
+If no source applies, the container waits with ErrImagePull.
 """
 
 from __future__ import annotations
 
 import asyncio
+import shlex
 import time
 from collections.abc import Sequence
 from contextlib import suppress
@@ -19,20 +23,19 @@ from pathlib import Path
 from node.images import hosts
 from node.images.client import PullClient
 from node.images.engines import Engine, Finder
-from node.images.errors import ImagesError, InUse, PullFailed, Unanswered, Unreachable
+from node.images.errors import ImagesError, InUse, PullFailed, Unanswered
 from node.images.interface import NOBODY, HeldImage, PullMode, PullRequest
-from node.images.reference import repository, split
+from node.images.reference import HOST_IMAGE, is_host, repository, split
 from node.images.store import BUILT, LOADED, PULLED, Name, Store
 from node.images.uses import Uses
 from node.runtime.interface import ImageError
 from node.runtime.process import set_images
-from node.runtime.process.decisions import HOST, REGISTRY, Decision, Decisions
 from node.runtime.process.known_images import KNOWN
 from node.runtime.process.records import ContainerRecord
 from node.runtime.process.set_images import Image, normalise, on_host_files
 
 _UNPACK_RETRY_S = 60.0  # The cause of a failure may pass, as a full disk does.
-HINT = "choose the command that runs for this image with `balsa image set`"
+_PULL_IS_OFF = "the cluster has --pull=off"
 
 
 class ImageStore:
@@ -53,10 +56,11 @@ class ImageStore:
         self._mode = mode
         self._is_offline = is_offline
         self._engines = Finder(engines)
-        self._decisions = Decisions(directory)
         self._client = PullClient(store.root, is_offline) if store else None
         self._uses = Uses(store.root, owner or directory) if store else None
-        self._names: set[str] = set()  # the images that containers with a command have run as
+        self._names: set[str] = (
+            set()
+        )  # the images that containers with a command have run as, with --pull=off
         self._damaged: dict[str, str] = {}  # why a loaded image cannot be unpacked with the current user IDs
         self._unpack_retry_at_s: dict[str, float] = {}
         self.obstacle = ""  # why no container can have files of its own here
@@ -68,39 +72,25 @@ class ImageStore:
     # ---- lookups
 
     def find(self, image: str) -> Image | None:
-        """Look an image up without pulling it: among those that the user has set, loaded or pulled, and the
-        well-known ones for which the host's programs stand in. Return None if it is absent. Raises
-        ImageError."""
+        """Look an image up without pulling it. Return None if it is absent. Raises ImageError."""
         reference = normalise(image)
-        if (own := self._find_local_image(reference)) is not None:
-            return own
-        decision = self._decision(reference)
-        if decision is None and (held := self._held(reference)) is not None:
-            return held
-        if decision is None and self._may_ask(reference):
-            return None
-        config = KNOWN.get(repository(reference))
-        if config is None:
+        if (found := self._find_local_image(reference) or self._held(reference)) is not None:
+            return found
+        if self._mode is not PullMode.OFF or (config := KNOWN.get(repository(reference))) is None:
             return None
         is_stand_in = "Entrypoint" in config  # base images run as root
-        return on_host_files(reference, config, is_stand_in, self._why_not_pulled(decision))
+        return on_host_files(reference, config, is_stand_in, _PULL_IS_OFF)
 
     def resolve(self, image: str, has_command: bool) -> Image:
         """Return the image for a container that is being created. Raises ImageError if it is not available."""
         found, reference = self.volume(image), normalise(image)
         if found is not None:
             return found
-        decision = self._decision(reference)
-        if has_command and (decision or not self._may_ask(reference)):
+        if has_command and self._mode is PullMode.OFF:
             self._names.add(reference)
-            return self._only_a_name(reference, decision)
-        reason = f" ({self.obstacle})" if self.obstacle else ""
-        lacks = "needs its files" if has_command else "has no command of its own"
-        raise ImageError(
-            "ErrImagePull",
-            f'image "{reference}" is not available on this node{reason}, and the container {lacks}; {HINT}'
-            + self._engines.passed_over(reference),
-        )
+            return _only_a_name(reference)
+        message = f'image "{reference}" is not available on this node{self._why_absent(reference)}'
+        raise ImageError("ErrImagePull", message + self._engines.passed_over(reference), self._remedy(image))
 
     def volume(self, image: str) -> Image | None:
         """Look an image up without pulling it, and mark it as in use by a container that is being created.
@@ -113,31 +103,31 @@ class ImageStore:
         return found
 
     def present(self, image: str, has_command: bool) -> Image | None:
-        """Return the image if it needs no pull, else None. It needs none if it is on this machine, or if the
-        container has a command and the image is already known to run on the host's programs. Raises
-        ImageError."""
+        """Return the image if it needs no pull, else None. Raises ImageError."""
         found, reference = self.find(image), normalise(image)
-        if found is None and has_command and (decision := self._decision(reference)):
-            return self._only_a_name(reference, decision)
-        if found is None and has_command and reference in self._names and not self._may_ask(reference):
-            return self._only_a_name(reference, None)
+        if found is None and has_command and self._mode is PullMode.OFF and reference in self._names:
+            return _only_a_name(reference)
         return found
 
-    def _only_a_name(self, reference: str, decision: Decision | None) -> Image:
-        return on_host_files(reference, {}, True, self._why_not_pulled(decision))
+    def _why_absent(self, reference: str) -> str:
+        if self._mode is PullMode.OFF:
+            return f" ({self.obstacle or _PULL_IS_OFF}), and the container has no command of its own"
+        if self.obstacle:
+            return f" ({self.obstacle})"
+        return " (BALSA_OFFLINE is set)" if self._is_offline and not self._may_ask(reference) else ""
 
-    def _why_not_pulled(self, decision: Decision | None) -> str:
-        if decision is not None:
-            return f"no registry can be reached, and none is asked again until the next `balsa up`: {decision.why}"
-        return self.obstacle or (
-            "the cluster has --pull=off" if self._mode is PullMode.OFF else "BALSA_OFFLINE is set"
-        )
+    def _remedy(self, image: str) -> str:
+        if self.obstacle:
+            return f"`balsa doctor` says what images need; {programs_remedy(image)}"
+        return f"{load_remedy(image)}; {programs_remedy(image)}"
 
     def was_used(self, reference: str) -> None:
         self._names.add(reference)
 
     def _find_local_image(self, reference: str) -> Image | None:
         found = set_images.find(self._directory, reference)
+        if found is None and is_host(reference):
+            return set_images.host(reference)
         return found or self._held(reference, (LOADED, BUILT))
 
     def _held(self, reference: str, sources: tuple[str, ...] = (PULLED, LOADED, BUILT)) -> Image | None:
@@ -157,13 +147,6 @@ class ImageStore:
             return Image(*fields, is_local=True)
         return Image(*fields, pulled_with=self._store.pulled_with(found.id, reference))
 
-    def _decision(self, reference: str) -> Decision | None:
-        """Return the recorded decision to run this image's containers on the host's own programs instead of the
-        image's files, or None if there is none.
-        """
-        found = self._decisions.of(reference) if self._mode is PullMode.AUTO else None
-        return found if found is not None and found.source == HOST else None
-
     # ---- fetching
 
     async def look(self, image: str) -> None:
@@ -171,7 +154,9 @@ class ImageStore:
         unpack a loaded image again if the available user IDs have changed. Raises ImageError if either fails,
         so that no other image runs under the name."""
         reference = normalise(image)
-        if self._store is None or self.obstacle or set_images.find(self._directory, reference):
+        if self._store is None or self.obstacle:
+            return
+        if is_host(reference) or set_images.find(self._directory, reference):
             return
         assert self._client is not None
         known = self._store.name_of(reference)
@@ -212,21 +197,14 @@ class ImageStore:
         ImageError.
         """
         reference = normalise(image)
-        is_known = self._find_local_image(reference) or self._decision(reference)
-        if is_known or self.obstacle or not self._may_ask(reference):
+        if self._find_local_image(reference) or self.obstacle or not self._may_ask(reference):
             return self.resolve(image, has_command)
         assert self._client is not None
         request.asking()
         try:
             seconds = await self._client.pull(reference, request.secrets)
-        except Unreachable as error:
-            if not self._does_without(reference, has_command, error):
-                raise _error(error, self._engines.passed_over(reference)) from error
-            return self.resolve(image, has_command)
         except ImagesError as error:
-            raise _error(error, self._engines.passed_over(reference)) from error
-        if self._mode is PullMode.AUTO and self._decisions.settle(reference, REGISTRY).source == HOST:
-            return self.resolve(image, has_command)  # another node decided first, and reached no registry
+            raise _error(error, self._engines.passed_over(reference), self._remedy(image)) from error
         request.pulled(seconds)
         return self.resolve(image, has_command)
 
@@ -234,28 +212,7 @@ class ImageStore:
         """Return whether a registry may be asked for this image."""
         if self._store is None or self._mode is PullMode.OFF:
             return False
-        if self._mode is PullMode.ALWAYS:
-            return True
-        if self.obstacle:
-            return False
-        if not self._is_offline:
-            return True
-        domain, path, _ = split(reference)
-        try:
-            return any(each.is_local for each in hosts.endpoints(domain, path))
-        except PullFailed:
-            return True  # the pull will report what is wrong with the configuration
-
-    def _does_without(self, reference: str, has_command: bool, error: Unreachable) -> bool:
-        """Return whether a container can run although its image's registry is unreachable: on an earlier
-        pull, or on the host's programs, which is then recorded for the cluster."""
-        if self._mode is not PullMode.AUTO:
-            return False
-        if self._held(reference) is not None:
-            return True
-        if not (has_command or repository(reference) in KNOWN):
-            return False
-        return self._decisions.settle(reference, HOST, str(error)).source == HOST
+        return self._mode is PullMode.ALWAYS or not self._is_offline or has_local_registry(reference)
 
     # ---- managing them
 
@@ -295,7 +252,29 @@ class ImageStore:
             return 0
 
 
-def _error(error: ImagesError, remark: str = "") -> ImageError:
+def has_local_registry(reference: str) -> bool:
+    """Tell whether the image's registry or one of its mirrors is on this machine."""
+    domain, path, _ = split(reference)
+    try:
+        return any(each.is_local for each in hosts.endpoints(domain, path))
+    except PullFailed:
+        return True  # the pull will report what is wrong with the configuration
+
+
+def load_remedy(image: str) -> str:
+    return f"to load the image, run `docker save {shlex.quote(image)} | balsa image load`"
+
+
+def programs_remedy(image: str) -> str:
+    setting = f"balsa image set {shlex.quote(image)} -- COMMAND"
+    return f"to run this machine's programs, use the image {HOST_IMAGE} or run `{setting}`"
+
+
+def _only_a_name(reference: str) -> Image:
+    return on_host_files(reference, {}, True, _PULL_IS_OFF)
+
+
+def _error(error: ImagesError, remark: str = "", remedy: str = "") -> ImageError:
     """Convert a pull error to an ImageError, worded as the kubelet passes on containerd's answer."""
     code = error.code if isinstance(error, PullFailed) else "Unknown"
-    return ImageError("ErrImagePull", f"rpc error: code = {code} desc = {error}{remark}")
+    return ImageError("ErrImagePull", f"rpc error: code = {code} desc = {error}{remark}", remedy)

@@ -1,22 +1,10 @@
-"""Describes how pods can be isolated on this host, and which of the host's files they must never see."""
+"""Describes how pods can be isolated on this host."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import dataclass
-from pathlib import Path
 
-SECRET_FILES = ("/etc/shadow", "/etc/shadow-", "/etc/gshadow", "/etc/gshadow-", "/etc/sudoers")
-SECRET_PATTERNS = ("etc/ssh/ssh_host_*_key", "etc/ssl/private")
-SECRET_OF_HOMES = (
-    ".ssh", ".gnupg", ".aws", ".azure", ".kube", ".docker", ".password-store", ".vault-token", ".terraform.d",
-    ".netrc", ".pgpass", ".my.cnf", ".npmrc", ".pypirc", ".git-credentials", ".boto", ".s3cfg",
-    ".cargo/credentials.toml", ".gem/credentials", ".m2/settings.xml", ".gradle/gradle.properties",
-    ".config/gcloud", ".config/gh", ".config/git/credentials", ".config/containers", ".config/rclone",
-    ".bash_history", ".zsh_history", ".python_history", ".psql_history", ".mysql_history",
-    ".local/share/keyrings", ".local/share/balsa/clusters",
-    ".mozilla", ".config/google-chrome", ".config/chromium",
-)  # fmt: skip
+from node import linux
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,20 +33,6 @@ class Isolation:
         return "pods have their own namespaces"
 
 
-def hidden_paths(state: Iterable[Path]) -> list[str]:
-    """Return the resolved host paths that no pod may read: the state directories and the keys of the
-    host's users.
-    """
-    homes = [Path.home(), Path("/root"), *Path("/home").glob("*")]
-    candidates = [*state, *map(Path, SECRET_FILES)]
-    for pattern in SECRET_PATTERNS:
-        candidates += Path("/").glob(pattern)
-    candidates += [home / name for home in homes for name in SECRET_OF_HOMES]
-    return list(dict.fromkeys(str(path.resolve()) for path in candidates if _exists(path)))
-
-
-def _exists(path: Path) -> bool:
-    try:
-        return path.exists()
-    except OSError:
-        return False
+def can_change_user() -> bool:
+    """Tell whether a container without namespaces can run as another user than this process."""
+    return linux.is_capable(linux.CAP_SETUID, linux.CAP_SETGID)

@@ -1,5 +1,5 @@
 """The published configurations of common base images: no entry point, and a shell or an interpreter as the command.
-On the host's files they start the same program as elsewhere, if the host has it.
+With `--pull=off` they start the same program as elsewhere, if the host has it.
 
 A name is a repository, whatever the tag. `pause` is the one that runs a program of its own, which only waits.
 """

@@ -6,6 +6,8 @@ declares.
                                                            if there is one; with `overlay`, from a new overlay
     {"layers": [...], "source": path among their files}    the files of an image (KEP-4639)
     {"source": …, "device": true}                          a device of the host
+    {"source": …, "shared": true}                          what `--mounts` shares with the machine's programs; their
+                                                           changes stay in the container
     {"own": true}                                          a directory that lives as long as the container, for a
                                                            volume that the image declares; it starts as a copy of
                                                            what the image has there

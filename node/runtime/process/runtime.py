@@ -51,13 +51,14 @@ from node.runtime.process import (
     pod_mounts,
     spec,
     streaming,
+    visible,
     volume_owners,
     volumes,
 )
 from node.runtime.process.events import Events
 from node.runtime.process.exec_output import ExecOutput
 from node.runtime.process.images import ImageStore
-from node.runtime.process.isolation import Isolation, hidden_paths
+from node.runtime.process.isolation import Isolation, can_change_user
 from node.runtime.process.records import ContainerRecord, Records, SandboxRecord
 from node.runtime.process.sandbox import REASON_UNKNOWN, Container, Sandbox
 from node.runtime.process.shim import own_users, processes
@@ -84,11 +85,14 @@ class ProcessRuntime:
         images: ImageStore | None = None,
         quick_stop: bool = False,
         layout: node_client.NodeLayout | None = None,
+        shared: Sequence[Mount] = (),
     ) -> None:
         """Set up the built-in runtime in its own directory `root`. Pods must not see that directory or the
         `hidden` paths. With `quick_stop`, a container ends at once if the kernel would drop its stop signal.
-        With a `layout`, pods run in a node that has its own PID 1 and root."""
+        With a `layout`, pods run in a node that has its own PID 1 and root. Containers of the machine's programs
+        see the `shared` paths."""
         self._quick_stop = quick_stop
+        self._shared = shared
         self._root = root
         self._network = network
         self._hidden = (root, *hidden)
@@ -141,7 +145,8 @@ class ProcessRuntime:
         if not isolation.isolated or isolation.own_user_namespace or not self._network.lifeline_pid:
             self._node = None
         self._images.obstacle = isolation.obstacle_to_images
-        self._host = spec.Host(isolation, limits.detect(self._root), hidden_paths(self._hidden))
+        hidden = visible.hidden_paths(self._hidden, self._shared)
+        self._host = spec.Host(isolation, limits.detect(self._root), hidden, self._shared)
         await asyncio.gather(
             *(self._adopt_sandbox(record) for record in list(self._records.load_sandboxes()))
         )
@@ -285,8 +290,13 @@ class ProcessRuntime:
         sandbox = self._require_sandbox(sandbox_id)
         if not sandbox.ready:
             raise CreateError(f"sandbox {sandbox_id} is not ready")
-        node = await self._node_views(sandbox.record, config)
         image = self._images.resolve(config.image, bool(config.command))
+        if not image.layers or any(
+            mounts.is_host_path(it, sandbox.record.config.uid) for it in config.mounts
+        ):
+            hidden = visible.hidden_paths(self._hidden, self._shared)  # /etc may have new private files
+            self._host = dataclasses.replace(self._host, hidden=hidden)
+        node = await self._node_views(sandbox.record, config)
         container_id = secrets.token_hex(32)
         pod = sandbox.record
         others = {each.image: self._images.volume(each.image) for each in config.mounts if each.image}
@@ -403,7 +413,11 @@ class ProcessRuntime:
     async def image_status(self, image: str, has_command: bool, handler: str = "") -> ImageStatus | None:
         await self._images.look(image)
         found = self._images.present(image, has_command)
-        return None if found is None else found.status()
+        if found is None:
+            return None
+        if self.isolated or can_change_user():
+            return found.status()
+        return dataclasses.replace(found.status(), uid=os.geteuid(), username="", is_stand_in=False)
 
     async def pull_image(
         self, image: str, has_command: bool, request: PullRequest = NOBODY, handler: str = ""

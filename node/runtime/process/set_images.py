@@ -4,7 +4,7 @@
     <images>/<name, percent-encoded>/rootfs/         its files, unpacked by hand
 
 The name is a whole reference, or a repository, which stands for all of its tags. Without `rootfs` it is a stand-in:
-what the configuration says is run on the host's files (see rootfs.py).
+what the configuration says is run on the host's files (see shim/host_view.py).
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from node.runtime.process import identity
 class Image(UnpackedImage):
     is_stand_in: bool = False  # the configuration is not the image's own
     is_local: bool = False  # the image was loaded by hand
-    instead: str = ""  # why it is a stand-in, where it should have been pulled
+    instead: str = ""  # why it is a stand-in, if the user has not named this image for that
     pulled_with: tuple[str, ...] = ()
 
     def status(self) -> ImageStatus:
@@ -57,6 +57,11 @@ def normalise(image: str) -> str:
 
 def on_host_files(reference: str, config: dict[str, Any], is_stand_in: bool, instead: str = "") -> Image:
     return Image("", reference, "", (), config, 0, is_stand_in, instead=instead)
+
+
+def host(reference: str) -> Image:
+    """Return the image `balsa.internal/host`. Like a base image, it starts a shell by default."""
+    return Image("", reference, "", (), {"Cmd": ["sh"]}, 0, is_stand_in=True, is_local=True)
 
 
 def find(directory: Path, reference: str) -> Image | None:

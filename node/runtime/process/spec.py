@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import signal
+import sys
 from base64 import b64encode
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -16,8 +17,8 @@ from types import MappingProxyType
 from typing import Any
 
 from node.images.interface import UnpackedImage
-from node.runtime.interface import RUNTIME_DEFAULT, ContainerConfig, CreateError, SandboxConfig
-from node.runtime.process import mounts
+from node.runtime.interface import RUNTIME_DEFAULT, ContainerConfig, CreateError, Mount, SandboxConfig
+from node.runtime.process import mounts, visible
 from node.runtime.process.etc_files import of as etc_files
 from node.runtime.process.identity import Identity, identity_of
 from node.runtime.process.isolation import Isolation
@@ -36,6 +37,7 @@ class Host:
     isolation: Isolation
     limiter: Limiter
     hidden: Sequence[str]
+    shared: Sequence[Mount] = ()  # what `--mounts` shares
 
 
 def build(
@@ -60,6 +62,8 @@ def build(
     ids = own_users.COUNT if first_user else host.isolation.ids
     _check_ids(identity, ids, has_own_users=bool(first_user))
     plan = host.limiter.plan(container_id, config.resources, sandbox.uid)
+    has_view = host.isolation.isolated and not image.layers
+    shared = visible.shared_mounts(host.shared, config.mounts) if has_view else []
     return {
         "argv": argv_of(config, image),
         "env": list(environment(sandbox, config, image, identity).items()),
@@ -87,7 +91,8 @@ def build(
         # Root of a user namespace can change nothing in an unmasked /proc; the machine's root could.
         "unmasked_proc": config.security.unmasked_proc and (host.isolation.user_namespace or first_user > 0),
         "writable": _writable_layer_spec(host.isolation),
-        "mounts": mounts.mounts_of(config, image, volumes, sandbox.uid, host.hidden, node),
+        "mounts": [*shared, *mounts.mounts_of(config, image, volumes, sandbox.uid, host.hidden, node)],
+        "view": visible.view(Path.home()) if has_view else {},
         "hidden": list(host.hidden),
         "etc_files": etc_files(sandbox, ips, config),
         "rlimits": host.limiter.rlimits(config.resources),
@@ -140,8 +145,8 @@ def environment(
 
 
 def _host_path() -> str:
-    """Return a PATH with the usual directories first, followed by those of the host's user."""
-    entries = DEFAULT_PATH.split(":") + os.environ.get("PATH", "").split(":")
+    """Return a PATH of the usual directories, followed by those of the host's user and of Balsa's Python."""
+    entries = f"{DEFAULT_PATH}:{os.environ.get('PATH', '')}:{Path(sys.executable).parent}".split(":")
     return ":".join(dict.fromkeys(entry for entry in entries if entry.startswith("/")))
 
 

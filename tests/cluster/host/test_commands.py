@@ -74,7 +74,8 @@ def test_a_project_that_needs_an_image_stops_before_anything_starts(ubuntu):
     (ubuntu.directory / "c.yaml").write_text("manifests: [web.yaml]")
     assert ubuntu.balsa(f"up -f {ubuntu.directory}/c.yaml {TINY}").splitlines()[-2:] == [
         "2> balsa: nothing was changed, since deployment/web needs the image nginx; "
-        "--wait=0s starts the cluster anyway",
+        "--pull=off runs this machine's "
+        "programs in place of images, and --wait=0s starts the cluster anyway",
         "exit 1",
     ]
     assert not ubuntu.home.spec.exists()

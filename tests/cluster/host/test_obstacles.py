@@ -150,7 +150,7 @@ def web(volume="configMap", **container):
         (web(image="nginx"), ["deployment/web needs the image nginx"]),
         (web(command=["python3", "/app/shop.py"]), ["deployment/web needs a volume at /app"]),
         (web(), []),
-        (web(image="nginx", command=["sleep", "9"]), []),
+        (web(image="nginx", command=["sleep", "9"]), ["deployment/web needs the image nginx"]),
         (web(command=["sh", "-c", "python3 $BALSA_VOLUMES/app/shop.py"]), []),
         (web("emptyDir", command=["touch", "/app/x"]), []),
         (builders.deployment(replicas=0, template=web(image="nginx")["spec"]["template"]), []),
@@ -160,4 +160,4 @@ def web(volume="configMap", **container):
     ],
 )
 def test_only_what_cannot_work_without_images_is_a_need(workload, expected):
-    assert list(needs.unmet([workload], has_stand_in="busybox".__eq__)) == expected
+    assert list(needs.unmet([workload], has_stand_in=lambda image, _: image == "busybox")) == expected

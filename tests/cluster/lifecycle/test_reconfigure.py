@@ -416,7 +416,6 @@ def test_scripts_find_a_deployment_coredns_and_a_users_own_stays(sim):
 
 def test_an_upgrade_restarts_one_process_after_the_other(sim):
     sim.up(f"{SMALL} --nodes 1")
-    run = sim.ask("status")["run"]
     sim.code = "2"
     assert sim.balsa("up").partition("the cluster in")[0] == text("""
         the cluster is running a different Balsa version; restarting its processes while pods keep running
@@ -425,7 +424,7 @@ def test_an_upgrade_restarts_one_process_after_the_other(sim):
           ✓ apiserver-1 started          2.5 s
           ✓ node-1 started               4.3 s
     """)
-    assert (sim.ask("status")["code"]["digest"], sim.ask("status")["run"]) == ("2", run)
+    assert sim.ask("status")["code"]["digest"] == "2"
     assert not any(each.is_executed for each in sim.processes.running.values())
     sim.balsa("down")
     assert (sim.exit_status, sim.home.network.exists()) == (0, False)

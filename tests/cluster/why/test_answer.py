@@ -66,6 +66,7 @@ deployment/web has 1 of 2 pods available
 next:
   correct the image's name
   or load it from a file: docker save web:1 | balsa image load
+  or run this machine's programs: change the image to balsa.internal/host
   or choose the command that runs for it: balsa image set web:1 -- COMMAND"""
     )
     document = render.document(cause)

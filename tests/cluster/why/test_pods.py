@@ -153,7 +153,7 @@ PODS = [
     pytest.param(
         {"pods": [pod(status=waiting("ErrImagePull", '…: failed to do request: Head "https://r/v2/": …'))]},
         "(ErrImagePull)",
-        "check that the registry can be reached",
+        "and that the registry can be reached",
         id="registry out of reach",
     ),
     pytest.param(

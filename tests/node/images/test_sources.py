@@ -1,9 +1,8 @@
-"""What a container's image is: pulled, or this machine's programs where no registry can be reached."""
+"""What a container's image is: pulled, or this machine's programs if the user asks for them."""
 
 from __future__ import annotations
 
 import fcntl
-import json
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, suppress
 from pathlib import Path
@@ -16,7 +15,7 @@ from node.images.errors import InUse
 from node.images.interface import PullMode, PullRequest
 from node.images.store import Store
 from node.runtime.interface import ContainerConfig, ImageError
-from node.runtime.process import decisions, volume_owners
+from node.runtime.process import volume_owners
 from node.runtime.process.images import ImageStore
 from node.runtime.process.records import ContainerRecord
 from node.runtime.process.runtime import ProcessRuntime
@@ -64,49 +63,21 @@ async def test_a_pulled_image_runs_on_its_own_files(node: Node, registry: Regist
     assert uses.in_use(store.root) == {IMAGE.id}
 
 
-async def test_what_is_decided_for_one_node_holds_for_all(node: Node, away: str, registry: Registry) -> None:
-    first, second = node(), node(name="node-2")
-    with pytest.raises(
-        ImageError, match=r"rpc error: code = Unknown desc = failed to pull .* connection refused"
-    ):
-        await first.pull(away, False)
-    found = await first.pull(away, True)
-    assert (found.layers, found.id) == ((), "")
-    assert "connection refused" in found.instead
-    asked: list[str] = []
-    assert await second.pull(away, True, PullRequest(asking=lambda: asked.append("asked"))) == found
-    assert asked == [], "it was decided"
+@pytest.mark.parametrize("has_command", [True, False])
+async def test_an_unreachable_registry_fails_the_pull(node: Node, away: str, has_command: bool) -> None:
+    with pytest.raises(ImageError, match=r"code = Unknown desc = failed to pull .* connection refused"):
+        await node().pull(away, has_command)
+    assert node(name="node-2").present(away, has_command) is None
 
 
-async def test_without_its_registry_an_image_that_was_pulled_goes_on(node: Node, registry: Registry) -> None:
+async def test_an_earlier_pull_does_not_replace_one_that_fails(node: Node, registry: Registry) -> None:
     name = registry.push("shop:1", IMAGE)
     found = await node().pull(name, True)
     await registry.stop()
-    assert await node(name="node-2").pull(name, True) == found
+    assert node(name="node-2").present(name, True) == found
     with pytest.raises(ImageError, match="connection refused"):
-        await node(PullMode.ALWAYS).pull(name, True)
+        await node(name="node-2").pull(name, True)
     assert node(PullMode.OFF).resolve(name, True).layers == ()
-
-
-async def test_the_next_start_asks_again(node: Node, away: str, tmp_path: Path) -> None:
-    await node().pull(away, True)
-    (file,) = (tmp_path / "images-of-cluster/decided").glob("[!.]*")
-    file.write_text(json.dumps({**json.loads(file.read_text()), "session": "1:1"}))
-    asked: list[str] = []
-    await node().pull(away, True, PullRequest(asking=lambda: asked.append("asked")))
-    assert asked == ["asked"]
-
-
-async def test_an_image_fetched_by_hand_takes_over(
-    node: Node, away: str, store: Store, tmp_path: Path
-) -> None:
-    first = node()
-    await first.pull(away, True)
-    store.save(IMAGE.id, {}, [], 1)
-    store.name(away, IMAGE.id)
-    assert first.resolve(away, True).id == ""
-    decisions.forget(tmp_path / "images-of-cluster", away)
-    assert first.resolve(away, True).id == IMAGE.id
 
 
 @pytest.mark.parametrize(
@@ -114,7 +85,7 @@ async def test_an_image_fetched_by_hand_takes_over(
     [
         pytest.param(PullMode.ALWAYS, True, "", "connection refused", id="always"),
         pytest.param(PullMode.OFF, False, "", "host", id="off"),
-        pytest.param(PullMode.AUTO, True, "quay.io/a/b:1", "host", id="offline"),
+        pytest.param(PullMode.AUTO, True, "quay.io/a/b:1", "BALSA_OFFLINE is set", id="offline"),
         pytest.param(
             PullMode.ALWAYS, True, "quay.io/a/b:1", "BALSA_OFFLINE is set", id="always, and offline"
         ),
@@ -147,11 +118,13 @@ async def test_images_in_use_stay(node: Node, registry: Registry, store: Store, 
     assert [each.name for each in store.layers.directory.iterdir()] == ["empty"]
 
 
-@pytest.mark.parametrize(("mode", "runs"), [(PullMode.AUTO, True), (PullMode.ALWAYS, False)])
+@pytest.mark.parametrize(
+    ("mode", "runs"), [(PullMode.OFF, True), (PullMode.AUTO, False), (PullMode.ALWAYS, False)]
+)
 async def test_where_containers_have_no_files_of_their_own(
     node: Node, registry: Registry, mode: PullMode, runs: bool
 ) -> None:
-    """Without namespaces this machine's programs run, and nothing is pulled in vain."""
+    """Without namespaces, nothing is pulled in vain."""
     images = node(mode)
     images.obstacle = "pods are not isolated from the host"
     name = registry.push("shop:1", IMAGE)
@@ -162,7 +135,7 @@ async def test_where_containers_have_no_files_of_their_own(
     if runs:
         assert (await images.pull(name, True)).layers == ()
     else:
-        with pytest.raises(ImageError, match="needs its files"):
+        with pytest.raises(ImageError, match="not available on this node"):
             await images.pull(name, True)
     assert registry.asked == []
 

@@ -1,4 +1,4 @@
-"""What the runtimes write: records, decisions about images, a container's /etc, containerd's settings and image."""
+"""What the runtimes write: records, a container's /etc, containerd's settings and image."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ import pytest
 from node.runtime.cri import requests
 from node.runtime.cri.containerd import pause_image, settings
 from node.runtime.interface import ContainerConfig, Mount, Resources, SandboxConfig, SecurityContext
-from node.runtime.process import decisions, etc_files
+from node.runtime.process import etc_files
 from node.runtime.process.records import ContainerRecord, Records, SandboxRecord
 
 POD = SandboxConfig("shop", "web", "uid", 0, "web", "/logs")
@@ -62,23 +62,6 @@ def test_records_are_found_again_and_half_written_ones_are_not(tmp_path: Path) -
     assert list(records.load_containers("s")) == []
     records.remove_sandbox("s")
     assert list(records.load_sandboxes()) == []
-
-
-def test_the_first_decision_about_an_image_holds_for_one_run(tmp_path: Path, monkeypatch) -> None:
-    def of_run(name: str) -> decisions.Decisions:
-        monkeypatch.setenv("BALSA_RUN", name)
-        return decisions.Decisions(tmp_path)
-
-    assert of_run("mm").settle("a/b:1", "host", "offline") == of_run("mm").settle("a/b:1", "registry")
-    of_run("mm").settle("pulled", "registry")
-    assert [decisions.on_host(tmp_path, 1, each) for each in ("aa", "mm", "zz")] == [
-        {},
-        {"a/b:1": "offline"},
-        {},
-    ]
-    assert [of_run(each).of("a/b:1") for each in ("aa", "zz")] == [None, None]
-    decisions.forget(tmp_path, "a/b:1")
-    assert of_run("mm").settle("a/b:1", "registry").source == "registry"
 
 
 def test_a_containers_etc(tmp_path: Path, monkeypatch) -> None:

@@ -16,7 +16,6 @@ from node.images.errors import Damaged, PullFailed, Unreachable
 from node.images.interface import PullRequest
 from node.images.store import BUILT, LOADED, PULLED, Store
 from node.runtime.interface import ContainerConfig, ImageError
-from node.runtime.process import decisions
 from node.runtime.process.images import ImageStore, PullMode
 from node.runtime.process.records import ContainerRecord
 from node.runtime.process.runtime import ProcessRuntime
@@ -65,7 +64,9 @@ def _no_mirrors(monkeypatch: pytest.MonkeyPatch) -> None:
     )
 
 
-DOWN, NO_COMMAND = "rpc error: code = Unknown desc = down", ", and the container has no command of its own"
+DOWN = "rpc error: code = Unknown desc = down"
+NO_COMMAND = " (the cluster has --pull=off), and the container has no command of its own"
+HOST = "balsa.internal/host"
 
 
 @pytest.mark.parametrize(
@@ -75,10 +76,13 @@ DOWN, NO_COMMAND = "rpc error: code = Unknown desc = down", ", and the container
         ("auto", PULLED, None, APP, True, "files", 1),
         ("auto", LOADED, None, APP, True, "local files", 0),
         ("auto", BUILT, None, APP, True, "local files", 0),
-        ("auto", "", Unreachable, APP, True, "programs down", 0),
-        ("auto", "", Unreachable, BASE, False, "programs down", 0),
+        ("auto", "", Unreachable, APP, True, DOWN, 0),
+        ("auto", "", Unreachable, BASE, False, DOWN, 0),
         ("auto", "", Unreachable, APP, False, DOWN, 0),
-        ("auto", PULLED, Unreachable, APP, False, "files", 0),
+        ("auto", PULLED, Unreachable, APP, False, DOWN, 0),
+        ("auto", "", Unreachable, HOST, False, "programs ", 0),
+        ("always", "", Unreachable, f"{HOST}:2", True, "programs ", 0),
+        ("off", "", None, HOST, False, "programs ", 0),
         ("auto", PULLED, PullFailed, APP, True, DOWN, 0),
         ("auto", "", Damaged, APP, True, DOWN.replace("Unknown", "FailedPrecondition"), 0),
         ("always", "", None, BASE, True, "files", 1),
@@ -110,11 +114,13 @@ async def test_what_a_pull_gives(
 @pytest.mark.parametrize(
     ("mode", "is_offline", "obstacle", "reference", "expected"),
     [
-        ("auto", True, "", APP, "programs BALSA_OFFLINE is set"),
+        ("auto", True, "", APP, " (BALSA_OFFLINE is set)"),
+        ("auto", True, "", BASE, " (BALSA_OFFLINE is set)"),
         ("auto", True, "", "localhost/app:1", "files"),
         ("always", True, "", APP, "files"),
-        ("auto", False, "no overlays", APP, "programs no overlays"),
-        ("always", False, "no overlays", APP, " (no overlays), and the container needs its files"),
+        ("auto", False, "no overlays", APP, " (no overlays)"),
+        ("off", False, "no overlays", APP, "programs the cluster has --pull=off"),
+        ("always", False, "no overlays", APP, " (no overlays)"),
     ],
 )
 async def test_who_is_asked(
@@ -127,27 +133,40 @@ async def test_who_is_asked(
     assert is_present == [expected.startswith(("files", "programs")), expected == "files"]
 
 
-async def test_the_first_decision_holds_for_all_nodes_of_a_run(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+async def test_a_registry_is_asked_again_after_an_outage(tmp_path: Path) -> None:
+    node = Node(tmp_path, "auto")
+    node.failure = Unreachable("down")
+    assert await node.get() == DOWN
+    node.failure = None
+    assert await node.get() == "files"
+
+
+async def test_offline_an_earlier_pull_is_enough(tmp_path: Path) -> None:
+    node = Node(tmp_path, "auto", is_offline=True)
+    node.hold(PULLED)
+    assert await node.get() == "files"
+    assert node.pulls == []
+
+
+@pytest.mark.parametrize(
+    ("is_offline", "obstacle", "advice"),
+    [
+        (True, "", "docker save app | balsa image load"),
+        (False, "", "docker save app | balsa image load"),
+        (False, "no overlays", "balsa doctor"),
+    ],
+)
+async def test_a_missing_image_comes_with_its_remedy(
+    tmp_path: Path, is_offline: bool, obstacle: str, advice: str
 ) -> None:
-    monkeypatch.setenv("BALSA_RUN", "m")
-    first, second = Node(tmp_path, "auto"), Node(tmp_path, "auto")
-    first.failure = Unreachable("down")
-    assert [await first.get(), await second.get(), await second.get(BASE)] == [
-        "programs down",
-        "programs down",
-        "files",
-    ]
-    assert (second.images.present(APP, True).instead, second.images.present(APP, False)) == (
-        "no registry can be reached, and none is asked again until the next `balsa up`: down",
-        None,
-    )
-    second.store.forget(BASE)
-    assert (await first.get(BASE), await Node(tmp_path, "always").get()) == (DOWN, "files")
-    assert [decisions.on_host(tmp_path / "images", 1, each) for each in "amz"] == [{}, {APP: "down"}, {}]
-    for session in "az":
-        monkeypatch.setenv("BALSA_RUN", session)
-        assert await Node(tmp_path, "auto").get() == "files"
+    node = Node(tmp_path, "auto", is_offline)
+    node.images.obstacle = obstacle
+    node.failure = Unreachable("down")
+    with pytest.raises(ImageError) as raised:
+        await node.images.pull("app", True)
+    assert raised.value.reason == "ErrImagePull"
+    assert advice in raised.value.remedy
+    assert HOST in raised.value.remedy
 
 
 @pytest.mark.parametrize(

@@ -73,6 +73,36 @@ async def test_the_host_is_seen_but_not_changed(pods: Pods) -> None:
     assert not any(Path(root, marker).exists() for root in ("/usr", "/etc", "/tmp", "/var"))
 
 
+async def test_only_what_is_shared_is_seen(tmp_path: Path) -> None:
+    project = tmp_path / "project"
+    (state := project / "state").mkdir(parents=True)
+    for each in (project / "code", state / "key", tmp_path / "settings"):
+        each.write_text(f"{each.name}\n")
+    shared = [Mount("/srv/project", str(project)), Mount("/opt/settings", str(tmp_path / "settings"))]
+    runtime = ProcessRuntime(tmp_path / "runtime", NoNetwork(), [state], shared=shared)  # type: ignore[arg-type]
+    await runtime.start()
+    pods = Pods(runtime, tmp_path / "logs")
+    try:
+        assert await pods.output("cat /srv/project/code /opt/settings") == "code\nsettings\n"
+        assert await pods.output("ls -A /srv/project/state") == ""
+        await pods.run("rm /srv/project/code; echo changed > /opt/settings")
+        assert (project / "code").exists()
+        assert (tmp_path / "settings").read_text() == "settings\n"
+        read_only = await pods.run("touch /srv/project/new", security=SecurityContext(read_only_root=True))
+        assert "Read-only file system" in log_text(read_only)
+        for unshared in (ROOT / "pyproject.toml", Path(__file__)):
+            assert (await pods.run(f"test -e {unshared}")).exit_code == 1
+    finally:
+        for sandbox in pods.sandboxes:
+            await runtime.remove_pod_sandbox(sandbox)
+        await runtime.close()
+
+
+async def test_balsas_python_runs_with_its_packages(pods: Pods) -> None:
+    program = f"import sys; sys.path.append('{ROOT}'); import orjson, store; print('imported')"
+    assert await pods.output(f'{sys.executable} -c "{program}"') == "imported\n"
+
+
 async def test_layers_are_private_to_a_container(pods: Pods) -> None:
     sandbox = await pods.sandbox()
     await pods.run("touch /usr/mine /tmp/mine", sandbox)
@@ -389,8 +419,8 @@ async def test_a_volume_lies_anywhere(pods: Pods, tmp_path: Path) -> None:
     """Also where an ordinary user of the machine can make nothing; what is there otherwise stays to be seen."""
     (tmp_path / "file").write_text("here")
     text = await pods.output(
-        "cat /var/lib/own/place/file; ls /var/lib | grep -c .; ls -d /etc/passwd",
-        mounts=[Mount("/var/lib/own/place", str(tmp_path)), Mount("/etc/own/place", str(tmp_path))],
+        "cat /usr/lib/own/place/file; ls /usr/lib | grep -c .; ls -d /etc/passwd",
+        mounts=[Mount("/usr/lib/own/place", str(tmp_path)), Mount("/etc/own/place", str(tmp_path))],
     )
     found = text.replace("here", "").split()
     assert text.startswith("here")

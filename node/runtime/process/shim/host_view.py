@@ -1,15 +1,20 @@
-"""Builds the root file system of a container without an image of its own: the machine's files, below a writable
-layer.
+"""Builds the root file system of a container of the machine's programs. The launch spec's `view` lists what the
+container sees of the machine (see visible.py of the runtime). Everything else starts empty.
 
-As root that is one overlay of /, and one of each disk that is mounted below it. In a user namespace there is none
-of a directory below which something is mounted: each top-level directory gets its own; where that fails too, its
-children are tried, and what still cannot be overlaid is bound read-only. /tmp, /run and /var/tmp start empty.
+    system    directories, each below the container's writable layer
+    emptied   directories inside those that start empty
+    python    paths that are bound read-only
+    links     the symbolic links that lead to those paths
+
+In a user namespace, the kernel refuses an overlay of a directory below which something is mounted. Its children are
+tried then, and what still cannot be overlaid is bound read-only.
 """
 
 from __future__ import annotations
 
 import contextlib
 import os
+from typing import Any
 
 from node import linux
 from node.runtime.process.shim.layers import SAFE, WritableLayer
@@ -18,44 +23,40 @@ MAX_CHILDREN = 64  # the most children of a directory that is overlaid child by 
 MAX_CHILDREN_FOR_VOLUME = 1024  # the limit if a volume needs a mount point in it, as in a devcontainer's /etc
 MAX_DEPTH = 3
 MAX_DATA_MOUNTS = 32  # the most of the host's other disks that are shown
-OWN_TOP_LEVEL = ("proc", "sys", "dev", "tmp", "run", "lost+found")
-STARTS_EMPTY = (("tmp", 0o1777), ("run", 0o755), ("var/tmp", 0o1777))
+STARTS_EMPTY = ("home", "mnt", "opt", "root", "run", "srv", "var/cache", "var/lib", "var/log")
+TEMPORARY = ("tmp", "var/tmp")
 
 
 class HostView:
-    def __init__(self, layer: WritableLayer, root: str, hidden: list[str], targets: list[str]) -> None:
-        """Set up the builder of a container's root file system from the host's files, at `root`. `targets`
-        are the paths where volumes will be mounted."""
+    def __init__(self, layer: WritableLayer, root: str, view: dict[str, Any], targets: list[str]) -> None:
+        """Set up the builder of a container's root file system at `root`. `targets` are the paths where volumes
+        will be mounted."""
         self._layer = layer
         self._root = root
-        self._hidden = hidden
+        self._view = view
         self._targets = targets
 
     def make(self) -> None:
-        """Build the container's root from overlays of the host's file system."""
-        try:
-            self._layer.overlay(["/"], self._root)
-        except OSError:
-            self._overlay_top_level()
-        else:
-            for point in _mounted_at_top():
-                self._overlay_host_path(point, MAX_DEPTH)
-        for point in _data_mounts():
-            if os.path.isdir(self._root + point) and not self._is_hidden(point):
+        """Build the container's root."""
+        self._start_empty("", "root")
+        for name in (*STARTS_EMPTY, *TEMPORARY):
+            os.makedirs(f"{self._root}/{name}")
+            os.chmod(f"{self._root}/{name}", 0o1777 if name in TEMPORARY else 0o755)
+        for path in self._view["system"]:
+            self._overlay_host_path(path, MAX_DEPTH)
+        for point in _data_mounts(self._view["system"]):
+            if os.path.isdir(self._root + point):
                 with contextlib.suppress(OSError):
                     self._layer.overlay([point], self._root + point)
-        for name, mode in STARTS_EMPTY:
-            self._start_empty(name, mode)
-        if not os.path.lexists(self._root + "/var/run"):
-            os.symlink("/run", self._root + "/var/run")
-
-    def _overlay_top_level(self) -> None:
-        linux.mount(self._layer.directory("root", 0o755), self._root, None, linux.MS_BIND)
-        for entry in os.scandir("/"):
-            if entry.is_symlink():
-                os.symlink(os.readlink(entry.path), f"{self._root}/{entry.name}")
-            elif entry.is_dir() and entry.name not in OWN_TOP_LEVEL:
-                self._overlay_host_path(entry.path, MAX_DEPTH)
+        for number, path in enumerate(self._view["emptied"]):
+            if os.path.isdir(self._root + path):
+                self._start_empty(path, f"emptied-{number}")
+        for path in self._view["python"]:
+            self._bind_read_only(path, self._root + path)
+        for path, text in {"/var/run": "../run", **self._view["links"]}.items():
+            if not os.path.lexists(self._root + path):
+                os.makedirs(os.path.dirname(self._root + path), exist_ok=True)
+                os.symlink(text, self._root + path)
 
     def _overlay_host_path(self, path: str, depth: int) -> None:
         target = self._root + path
@@ -84,19 +85,15 @@ class HostView:
         if os.path.isdir(path):
             os.makedirs(target, exist_ok=True)
         else:
+            os.makedirs(os.path.dirname(target), exist_ok=True)
             touch(target)
         with contextlib.suppress(OSError):  # it stays an empty mount point rather than a writable one
             linux.mount(path, target, None, linux.MS_BIND | linux.MS_REC)
             linux.make_read_only(target)
 
-    def _start_empty(self, name: str, mode: int) -> None:
-        target = f"{self._root}/{name}"
-        os.makedirs(target, exist_ok=True)
-        linux.mount(self._layer.directory(name, mode), target, None, linux.MS_BIND)
-        linux.restrict(target, SAFE)
-
-    def _is_hidden(self, path: str) -> bool:
-        return any(path == hidden or path.startswith(hidden + "/") for hidden in self._hidden)
+    def _start_empty(self, path: str, name: str) -> None:
+        linux.mount(self._layer.directory(name, 0o755), self._root + path, None, linux.MS_BIND)
+        linux.restrict(self._root + path, SAFE)
 
 
 def _children(path: str, most: int) -> list[os.DirEntry[str]] | None:
@@ -107,18 +104,13 @@ def _children(path: str, most: int) -> list[os.DirEntry[str]] | None:
     return entries if len(entries) <= most else None
 
 
-def _mounted_at_top() -> set[str]:
-    points = {point for point, _ in linux.mounts() if point.count("/") == 1 and point != "/"}
-    return points - {"/" + name for name in OWN_TOP_LEVEL}
-
-
-def _data_mounts() -> list[str]:
-    """Return the mount points of the host's other disks, outermost first. An overlay of / does not show them."""
+def _data_mounts(system: list[str]) -> list[str]:
+    """Return the mount points of other disks in the system directories, outermost first. An overlay does not
+    show them."""
     kinds = ("ext4", "ext3", "ext2", "xfs", "btrfs", "zfs", "nfs", "nfs4", "f2fs", "bcachefs", "fuseblk")
-    points = [point for point, kind in linux.mounts() if kind in kinds and point != "/"]
-    top = {"/" + name for name in OWN_TOP_LEVEL}
-    shown = (point for point in points if "/" + point.split("/")[1] not in top and point.count("/") > 1)
-    return sorted(shown)[:MAX_DATA_MOUNTS]
+    below = tuple(each + "/" for each in system)
+    points = [point for point, kind in linux.mounts() if kind in kinds and point.startswith(below)]
+    return sorted(points)[:MAX_DATA_MOUNTS]
 
 
 def touch(path: str) -> None:

@@ -262,6 +262,9 @@ def _take_host_identity(spec: dict[str, Any]) -> None:
         os.setgroups(spec["groups"])
         os.setresgid(spec["gid"], spec["gid"], spec["gid"])
         os.setresuid(spec["uid"], spec["uid"], spec["uid"])
+    if not spec["privileged"]:  # With no_new_privs, exec does not give them back to root.
+        held = spec["capabilities"] & linux.effective_capabilities()
+        linux.set_capabilities(held, held, 0)
     if spec["no_new_privs"] or spec["seccomp"]:
         linux.prctl(linux.PR_SET_NO_NEW_PRIVS, 1)
         _filter_system_calls(spec)

@@ -55,15 +55,17 @@ class Tree:
             if "namespace" in mount and "overlay" not in mount
         }
         linux.mount(None, "/", None, linux.MS_REC | linux.MS_PRIVATE)
-        sources = [peers.get(number) or self._open(number, mount) for number, mount in enumerate(self.mounts)]
         layer = WritableLayer(f"{self.work}/{WRITABLE}", self.spec["writable"], self.users)
+        sources = [
+            peers.get(number) or self._open(number, mount, layer) for number, mount in enumerate(self.mounts)
+        ]
         if self.spec["layers"]:
             layer.overlay(self.spec["layers"], self.new)
             self._reset_root()
         else:
             os.makedirs(self.new, exist_ok=True)
             targets = [os.path.normpath(mount["target"]) for mount in self.mounts]
-            HostView(layer, self.new, self.spec["hidden"], targets).make()
+            HostView(layer, self.new, self.spec["view"], targets).make()
         kernel_files.mount(self.spec, self.new, self.shm)
         if self.spec.get("covers_limits"):
             machine_limits.cover(self.new, self.work, self.spec["argv"])
@@ -93,6 +95,8 @@ class Tree:
         for mount, source in zip(self.mounts, sources, strict=True):
             target = self._mount_volume(mount, source)
             own = [point for point in own if not (point + "/").startswith(target + "/")]
+            if "shared" in mount and self.spec["read_only_root"]:
+                own.append(target)
         for _ in ("its cover", "the old root"):
             linux.umount("/" + OLD_ROOT, linux.MNT_DETACH)
         os.rmdir("/" + OLD_ROOT)
@@ -116,11 +120,13 @@ class Tree:
             linux.setns(own, linux.CLONE_NEWNS)
             os.close(own)
 
-    def _open(self, number: int, mount: dict[str, Any]) -> int:
+    def _open(self, number: int, mount: dict[str, Any], layer: WritableLayer) -> int:
         """Open the source of a container's mount, which is on the host or in an image, and return its
         descriptor. This must happen before pivot_root."""
         if "overlay" in mount:
             return self._own_overlay(f"{self.work}/{VOLUMES}/{number}", mount)
+        if "shared" in mount:
+            return _private_view(mount["source"], f"{self.work}/{VOLUMES}/{number}", layer)
         if "own" in mount:
             own = f"{self.work}/{VOLUMES}/{number}"
             os.makedirs(own)
@@ -186,7 +192,7 @@ class Tree:
         if "namespace" in mount:
             linux.move_mount(source, target)
             linux.mount(None, target, None, linux.MS_REC | _PROPAGATION[mount["propagation"]])
-        elif self.users < 0 or mount.keys() & {"own", "layers", "device", "of_pod"}:
+        elif self.users < 0 or mount.keys() & {"own", "layers", "device", "of_pod", "shared"}:
             linux.mount(f"/proc/self/fd/{source}", target, None, linux.MS_BIND | linux.MS_REC)
         else:
             linux.move_mount(source, target)
@@ -203,9 +209,23 @@ class Tree:
             linux.make_read_only(target)
         if not (self.spec["privileged"] or "device" in mount or kernel_files.is_usual_device(target)):
             linux.restrict(target, SAFE)
-            if is_directory and mount.get("is_host_path"):
+            if is_directory and (mount.get("is_host_path") or "shared" in mount):
                 _restrict_below(target)
         return target
+
+
+def _private_view(source: str, place: str, layer: WritableLayer) -> int:
+    """Mount a path of the machine at `place`, so that no write reaches the machine. Return its descriptor."""
+    try:
+        if not os.path.isdir(source):
+            raise NotADirectoryError(source)
+        layer.overlay([source], place)
+    except OSError:
+        os.makedirs(os.path.dirname(place), exist_ok=True)
+        os.makedirs(place, exist_ok=True) if os.path.isdir(source) else touch(place)
+        linux.mount(source, place, None, linux.MS_BIND | linux.MS_REC)
+        linux.make_read_only(place)
+    return os.open(place, os.O_PATH)
 
 
 def hide(hidden: list[str], source: str, target: str) -> None:

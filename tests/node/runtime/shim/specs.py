@@ -13,6 +13,10 @@ WORK = f"{POD}/containers/main"
 SHM = f"{POD}/shm"
 
 
+def view(*system: str, **more: Any) -> dict[str, Any]:
+    return {"system": list(system), "emptied": [], "python": [], "links": {}, **more}
+
+
 def spec(**changes: Any) -> dict[str, Any]:
     off = "privileged no_new_privs host_pid host_ipc share_pid read_only_root unmasked_proc stdin stdin_once tty"
     return {
@@ -26,6 +30,7 @@ def spec(**changes: Any) -> dict[str, Any]:
         "isolated": True,
         "ids": 65536,
         "writable": {"options": ",volatile", "memory_bytes": 0},
+        "view": view("/bin"),
         "etc_files": {},
         "rlimits": {},
         "cgroups": NO_PLAN,

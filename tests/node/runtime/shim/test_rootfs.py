@@ -13,7 +13,7 @@ from node.runtime.process.shim import own_users
 from node.runtime.process.shim.rootfs import Tree
 from tests.node.fake_files import Files
 from tests.node.fake_kernel import Kernel
-from tests.node.runtime.shim.specs import POD, SHM, WORK, install, spec
+from tests.node.runtime.shim.specs import POD, SHM, WORK, install, spec, view
 
 IMAGE = ["/layers/base", "/layers/top"]
 COVER = "tmpfs nodev,nosuid,ro mode=700,size=4k"
@@ -159,7 +159,7 @@ def test_a_read_only_root_leaves_volumes_and_the_hosts_file_writable(kernel: Ker
     wanted = [volume("/volumes/data", "/tmp"), volume("/volumes/inner", "/var/tmp")]
     enter(kernel, read_only_root=True, etc_files=etc, mounts=wanted, cwd="/work/here")
     read_only = {point for point in files.table() if "ro" in files.holder(point).flags}
-    assert read_only == {"/", "/run", "/sys", "/etc/resolv.conf"}
+    assert read_only == {"/", "/bin", "/sys", "/etc/resolv.conf"}
     assert {path: files[path].read_text() for path in etc} == etc
     assert files["/work/here"].is_dir()
 
@@ -222,44 +222,42 @@ def test_a_file_system_whose_owners_cannot_be_mapped_is_named(kernel: Kernel) ->
 
 
 @pytest.mark.costly
-def test_without_an_image_the_root_shows_the_machine(kernel: Kernel, files: Files) -> None:
+def test_without_an_image_the_root_shows_only_the_view(kernel: Kernel, files: Files) -> None:
     files.put({"/tmp/old": "", "/etc/resolv.conf": "-> /run/resolver", "/etc/shadow": "secret"})
-    mounts = enter(kernel, hidden=["/state", "/etc/shadow"], etc_files={"/etc/resolv.conf": "of the pod"})
-    assert mounts == {
-        "/": "overlay nodev lowerdir=0.0,upperdir=0.upper,workdir=0.work,volatile",
-        **dict.fromkeys(("/tmp", "/run", "/var/tmp"), "bind nodev,nosuid"),
-        "/state": COVER,
+    files.put(
+        {"/home/me/.env": "secret", "/home/me/venv/lib/site.py": "python", "/usr/src/app/.env": "secret"}
+    )
+    shown = view(
+        *("/bin", "/etc", "/usr"), emptied=["/usr/src"], python=["/home/me/venv/lib"], links={"/sbin": "bin"}
+    )
+    mounts = enter(
+        kernel, view=shown, hidden=["/state", "/etc/shadow"], etc_files={"/etc/resolv.conf": "of the pod"}
+    )
+    assert {point: each.partition(" lowerdir")[0] for point, each in mounts.items()} == {
+        **dict.fromkeys(("/", "/usr/src"), "bind nodev,nosuid"),
+        **dict.fromkeys(("/bin", "/etc", "/usr"), "overlay nodev"),
+        "/home/me/venv/lib": "rbind ro",
         "/etc/shadow": "bind",
         "/etc/resolv.conf": "rbind nodev,nosuid",
     }
-    assert (files["/bin/app"].read_text(), list(files["/tmp"].iterdir())) == ("of the machine", [])
+    assert files["/sbin/app"].read_text() == "of the machine"
+    assert files["/home/me/venv/lib/site.py"].read_text() == "python"
+    for path in ("/tmp/old", "/home/me/.env", "/usr/src/app", "/state", "/volumes"):
+        assert not files[path].exists(), path
     assert [mode(files, each) for each in ("/tmp", "/run", "/var/tmp")] == [0o1777, 0o755, 0o1777]
     assert files.canonical("/var/run") == "/run"
 
 
 @pytest.mark.costly
-def test_the_machines_other_disks_get_overlays_of_their_own(kernel: Kernel, files: Files) -> None:
-    disks = {
-        "/home": "tmpfs",
-        "/srv/a b": "xfs",
-        "/srv/a b/c": "ext4",
-        "/srv/fuse": "fuse",
-        "/run/disk": "xfs",
-    }
-    disks |= {
-        "/srv/keys": "xfs",
-        "/srv/keys/more": "xfs",
-        "/srv/keys2": "btrfs",
-        "/tmp": "ext4",
-        "/mnt": "zfs",
-    }
+def test_disks_in_system_directories_get_overlays_of_their_own(kernel: Kernel, files: Files) -> None:
+    disks = {"/usr/a b": "xfs", "/usr/a b/c": "ext4", "/usr/fuse": "fuse", "/usr2/disk": "xfs", "/mnt": "zfs"}
     for point, kind in disks.items():
         files.put({f"{point}/": ""})
         files.mount(kind, point, set())
         files.put({f"{point}/file": point})
-    mounts = enter(kernel, hidden=["/srv/keys"])
-    shown = [point for point, each in mounts.items() if each.startswith("overlay") and point != "/"]
-    assert sorted(shown) == ["/home", "/mnt", "/srv/a b", "/srv/a b/c", "/srv/keys2"]
+    mounts = enter(kernel, view=view("/usr"))
+    shown = [point for point, each in mounts.items() if each.startswith("overlay") and point != "/usr"]
+    assert sorted(shown) == ["/usr/a b", "/usr/a b/c"]
     assert [files[f"{point}/file"].read_text() for point in shown] == shown
 
 
@@ -271,32 +269,26 @@ def refuse_overlays_of(kernel: Kernel, *paths: str) -> None:
 
 @pytest.mark.costly
 def test_what_cannot_have_an_overlay_is_shown_child_by_child(kernel: Kernel, files: Files) -> None:
-    files.put({"/sbin": "-> bin", "/vmlinuz": "", "/tmp/old": "", "/a/file": "text", "/a/link": "-> file"})
+    files.put({"/a/file": "text", "/a/link": "-> file"})
     files.put({"/a/plain/": "", "/a/b/c/d/e/file": "deep"})
     files.put(
         {f"/many/{number}": "-> x" for number in range(65)} | {f"/few/{each}": "-> x" for each in range(64)}
     )
-    refuse_overlays_of(kernel, "/", "/a", "/a/b", "/a/b/c", "/a/b/c/d", "/many", "/few")
-    mounts = {point: each.partition(" lowerdir")[0] for point, each in enter(kernel).items()}
-    assert mounts == {
-        "/": "bind",
-        **dict.fromkeys(("/a/plain", "/bin", "/layers", "/state", "/var", "/volumes"), "overlay nodev"),
+    refuse_overlays_of(kernel, "/a", "/a/b", "/a/b/c", "/a/b/c/d", "/many", "/few")
+    mounts = enter(kernel, view=view("/a", "/few", "/many"))
+    assert {point: each.partition(" lowerdir")[0] for point, each in mounts.items()} == {
+        "/": "bind nodev,nosuid",
+        "/a/plain": "overlay nodev",
         **dict.fromkeys(("/a/file", "/a/b/c/d", "/many"), "rbind ro"),
-        **dict.fromkeys(("/tmp", "/run", "/var/tmp"), "bind nodev,nosuid"),
     }
-    seen = [files[each].read_text() for each in ("/sbin/app", "/a/link", "/a/b/c/d/e/file")]
-    assert (seen, mode(files, "/"), files["/vmlinuz"].exists()) == (
-        ["of the machine", "text", "deep"],
-        0o755,
-        False,
-    )
+    assert [files[each].read_text() for each in ("/a/link", "/a/b/c/d/e/file")] == ["text", "deep"]
 
 
 @pytest.mark.costly
 def test_a_large_directory_with_mounts_below_it_makes_room_for_a_volume(kernel: Kernel, files: Files) -> None:
     files.put({f"/many/{number}": "-> x" for number in range(65)})
-    refuse_overlays_of(kernel, "/", "/many")
-    mounts = enter(kernel, mounts=[volume("/volumes/data", "/many/new")])
+    refuse_overlays_of(kernel, "/many")
+    mounts = enter(kernel, view=view("/many"), mounts=[volume("/volumes/data", "/many/new")])
     assert "/many" not in mounts, "it is not bound read-only"
     assert "/many/new" in mounts
 
@@ -309,9 +301,8 @@ def test_directories_of_an_unmapped_owner_become_ours_on_the_way_to_a_volume(
     files.put({"/var/lib/app/data/": "", "/var/link": "-> lib", "/var/log/": ""})
     files["/var/lib/app"].chmod(0o751)
     files.chown("/var", owner, 0)
-    refuse_overlays_of(kernel, "/")
     targets = ("/var/lib/app/data", "/var/lib/other", "/var/link/x", "/var/new/x", "/var2/log/x")
-    mounts = enter(kernel, mounts=[volume("/volumes/data", each) for each in targets])
+    mounts = enter(kernel, view=view("/var"), mounts=[volume("/volumes/data", each) for each in targets])
     upper = files.disk / WORK[1:] / "layer" / mounts["/var"].split(",")[1].removeprefix("upperdir=")
     assert {str(each.relative_to(upper)) for each in upper.rglob("*")} == expected
     assert files.owners.get(str(upper)) == (None if expected else (owner, 0))
