@@ -190,7 +190,7 @@ def _web_server() -> Object:
     labels = {"app": _WEB}
     container = {
         "name": _WEB,
-        "image": "python:3",
+        "image": "balsa.internal/host",
         "command": ["sh", "-c", _SERVE],
         "readinessProbe": {"tcpSocket": {"port": 8080}, "periodSeconds": 1, "failureThreshold": 30},
         "lifecycle": {"preStop": {"sleep": {"seconds": _PRE_STOP_S}}},

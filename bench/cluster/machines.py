@@ -104,7 +104,10 @@ def _memory_mib(host: Host) -> float:
 
 
 def _pod(name: str, host: Host, *command: str) -> dict[str, Any]:
-    spec = {"nodeName": host.name, "containers": [{"name": "c", "image": "python:3", "command": command}]}
+    spec = {
+        "nodeName": host.name,
+        "containers": [{"name": "c", "image": "balsa.internal/host", "command": command}],
+    }
     return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
 
 

@@ -25,7 +25,7 @@ TIMEOUT_S = 60.0
 _ROUNDS = 7
 
 
-HOST, UNPACKED = "busybox", shell_image.NAME
+HOST, UNPACKED = "balsa.internal/host", shell_image.NAME
 
 
 def run() -> dict[str, Any]:

@@ -26,7 +26,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
       - name: web
-        image: python
+        image: balsa.internal/host
         command: [python3, -m, http.server, "8080"]
         env: [{name: PASSWORD, valueFrom: {secretKeyRef: {name: key, key: password}}}]
 ---
@@ -47,7 +47,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
       - name: db
-        image: busybox
+        image: balsa.internal/host
         command: [sh, -c, "echo started >> /data/starts; exec sleep 3600"]
         volumeMounts: [{name: data, mountPath: /data}]
   volumeClaimTemplates:
@@ -61,14 +61,14 @@ spec:
   selector: {matchLabels: {app: watcher}}
   template:
     metadata: {labels: {app: watcher}}
-    spec: {terminationGracePeriodSeconds: 1, containers: [{name: c, image: busybox, command: [sleep, "3600"]}]}
+    spec: {terminationGracePeriodSeconds: 1, containers: [{name: c, image: balsa.internal/host, command: [sleep, "3600"]}]}
 ---
 apiVersion: batch/v1
 kind: Job
 metadata: {name: once, namespace: shop}
 spec:
   template:
-    spec: {restartPolicy: Never, containers: [{name: c, image: busybox, command: ["true"]}]}
+    spec: {restartPolicy: Never, containers: [{name: c, image: balsa.internal/host, command: ["true"]}]}
 ---
 apiVersion: batch/v1
 kind: CronJob
@@ -78,7 +78,7 @@ spec:
   jobTemplate:
     spec:
       template:
-        spec: {restartPolicy: Never, containers: [{name: c, image: busybox, command: ["true"]}]}
+        spec: {restartPolicy: Never, containers: [{name: c, image: balsa.internal/host, command: ["true"]}]}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -7,10 +7,14 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from tests.conformance.client import Client
-from tests.e2e.conftest import Cluster, cluster
+from tests.e2e.conftest import Cluster, shared_cluster
 from tests.support.waiting import until
 
-__all__ = ["cluster"]
+
+@pytest.fixture(scope="package")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """The tests name upstream's images, and run this machine's programs in their place."""
+    yield from shared_cluster(tmp_path_factory, "--pull=off")
 
 
 @pytest.fixture(scope="package")

@@ -74,11 +74,16 @@ def _tail(path: Path, lines: int = 15) -> str:
 @pytest.fixture(scope="package")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Not for the whole session: an idle cluster takes processor time from the tests that follow."""
+    yield from shared_cluster(tmp_path_factory)
+
+
+def shared_cluster(tmp_path_factory: pytest.TempPathFactory, *flags: str) -> Iterator[Cluster]:
     if not kubectls.found():
         pytest.skip("kubectl is not installed")
     made = Cluster(tmp_path_factory.mktemp("cluster"))
-    made.balsa("up")
+    made.balsa("up", *flags)
     try:
+        made.balsa("image", "set", "busybox", "--", "env", "sh")  # kubectl's transcripts name this image
         yield made
         _wait_for_namespaces_to_end(made)
     finally:

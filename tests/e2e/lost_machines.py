@@ -124,7 +124,7 @@ def test_load_balancers_go_on_without_the_first_machine(lan: Lan, three: list[Ho
         return status["ingress"][0]["ip"]
 
     first, second, _ = three
-    run(second, "web", "m11", "--image=python:3", "--", "python3", "-c", SERVER)
+    run(second, "web", "m11", "--image=balsa.internal/host", "--", "python3", "-c", SERVER)
     addresses = [expose("before")]
     lan.switch_off(first)
     addresses.append(expose("lost"))

@@ -35,7 +35,7 @@ def test_up_repairs_certificates_and_tells_of_a_restore(
     try:
         cluster.balsa("up", *SMALL)
         kubectl = Kubectl(kubectls.found()[-1], cluster.kubeconfig, tmp_path / "cache")
-        kubectl("run", "sleeper", "--image=busybox", "--command", "--", "sleep", "3600")
+        kubectl("run", "sleeper", "--image=balsa.internal/host", "--command", "--", "sleep", "3600")
         kubectl("wait", "--for=condition=Ready", "pod/sleeper", "--timeout=120s")
         container = kubectl("get", "pod/sleeper", "-o", CONTAINER)
         before = {row["pid"] for row in cluster.status()["processes"]}

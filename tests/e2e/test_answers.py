@@ -35,7 +35,16 @@ def test_a_crash_is_explained_now_and_later(cluster: Cluster, newest: Kubectl) -
     def balsa(*words: str) -> str:
         return cluster.balsa(*words, "-n", newest.namespace, check=False)
 
-    newest("create", "deployment", "crashy", "--image=x", "--", "sh", "-c", "echo no DB_URL; exit 3")
+    newest(
+        "create",
+        "deployment",
+        "crashy",
+        "--image=balsa.internal/host",
+        "--",
+        "sh",
+        "-c",
+        "echo no DB_URL; exit 3",
+    )
     (pod,) = until(
         lambda: newest.json("get", "pods")["items"], "the backoff", wanted=lambda pods: "BackOff" in str(pods)
     )

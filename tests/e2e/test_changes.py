@@ -33,7 +33,7 @@ spec:
     metadata: {labels: {app: web}}
     spec:
       terminationGracePeriodSeconds: 1
-      containers: [{name: c, image: web, command: [sleep, "100000"]}]
+      containers: [{name: c, image: balsa.internal/host, command: [sleep, "100000"]}]
 ---
 apiVersion: apps/v1
 kind: DaemonSet
@@ -44,7 +44,7 @@ spec:
     metadata: {labels: {app: watcher}}
     spec:
       terminationGracePeriodSeconds: 1
-      containers: [{name: c, image: watcher, command: [sleep, "100000"]}]
+      containers: [{name: c, image: balsa.internal/host, command: [sleep, "100000"]}]
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -59,7 +59,10 @@ spec:
       terminationGracePeriodSeconds: 1
       nodeSelector: {kubernetes.io/hostname: node-2}
       containers:
-      - {name: c, image: db, command: [sleep, "100000"], volumeMounts: [{name: data, mountPath: /data}]}
+      - name: c
+        image: balsa.internal/host
+        command: [sleep, "100000"]
+        volumeMounts: [{name: data, mountPath: /data}]
   volumeClaimTemplates:
   - metadata: {name: data}
     spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}

@@ -45,7 +45,7 @@ socketserver.ThreadingTCPServer(("", 8080), Handler).serve_forever()
 LABELS = {"app": "web"}
 POD = {
     "nodeName": "node-2",
-    "containers": [{"name": "web", "image": "python:3", "command": ["python3", "-c", SERVER]}],
+    "containers": [{"name": "web", "image": "balsa.internal/host", "command": ["python3", "-c", SERVER]}],
 }
 WEB = {
     "apiVersion": "apps/v1",

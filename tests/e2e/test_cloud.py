@@ -23,7 +23,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
       - name: c
-        image: python:3
+        image: balsa.internal/host
         command: [sh, -c, 'hostname >> ${BALSA_VOLUMES:-}/data/log; exec sleep 100000']
         volumeMounts: [{name: data, mountPath: /data}]
   volumeClaimTemplates:

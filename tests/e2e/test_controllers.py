@@ -19,7 +19,17 @@ def names(kubectl: Kubectl, kind: str, *more: str) -> list[str]:
 
 
 def test_a_cron_job_runs_on_schedule_and_can_be_suspended(newest: Kubectl) -> None:
-    newest("create", "cronjob", "tick", "--image=x", "--schedule=@every 2s", "--", "sh", "-c", "echo tock")
+    newest(
+        "create",
+        "cronjob",
+        "tick",
+        "--image=balsa.internal/host",
+        "--schedule=@every 2s",
+        "--",
+        "sh",
+        "-c",
+        "echo tock",
+    )
     until(lambda: names(newest, "jobs"), "a job")
     job = names(newest, "jobs")[0]
     newest("wait", "--for=condition=Complete", f"job/{job}", "--timeout=30s")
@@ -48,7 +58,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
       - name: c
-        image: busybox
+        image: balsa.internal/host
         command: [sh, -c, "hostname >> /data/starts; cat /data/starts; sleep 1000"]
         volumeMounts: [{name: data, mountPath: /data}]
   volumeClaimTemplates:
@@ -117,7 +127,7 @@ spec:
   restartPolicy: Never
   containers:
   - name: c
-    image: busybox
+    image: balsa.internal/host
     command: [sh, -c, "echo x > /s/y && cat /s/y"]
     volumeMounts: [{name: s, mountPath: /s}]
   volumes:
@@ -228,7 +238,7 @@ spec:
   template:
     spec:
       restartPolicy: Never
-      containers: [{name: c, image: x, command: [sh, -c, "test $JOB_COMPLETION_INDEX != 1"]}]
+      containers: [{name: c, image: balsa.internal/host, command: [sh, -c, "test $JOB_COMPLETION_INDEX != 1"]}]
 """
 
 
@@ -251,7 +261,7 @@ spec:
   template:
     spec:
       restartPolicy: Never
-      containers: [{name: c, image: x, command: [sh, -c, "exit 42"]}]
+      containers: [{name: c, image: balsa.internal/host, command: [sh, -c, "exit 42"]}]
 """
 
 
@@ -275,7 +285,7 @@ spec:
       terminationGracePeriodSeconds: 0
       containers:
       - name: c
-        image: x
+        image: balsa.internal/host
         command: [sh, -c, "while :; do :; done"]
         resources: {requests: {cpu: 10m}}
 """

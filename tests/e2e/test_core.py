@@ -33,7 +33,7 @@ pytestmark = pytest.mark.core
 
 SERVER = ["sh", "-c", "cd /page && echo serving && exec python3 -S -m http.server 8080"]
 WEB = builders.container(
-    image="python:3",
+    image="balsa.internal/host",
     command=SERVER,
     volumeMounts=[{"name": "page", "mountPath": "/page"}],
     readinessProbe={"tcpSocket": {"port": 8080}, "periodSeconds": 1},

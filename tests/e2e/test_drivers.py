@@ -22,7 +22,7 @@ spec:
   terminationGracePeriodSeconds: 1
   containers:
   - name: driver
-    image: python:3
+    image: balsa.internal/host
     command: [PYTHON, -m, tests.node.agent.plugins.in_pod, KIND]
     env: [{name: PYTHONPATH, value: "PATHS"}]
     securityContext: {privileged: true}
@@ -90,7 +90,7 @@ spec:
   restartPolicy: Never
   containers:
   - name: c
-    image: python:3
+    image: balsa.internal/host
     command: [sh, -c, 'SCRIPT']
     MORE
 """

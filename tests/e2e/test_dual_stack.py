@@ -40,11 +40,11 @@ def dual(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kubectl]:
         made.balsa("up", *SMALL)
         if made.status()["network"] != "netns":
             pytest.skip("pods share the host's loopback here")
-        kubectl("run", "former", "--image=python:3", "--expose", "--port=80", "--", *SERVE)
+        kubectl("run", "former", "--image=balsa.internal/host", "--expose", "--port=80", "--", *SERVE)
         kubectl("wait", "pod/former", "--for=condition=Ready", "--timeout=30s")
         assert "ip-family: ipv4 → dual" in made.balsa("up", "--ip-family=dual")
-        kubectl("run", "web", "--image=python:3", "--", *SERVE)
-        kubectl("run", "client", "--image=python:3", "--", "sleep", "600")
+        kubectl("run", "web", "--image=balsa.internal/host", "--", *SERVE)
+        kubectl("run", "client", "--image=balsa.internal/host", "--", "sleep", "600")
         kubectl("wait", "pod/web", "pod/client", "--for=condition=Ready", "--timeout=30s")
         yield kubectl
     finally:

@@ -56,7 +56,7 @@ spec:
   terminationGracePeriodSeconds: 1
   containers:
   - name: c
-    image: busybox
+    image: balsa.internal/host
     command: [sleep, "1000"]
     resources: {claims: [{name: gpu}]}
   resourceClaims: [{name: gpu, resourceClaimTemplateName: huge}]
@@ -152,7 +152,7 @@ spec:
   terminationGracePeriodSeconds: 1
   containers:
   - name: c
-    image: busybox
+    image: balsa.internal/host
     command: [sleep, "1000"]
     resources: {limits: {deviceclass.resource.kubernetes.io/NAME: 2}}
 """

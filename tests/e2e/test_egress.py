@@ -35,6 +35,6 @@ def test_a_server_of_the_host(cluster: Cluster, newest: Kubectl, url: str) -> No
         pytest.skip("pods share the host's loopback here")
     curl = ("curl", "-sS", "-m", "10", url)
     assert cluster.balsa("net", *curl) == "this is the host"
-    newest("run", "ask", "--image=python:3", "--restart=Never", "--", *curl)
+    newest("run", "ask", "--image=balsa.internal/host", "--restart=Never", "--", *curl)
     newest("wait", "pod/ask", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=30s")
     assert newest("logs", "ask") == "this is the host"

@@ -89,7 +89,9 @@ def test_the_killed_leader_comes_back_and_catches_up(cluster: Cluster, newest: K
 def test_the_standby_takes_over(cluster: Cluster, newest: Kubectl, component: str) -> None:
     before = cluster.leader(component)
     cluster.balsa("kill", component, "--leader")
-    newest("create", "deployment", "web", "--image=x", "--replicas=2", "--", "sleep", "1000")
+    newest(
+        "create", "deployment", "web", "--image=balsa.internal/host", "--replicas=2", "--", "sleep", "1000"
+    )
     newest("rollout", "status", "deployment/web", "--timeout=30s")
     assert cluster.leader(component) != before or cluster.process(before)["restarts"] > 0
 
@@ -98,7 +100,7 @@ def test_a_restarted_node_agent_adopts_its_pods(cluster: Cluster, newest: Kubect
     newest(
         "run",
         "steady",
-        "--image=x",
+        "--image=balsa.internal/host",
         "--command",
         "--",
         "sh",
@@ -126,7 +128,9 @@ def test_everything_dies_at_once_and_all_data_is_there_again(cluster: Cluster, n
 
 
 def test_down_and_up_again_keep_everything(cluster: Cluster, newest: Kubectl) -> None:
-    newest("create", "deployment", "kept", "--image=x", "--replicas=1", "--", "sleep", "1000")
+    newest(
+        "create", "deployment", "kept", "--image=balsa.internal/host", "--replicas=1", "--", "sleep", "1000"
+    )
     newest("rollout", "status", "deployment/kept", "--timeout=30s")
     cluster.balsa("down")
     assert "no cluster is running" in cluster.balsa("status", check=False)

@@ -22,7 +22,7 @@ FILES = ("/data/reopens", "/data/keeps-open", "/data/inner/sub-path")
 
 def pod(name, node, scripts):
     containers = [
-        builders.container(command=["sh", "-c", script])
+        builders.container(image="balsa.internal/host", command=["sh", "-c", script])
         | {
             "name": container,
             "volumeMounts": [

@@ -50,7 +50,7 @@ DATABASE = {
         "containers": [
             {
                 "name": "db",
-                "image": "python:3",
+                "image": "balsa.internal/host",
                 "command": ["sleep", "999"],
                 "volumeMounts": [{"name": "data", "mountPath": "/data"}],
             }
@@ -125,7 +125,17 @@ def deny_quotas(host: Host, node: str) -> None:
     pair = (authority := CertificateAuthority.create("webhook")).issue_server("deny", ["deny.default.svc"])
     pem = f"--env=PEM={(pair.cert_pem + pair.key_pem).decode()}"
     run(
-        host, "deny", node, "--image=python:3", "--port=8443", "--expose", pem, "--", "python3", "-c", WEBHOOK
+        host,
+        "deny",
+        node,
+        "--image=balsa.internal/host",
+        "--port=8443",
+        "--expose",
+        pem,
+        "--",
+        "python3",
+        "-c",
+        WEBHOOK,
     )
     service = {"namespace": "default", "name": "deny", "port": 8443}
     webhook = {
@@ -220,7 +230,18 @@ def test_the_cluster_goes_on_without_its_first_machine(lan: Lan) -> None:
     image = Image([layer(*files_of_shell())], {"Cmd": [SHELL, "-c", "echo alive"]})
     (first.directory / "image.tar").write_bytes(saved("shop:dev", image))
     assert "warning" not in first.balsa("image", "load", "image.tar")
-    run(second, "web", "m12", "--image=python:3", "--port=8080", "--expose", "--", "python3", "-c", SERVER)
+    run(
+        second,
+        "web",
+        "m12",
+        "--image=balsa.internal/host",
+        "--port=8080",
+        "--expose",
+        "--",
+        "python3",
+        "-c",
+        SERVER,
+    )
     with no_request_fails(lan, second, third):
         lan.switch_off(first)
         run(second, "shop", worker.name, "--image=shop:dev", "--restart=Never")
@@ -236,7 +257,13 @@ def test_the_cluster_goes_on_without_its_first_machine(lan: Lan) -> None:
             }
         }
         third.kubectl(
-            "run", "client", "--image=python:3", f"--overrides={json.dumps(placed)}", "--", "sleep", "999"
+            "run",
+            "client",
+            "--image=balsa.internal/host",
+            f"--overrides={json.dumps(placed)}",
+            "--",
+            "sleep",
+            "999",
         )
         wait_for_pod(third, "client")
         fetch = ("exec", "client", "--", "python3", "-c", GET, "3", "http://web:8080")
@@ -310,7 +337,7 @@ def test_one_survivor_brings_the_cluster_back_and_the_others_rejoin(lan: Lan) ->
     assert "m10/controller" not in (leases := survivor.kubectl("get", "leases", "-nkube-system"))
     assert "m12/controller" not in leases
     assert "too old" in survivor.kubectl("get", "--raw", f"/api/v1/pods?watch=true&resourceVersion={before}")
-    run(survivor, "later", worker.name, "--image=python:3", "--", "sleep", "999")
+    run(survivor, "later", worker.name, "--image=balsa.internal/host", "--", "sleep", "999")
     wait_for_pod(survivor, "later")
     invitation = survivor.invitation("--control-plane")
     for each in (first, third):
@@ -358,6 +385,6 @@ def test_on_an_existing_etcd_two_machines_survive_the_loss_of_the_first(tmp_path
         assert f"{SURVIVES}, as far as the etcd does" in second.join(first.invitation("--control-plane"))
         lan.switch_off(first)
         second.balsa("leave", first.name)
-        second.kubectl("create", "deployment", "web", "--image=python:3", "--", "sleep", "999")
+        second.kubectl("create", "deployment", "web", "--image=balsa.internal/host", "--", "sleep", "999")
         second.kubectl("rollout", "status", "deployment/web", f"--timeout={TIMEOUT_S}s")
         assert "the joined machines m11" in second.balsa("save", "copy.balsa")

@@ -177,7 +177,7 @@ def test_streams_and_answers_outlast_all_housekeeping(tmp_path):
         assert "apiserver: 2 of 2..8" in machine.balsa("status")
         first = Validity.of((machine.home / "pki/store-client.crt").read_bytes())
         processes = machine.others()
-        kubectl("run", "box", "--image=python:3", "--command", "--", "python3", "-c", BOX)
+        kubectl("run", "box", "--image=balsa.internal/host", "--command", "--", "python3", "-c", BOX)
         kubectl("wait", "--for=condition=Ready", "pod/box", "--timeout=60s")
         kubectl("delete", "storageclass", "standard")
         add_servers_behind_a_list(machine, kubectl)

@@ -25,7 +25,7 @@ def fetch(*words: str) -> str:
 
 def test_a_service_in_the_browser(cluster: Cluster, newest: Kubectl, tmp_path: Path) -> None:
     """Over HTTP and HTTPS, and every place that should name the port does."""
-    newest("create", "deployment", "web", "--image=python:3", "--", "sh", "-c", SERVER)
+    newest("create", "deployment", "web", "--image=balsa.internal/host", "--", "sh", "-c", SERVER)
     newest("expose", "deployment", "web", "--port=80", "--target-port=8080")
     newest("create", "ingress", "web", "--rule=shop.localhost/*=web:80")
 

@@ -35,7 +35,7 @@ spec:
   volumes: [{name: seed, hostPath: {path: /seed-of-kind}}]
   containers:
   - name: reader
-    image: busybox
+    image: balsa.internal/host
     command: [sh, -c, 'cat "\\${BALSA_VOLUMES-}/mnt/file"']
     volumeMounts: [{name: seed, mountPath: /mnt}]
 EOF

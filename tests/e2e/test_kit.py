@@ -33,7 +33,7 @@ metadata: {name: web}
 spec:
   terminationGracePeriodSeconds: 60
   containers:
-    - {name: main, image: "python:3-alpine", command: [sh, -c, "echo hello; exec sleep 999"]}
+    - {name: main, image: "balsa.internal/host", command: [sh, -c, "echo hello; exec sleep 999"]}
 """
 
 

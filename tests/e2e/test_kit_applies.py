@@ -27,7 +27,7 @@ def as_json(name: str, **data: str) -> str:
 
 
 def template(container: str) -> str:
-    spec = f"{{spec: {{containers: [{{name: c, image: x, {container}}}]}}}}"
+    spec = f"{{spec: {{containers: [{{name: c, image: balsa.internal/host, {container}}}]}}}}"
     return f"apiVersion: v1\nkind: PodTemplate\nmetadata: {{name: NAME}}\ntemplate: {spec}\n"
 
 

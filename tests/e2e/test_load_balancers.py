@@ -22,7 +22,7 @@ def fetch(url: str) -> str:
 
 
 def test_a_service_with_an_address_of_its_own(cluster: Cluster, newest: Kubectl) -> None:
-    newest("create", "deployment", "web", "--image=python:3", "--", "sh", "-c", SERVER)
+    newest("create", "deployment", "web", "--image=balsa.internal/host", "--", "sh", "-c", SERVER)
     for name in ("web", "other"):
         newest(
             "expose", "deployment", "web", f"--name={name}", f"--port={PORT}", "--target-port=8080",

@@ -13,7 +13,7 @@ from tests.support.waiting import until
 
 pytestmark = pytest.mark.core
 
-SLEEPER = builders.container(command=["sleep", "3600"])
+SLEEPER = builders.container(image="balsa.internal/host", command=["sleep", "3600"])
 WITH_VOLUME = builders.template(
     "db",
     containers=[SLEEPER | {"volumeMounts": [{"name": "data", "mountPath": "/data"}]}],

@@ -71,7 +71,7 @@ def lan(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lan]:
         for each in others:
             each.join(made.invitation)
         for node in NODES:
-            run(first, f"on-{node}", node, "--image=python:3", "--", "python3", "-c", SERVER)
+            run(first, f"on-{node}", node, "--image=balsa.internal/host", "--", "python3", "-c", SERVER)
         first.kubectl("apply", "-f-", stdin=WEB)
         first.kubectl("wait", "--for=condition=Ready", "pods", "--all", f"--timeout={TIMEOUT_S}s")
         yield made

@@ -15,7 +15,17 @@ def test_a_pod_with_the_nodes_network_finds_the_usual_ports(newest: Kubectl) -> 
         {"spec": {"hostNetwork": True, "nodeName": "node-1", "terminationGracePeriodSeconds": 0}}
     )
     command = f"curl -sk {urls}; echo; exec sleep 3600"
-    newest("run", "look", "--image=busybox", f"--overrides={spec}", "--command", "--", "sh", "-c", command)
+    newest(
+        "run",
+        "look",
+        "--image=balsa.internal/host",
+        f"--overrides={spec}",
+        "--command",
+        "--",
+        "sh",
+        "-c",
+        command,
+    )
     output = until(
         lambda: newest.run("logs", "look").stdout, "answers", wanted=lambda text: "Unauthorized" in text
     )

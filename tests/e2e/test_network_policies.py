@@ -25,11 +25,11 @@ class Town:
     def __init__(self, kubectl: Kubectl) -> None:
         self.kubectl = kubectl
         probe = {"readinessProbe": {"httpGet": {"port": 8080}, "periodSeconds": 1, "failureThreshold": 1}}
-        web = {"name": "web", "image": "python:3", "command": ["sh", "-c", WEB], **probe}
+        web = {"name": "web", "image": "balsa.internal/host", "command": ["sh", "-c", WEB], **probe}
         for name, container in (
             ("web", web),
-            ("friend", {"name": "c", "image": "python:3", "command": ["sleep", "600"]}),
-            ("stranger", {"name": "c", "image": "python:3", "command": ["sleep", "600"]}),
+            ("friend", {"name": "c", "image": "balsa.internal/host", "command": ["sleep", "600"]}),
+            ("stranger", {"name": "c", "image": "balsa.internal/host", "command": ["sleep", "600"]}),
         ):
             self.apply("v1", "Pod", name, {"containers": [container]}, {"app": name})
         kubectl("expose", "pod", "web", "--port=80", "--target-port=8080")
@@ -98,7 +98,7 @@ def test_a_new_pod_is_isolated_from_the_start(town: Town) -> None:
     town.policy("deny-all", egress=[])
     town.soon("stranger", (town.service,), [False])
     script = f"curl -s -m 5 http://{town.pod}:8080/ || curl -s -m 5 http://{town.service}/ || echo closed"
-    town.kubectl("run", "new", "--image=python:3", "--restart=Never", "--", "sh", "-c", script)
+    town.kubectl("run", "new", "--image=balsa.internal/host", "--restart=Never", "--", "sh", "-c", script)
     town.kubectl("wait", "pod/new", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=30s")
     assert town.kubectl("logs", "new").strip() == "closed"
 
@@ -111,7 +111,7 @@ def test_a_new_pod_that_is_admitted_is_not_refused_first(town: Town) -> None:
     command = ["bash", "-c", f"exec 3<>/dev/tcp/{town.pod}/8080"]
     spec = {"nodeName": "node-2" if here == "node-1" else "node-1", "restartPolicy": "Never"}
     for name in ("one", "two", "three"):
-        containers = [{"name": "c", "image": "python:3", "command": command}]
+        containers = [{"name": "c", "image": "balsa.internal/host", "command": command}]
         town.apply("v1", "Pod", name, {**spec, "containers": containers}, {"app": "job"})
 
     def phases() -> set[str]:

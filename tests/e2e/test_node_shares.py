@@ -36,7 +36,12 @@ def create(kubectl: Kubectl, kind: str, name: str, **spec: Any) -> None:
 
 
 def run(kubectl: Kubectl, name: str, node: str, script: str, claim: str = "", **resources: Any) -> None:
-    container = {"name": "c", "image": "python:3", "command": ["sh", "-c", script], "resources": resources}
+    container = {
+        "name": "c",
+        "image": "balsa.internal/host",
+        "command": ["sh", "-c", script],
+        "resources": resources,
+    }
     container["volumeMounts"] = [{"name": "v", "mountPath": "/data"}] if claim else []
     create(
         kubectl, "Pod", name, containers=[container], terminationGracePeriodSeconds=1, restartPolicy="Never",

@@ -19,7 +19,7 @@ Object = dict[str, Any]
 
 def deployment(name: str, *command: str, replicas: int = 1) -> str:
     labels = {"app": name}
-    container = {"name": "main", "image": "busybox", "command": list(command)}
+    container = {"name": "main", "image": "balsa.internal/host", "command": list(command)}
     spec = {"terminationGracePeriodSeconds": 1, "containers": [container]}
     template = {"metadata": {"labels": labels}, "spec": spec}
     return json.dumps(
@@ -82,7 +82,7 @@ def test_a_node_that_was_called_unknown_is_ready_within_its_period(newest: Kubec
 
 
 def test_a_taint_sends_pods_away_that_do_not_tolerate_it(newest: Kubectl) -> None:
-    containers = [{"name": "main", "image": "busybox", "command": ["sleep", "3600"]}]
+    containers = [{"name": "main", "image": "balsa.internal/host", "command": ["sleep", "3600"]}]
     tolerations = {"stays": [{"key": "broken", "operator": "Exists"}], "goes": []}
     for name, each in tolerations.items():
         newest("apply", "-f", "-", input=pod(name, containers, nodeName="node-1", tolerations=each))
@@ -99,11 +99,16 @@ def test_all_containers_begin_anew_when_one_asks_for_it(newest: Kubectl) -> None
     """And what the first container writes each time is in the environment of the others."""
     mount = [{"name": "work", "mountPath": "/work"}]
     count = "date >> /work/starts; echo \"START='$(wc -l < /work/starts)'\" > /work/env"
-    init = {"name": "count", "image": "busybox", "command": ["sh", "-c", count], "volumeMounts": mount}
+    init = {
+        "name": "count",
+        "image": "balsa.internal/host",
+        "command": ["sh", "-c", count],
+        "volumeMounts": mount,
+    }
     rule = {"action": "RestartAllContainers", "exitCodes": {"operator": "In", "values": [42]}}
     source = {"volumeName": "work", "path": "env", "key": "START"}
     main = {
-        "name": "main", "image": "busybox",
+        "name": "main", "image": "balsa.internal/host",
         "command": ["sh", "-c", 'echo "start $START"; [ "$START" = 1 ] && exit 42; sleep 3600'],
         "env": [{"name": "START", "valueFrom": {"fileKeyRef": source}}],
         "restartPolicy": "Never", "restartPolicyRules": [rule],
@@ -129,7 +134,7 @@ def test_a_scraper_reads_a_nodes_metrics_with_its_token(newest: Kubectl) -> None
     try:
         token = "/var/run/secrets/kubernetes.io/serviceaccount/token"
         script = f'curl -sk -H "Authorization: Bearer $(cat {token})" {url}'
-        containers = [{"name": "main", "image": "busybox", "command": ["sh", "-c", script]}]
+        containers = [{"name": "main", "image": "balsa.internal/host", "command": ["sh", "-c", script]}]
         for name in ("scraper", "default"):
             body = pod(name, containers, serviceAccountName=name, restartPolicy="Never")
             newest("apply", "-f", "-", input=body)
@@ -187,7 +192,7 @@ def test_down_stops_containers_gracefully_unless_it_is_now(tmp_path: Path) -> No
     script = "trap 'echo saved >>/said; exit 0' TERM; echo up >>/said; while :; do sleep 0.1; done"
     container = {
         "name": "main",
-        "image": "busybox",
+        "image": "balsa.internal/host",
         "command": ["sh", "-c", script],
         "lifecycle": {"preStop": {"exec": {"command": ["sh", "-c", "echo hook >>/said"]}}},
         "volumeMounts": [{"name": "said", "mountPath": "/said"}],

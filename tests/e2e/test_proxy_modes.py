@@ -47,7 +47,7 @@ class Town:
         for name, node in PODS.items():
             ports = [{"containerPort": TARGET_PORT, "hostPort": HOST_PORT}] if name == "ann" else []
             command = [*PEER, "serve", name, str(TARGET_PORT)]
-            container = {"name": "peer", "image": "python:3", "command": command, "ports": ports}
+            container = {"name": "peer", "image": "balsa.internal/host", "command": command, "ports": ports}
             place = {"nodeName": node, "hostNetwork": name == "dan", "dnsPolicy": "ClusterFirstWithHostNet"}
             self.apply("v1", "Pod", name, containers=[container], terminationGracePeriodSeconds=0, **place)
         kubectl("wait", "pod", "--all", "--for=condition=Ready", "--timeout=60s")

@@ -16,7 +16,13 @@ TAKES_400_MIB = "x = bytearray(400 << 20); print('took it')"
 
 
 def pod(name: str, command: list[str], resources: dict[str, Any], **more: Any) -> str:
-    container = {"name": "c", "image": "python:3", "command": command, "resources": resources, **more}
+    container = {
+        "name": "c",
+        "image": "balsa.internal/host",
+        "command": command,
+        "resources": resources,
+        **more,
+    }
     manifest = {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -84,7 +90,7 @@ def test_a_volume_beyond_its_limit_ends_the_pod(newest: Kubectl) -> None:
 def test_a_pod_is_resized_as_a_whole(cluster: Cluster, newest: Kubectl) -> None:
     """Its containers have no limits: they share the pod's."""
     skip_without_cgroups(cluster)
-    container = {"image": "python:3", "command": ["python3", "-c", HOLDS_40_MIB]}
+    container = {"image": "balsa.internal/host", "command": ["python3", "-c", HOLDS_40_MIB]}
     whole = {"requests": {"cpu": "100m", "memory": "128Mi"}, "limits": {"memory": "128Mi"}}
     spec = {"containers": [{"name": name, **container} for name in ("a", "b")], "resources": whole}
     manifest = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "whole"}, "spec": spec}

@@ -17,7 +17,9 @@ def fetch(url: str) -> str:
 
 def create_web(kubectl: Kubectl, replicas: int = 3) -> None:
     command = ("python3", "-c", SERVER)
-    kubectl("create", "deployment", "web", "--image=python:3", f"--replicas={replicas}", "--", *command)
+    kubectl(
+        "create", "deployment", "web", "--image=balsa.internal/host", f"--replicas={replicas}", "--", *command
+    )
     kubectl("rollout", "status", "deployment/web", "--timeout=30s")
 
 
@@ -88,7 +90,17 @@ def test_a_deleted_pod_is_replaced_and_a_deleted_deployment_leaves_nothing(kubec
 
 def test_logs_describe_and_events(kubectl: Kubectl) -> None:
     script = "echo first; echo second; sleep 1000"
-    kubectl("run", "talker", "--image=busybox", "--restart=Never", "--command", "--", "sh", "-c", script)
+    kubectl(
+        "run",
+        "talker",
+        "--image=balsa.internal/host",
+        "--restart=Never",
+        "--command",
+        "--",
+        "sh",
+        "-c",
+        script,
+    )
     kubectl("wait", "--for=condition=Ready", "pod/talker", "--timeout=30s")
     until(lambda: kubectl("logs", "talker") == "first\nsecond\n", "its log")
     assert kubectl("logs", "talker", "--tail=1") == "second\n"
@@ -99,7 +111,9 @@ def test_logs_describe_and_events(kubectl: Kubectl) -> None:
 
 
 def test_a_crashing_pod_backs_off_and_keeps_its_last_log(kubectl: Kubectl) -> None:
-    kubectl("run", "crasher", "--image=busybox", "--command", "--", "sh", "-c", "echo going; exit 3")
+    kubectl(
+        "run", "crasher", "--image=balsa.internal/host", "--command", "--", "sh", "-c", "echo going; exit 3"
+    )
     until(lambda: "CrashLoopBackOff" in kubectl("get", "pod", "crasher"), "CrashLoopBackOff")
     assert kubectl("logs", "crasher", "--previous") == "going\n"
     state = kubectl.json("get", "pod", "crasher")["status"]["containerStatuses"][0]["lastState"]
@@ -112,7 +126,7 @@ def test_an_image_without_a_command_cannot_be_pulled(kubectl: Kubectl) -> None:
 
 
 def test_a_job_runs_to_completion(kubectl: Kubectl) -> None:
-    kubectl("create", "job", "sum", "--image=busybox", "--", "sh", "-c", "echo $((6 * 7))")
+    kubectl("create", "job", "sum", "--image=balsa.internal/host", "--", "sh", "-c", "echo $((6 * 7))")
     kubectl("wait", "--for=condition=Complete", "job/sum", "--timeout=30s")
     assert kubectl("logs", "job/sum") == "42\n"
 
@@ -126,7 +140,7 @@ spec:
   template:
     metadata: {labels: {app: everywhere}}
     spec:
-      containers: [{name: c, image: busybox, command: [sleep, "1000"]}]
+      containers: [{name: c, image: balsa.internal/host, command: [sleep, "1000"]}]
 """
 
 
@@ -157,11 +171,11 @@ spec:
   - {name: settings, configMap: {name: settings}}
   - {name: scratch, emptyDir: {}}
   initContainers:
-  - {name: first, image: busybox, command: [sh, -c, "echo prepared > /scratch/file"],
+  - {name: first, image: balsa.internal/host, command: [sh, -c, "echo prepared > /scratch/file"],
      volumeMounts: [{name: scratch, mountPath: /scratch}]}
   containers:
   - name: c
-    image: busybox
+    image: balsa.internal/host
     command: [sh, -c, "echo $COLOR $PASSWORD $NAME $TIER; cat /etc/settings/app.conf; echo; cat /scratch/file"]
     env:
     - {name: COLOR, valueFrom: {configMapKeyRef: {name: settings, key: color}}}
@@ -198,7 +212,7 @@ def test_a_pod_reaches_the_apiserver_with_its_token(kubectl: Kubectl) -> None:
     kubectl(
         "run",
         "asker",
-        "--image=python:3",
+        "--image=balsa.internal/host",
         "--restart=Never",
         "--command",
         "--",

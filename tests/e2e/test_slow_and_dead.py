@@ -57,7 +57,7 @@ def own(tmp_path_factory):
     try:
         cluster.balsa("up", "--nodes=1", "--schedulers=1", "--controller-managers=1")
         kubectl("create", "configmap", "kept")
-        kubectl("run", "box", "--image=busybox", "--command", "--", "sleep", "9999")
+        kubectl("run", "box", "--image=balsa.internal/host", "--command", "--", "sleep", "9999")
         kubectl("wait", "--for=condition=Ready", "pod/box", "--timeout=60s")
         yield cluster, kubectl
     finally:

@@ -33,7 +33,7 @@ class Nodes:
             for at, each in enumerate(mounts)
         ]
         container = {
-            "image": "debian",
+            "image": "balsa.internal/host",
             "command": command,
             "securityContext": security,
             "volumeMounts": mounted,

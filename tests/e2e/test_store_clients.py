@@ -28,7 +28,7 @@ spec:
   volumes: [{name: store, secret: {secretName: balsa-store}}]
   containers:
   - name: client
-    image: debian
+    image: balsa.internal/host
     command: [sleep, infinity]
     envFrom: [{configMapRef: {name: balsa-store}}]
     volumeMounts: [{name: store, mountPath: /var/run/secrets/balsa-store}]

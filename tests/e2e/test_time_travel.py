@@ -97,7 +97,7 @@ def test_an_export_is_read_without_a_cluster_and_without_secrets(
 
 def test_logs_of_ended_pods_are_merged_with_those_of_components(cluster: Cluster, newest: Kubectl) -> None:
     for name in ("second", "first"):
-        words = ("--image=python:3-alpine", "--restart=Never", "--labels=app=talk", "--command", "--")
+        words = ("--image=balsa.internal/host", "--restart=Never", "--labels=app=talk", "--command", "--")
         newest("run", name, *words, "sh", "-c", f"echo {name} speaks; seq 200")
         newest("wait", "--for=jsonpath={.status.phase}=Succeeded", f"pod/{name}")
     newest("delete", "pod", "second")

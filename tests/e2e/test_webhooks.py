@@ -57,7 +57,7 @@ def test_a_webhook_in_a_pod(newest: Kubectl) -> None:
 def pod(pem: str) -> Object:
     container = {
         "name": "c",
-        "image": "python:3",
+        "image": "balsa.internal/host",
         "command": ["python3", "-c", SERVER],
         "env": [{"name": "PEM", "value": pem}],
         "readinessProbe": {"tcpSocket": {"port": 8443}, "periodSeconds": 1},

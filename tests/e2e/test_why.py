@@ -54,7 +54,7 @@ def test_the_chain_of_causes(cluster: Cluster, newest: Kubectl) -> None:
 
 
 def test_what_is_well_and_what_is_not_there(cluster: Cluster, newest: Kubectl) -> None:
-    newest("create", "job", "j", "--image=x", "--", "true")
+    newest("create", "job", "j", "--image=balsa.internal/host", "--", "true")
     until(lambda: newest.run("wait", "job/j", "--for=condition=complete").returncode == 0, "the job is done")
     assert "job/j is complete" in cluster.balsa("why", "job/j", "-n", newest.namespace)
     assert "has been ready" in cluster.balsa("why", "node/node-1")
@@ -77,7 +77,7 @@ def test_the_last_hops_of_a_service(cluster: Cluster, newest: Kubectl) -> None:
         until(lambda: text in cluster.balsa("why", target, "-n", newest.namespace, check=False), text)
 
     servers = "python3 -m http.server 8080 & exec python3 -m http.server 9090 --bind 127.0.0.1"
-    newest("run", "web", "--image=python:3", "--", "sh", "-c", servers)
+    newest("run", "web", "--image=balsa.internal/host", "--", "sh", "-c", servers)
     for name, port in (("wrong", 80), ("private", 9090), ("right", 8080)):
         newest("expose", "pod", "web", f"--name={name}", f"--port={port}")
     says("service/wrong", "open ports: 8080, 9090")

@@ -26,7 +26,7 @@ def made(kind: str, name: str, version: str = "v1", **fields: Any) -> _Object:
 
 def pod(name: str, command: list[str], spec: _Object | None = None, **container: Any) -> _Object:
     """Make a pod that runs once, unless `spec` has another policy."""
-    containers = [{"name": "c", "image": "x", "command": command, **container}]
+    containers = [{"name": "c", "image": "balsa.internal/host", "command": command, **container}]
     usual = {"containers": containers, "restartPolicy": "Never", "terminationGracePeriodSeconds": 0}
     return made("Pod", name, spec=usual | (spec or {}))
 
@@ -73,13 +73,17 @@ def setups(other: str) -> list[_Object]:
     daemon["spec"] |= always
     waiter = {
         "name": "wait",
-        "image": "x",
+        "image": "balsa.internal/host",
         "command": ["sh", "-c", "until getent hosts stor; do sleep 3; done"],
     }
     held = pod("held", ["true"])["spec"]
-    held["containers"].append({"name": "proxy", "image": "x", "command": SERVER})
+    held["containers"].append({"name": "proxy", "image": "balsa.internal/host", "command": SERVER})
     twice = pod("twice", SERVER, ports=[{"containerPort": 8080}])
-    second = {"name": "second", "image": "x", "command": ["sh", "-c", f"sleep 3; {' '.join(SERVER)}"]}
+    second = {
+        "name": "second",
+        "image": "balsa.internal/host",
+        "command": ["sh", "-c", f"sleep 3; {' '.join(SERVER)}"],
+    }
     twice["spec"]["containers"].append(second)
     files = {"run.sh": "set -e\r\necho hello\r\n", "ok.sh": "#!/bin/sh\ntrue\n", "nginx.conf": NGINX}
     claim = {"accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Mi"}}}

@@ -40,7 +40,7 @@ def deploy(site: Mapping[str, Any]) -> None:
     labels = {"site": name}
     container = {
         "name": "web",
-        "image": "python:3-alpine",
+        "image": "balsa.internal/host",
         "command": ["python3", "-m", "http.server", "8080"],
         "readinessProbe": {"tcpSocket": {"port": 8080}, "periodSeconds": 1},
     }

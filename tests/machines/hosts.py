@@ -43,9 +43,9 @@ def add_servers(shell: Shell) -> None:
 
 
 def check_servers(shell: Shell) -> None:
-    """Check that the shop runs its image and reaches nginx by name, and that Redis and PostgreSQL write."""
+    """Check that the shop answers and reaches nginx by name, and that Redis and PostgreSQL write."""
     shell.until("curl --silent --show-error --fail --max-time 30 http://localhost:8080")
-    shell.run("kubectl exec -n shop deployment/shop -- sh -c 'test ! -e /opt/venv'")
+    shell.run("kubectl exec -n shop deployment/shop -- sh -c 'test ! -e /opt/shop'")
     fetch_from_pod(shell, "http://nginx.default", "Welcome to nginx")
     shell.until("kubectl exec deployment/redis -- redis-cli save", "OK")
     shell.until(f"{_SQL} 'create table if not exists kept as select now() as made'")

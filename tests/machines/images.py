@@ -17,7 +17,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.machines.debian import PYTHON, Base
+from tests.machines.debian import Base
 
 _LAYERS = Path(__file__).with_name("layers")
 _POSTGRES = "usr/lib/postgresql/17"
@@ -42,9 +42,6 @@ _COMMON = [*(f"usr/bin/{each}" for each in _TOOLS.split()), "usr/sbin/gosu", "us
 _PATH = f"PATH=/usr/sbin:/usr/bin:/{_POSTGRES}/bin"
 _SERVER = {"Entrypoint": ["/docker-entrypoint.sh"], "Env": [_PATH]}
 _IMAGES = {
-    "python": _Image(
-        "3-alpine", ["usr/bin/python3", f"usr/lib/python{PYTHON}"], {"Cmd": ["python3"], "Env": [_PATH]}
-    ),
     "nginx": _Image("latest", ["usr/sbin/nginx"], {**_SERVER, "Cmd": ["nginx", "-g", "daemon off;"]}),
     "redis": _Image(
         "latest",

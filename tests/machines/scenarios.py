@@ -190,14 +190,16 @@ def docker_in_pod(laptop: Laptop) -> None:
     """Rootless, Docker runs a container inside a pod's limits, and `kubectl debug` shows the node."""
     shell = laptop.log_in()
     shell.run("balsa doctor", ENFORCED)
-    shell.run(f'BALSA_OFFLINE=1 balsa up {SMALLEST} && eval "$(balsa env)"')
+    shell.run(f'BALSA_OFFLINE=1 balsa up {SMALLEST} --mounts /opt/guest:/opt/guest')
+    shell.run('eval "$(balsa env)"')
     shell.until("kubectl apply --filename /opt/guest/docker.yaml")
     inside = "kubectl exec docker --"
     shell.run(f"retry {inside} docker version --format {{{{.Server.Version}}}} || ! kubectl logs docker")
     shell.run(f"{inside} cat /proc/self/cgroup /sys/fs/cgroup/memory.max", "0::/init", "536870912")
     shell.run(f"{inside} sh -c 'tar -cC /opt/guest/shop busybox | docker import - inner'")
     shell.run(f"{inside} docker run --memory 64m inner /busybox cat /sys/fs/cgroup/memory.max", MEMORY_MAX)
-    shell.run("kubectl debug node/node-1 --image debian --profile sysadmin -- chroot /host cat /proc/1/comm")
+    debug = "kubectl debug node/node-1 --image balsa.internal/host --profile sysadmin"
+    shell.run(f"{debug} -- chroot /host cat /proc/1/comm")
     shell.until("sh -c 'kubectl logs $(kubectl get pods --output name | grep debugger) | grep balsa-init'")
     shell.run("kubectl delete pods --all")
     laptop.root.until("sh -c '! find /sys/fs/cgroup/user.slice -name docker | grep .'")

@@ -104,7 +104,7 @@ class Application:
         self._client, self._pod_is_up, self._uids = client, pod_is_up, set()
         deployments = client.of("apps/v1", "deployments", "Deployment", "default")
         labels = {"app": "web"}
-        container = {"name": "web", "image": "busybox", "command": ["sleep", "1000"]}
+        container = {"name": "web", "image": "balsa.internal/host", "command": ["sleep", "1000"]}
         pod = {"containers": [container], "terminationGracePeriodSeconds": 0}
         template = {"metadata": {"labels": labels}, "spec": pod}
         spec = {"replicas": 0, "selector": {"matchLabels": labels}, "template": template}

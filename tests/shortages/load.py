@@ -19,7 +19,7 @@ RECOVERY_S = 180
 _FAILURES = (ApiError, OSError, HTTPException)
 _LARGE_WRITES = 24  # of _LARGE_BYTES each: more than a segment of the WAL has room for
 _LARGE_BYTES = 600_000
-_APPLICATION = {"name": "main", "image": "busybox", "command": ["sleep", "3600"]}
+_APPLICATION = {"name": "main", "image": "balsa.internal/host", "command": ["sleep", "3600"]}
 
 
 class Load:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import sys
 import urllib.request
-from pathlib import Path
 
 import pytest
 
@@ -34,12 +33,8 @@ def deployment(replicas):
     fields = {"NAME": "metadata.name", "ADDRESS": "status.podIP"}
     container = {
         "name": "web",
-        "image": "python:3",
-        "command": [
-            str(Path(sys.executable).resolve()),
-            "-c",
-            SERVER,
-        ],  # offline, it runs this machine's programs
+        "image": "balsa.internal/host",
+        "command": [sys.executable, "-c", SERVER],
         "env": [
             {"name": name, "valueFrom": {"fieldRef": {"fieldPath": path}}} for name, path in fields.items()
         ],
@@ -54,8 +49,7 @@ def deployment(replicas):
 
 
 @pytest.mark.timeout(600)
-def test_a_service_outlives_the_leader_of_the_store(tmp_path, monkeypatch):
-    monkeypatch.setenv("BALSA_ENGINES", "off")  # the Docker of whoever runs this may have that image
+def test_a_service_outlives_the_leader_of_the_store(tmp_path):
     with Cluster(home=tmp_path / "home") as cluster:
         assert len(cluster.list("nodes")) == 3
         cluster.apply(deployment(1), SERVICE)

@@ -12,9 +12,9 @@ spec:
     spec:
       containers:
         - name: ledger
-          image: python:3-alpine
+          image: balsa.internal/host # your machine's python3; the image python:3-alpine works too
           # BALSA_VOLUMES is set only where pods have no namespaces, and nothing can be mounted.
-          command: [sh, -c, 'exec python3 -u "$BALSA_VOLUMES/app/ledger.py"']
+          command: [sh, -c, 'exec python3 -u "$BALSA_VOLUMES/srv/ledger/ledger.py"']
           envFrom:
             - configMapRef: {name: balsa-store}
           env:
@@ -22,7 +22,7 @@ spec:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
           volumeMounts:
-            - {name: app, mountPath: /app}
+            - {name: app, mountPath: /srv/ledger}
             - {name: store, mountPath: /var/run/secrets/balsa-store}
       volumes:
         - name: app

@@ -39,7 +39,7 @@ SHOP = (
 
 
 def main() -> None:
-    os.environ["BALSA_OFFLINE"] = "1"  # containers run this machine's programs
+    os.environ["BALSA_OFFLINE"] = "1"
     with (
         tempfile.TemporaryDirectory() as directory,
         Cluster(home=Path(directory) / "shop") as cluster,
@@ -118,7 +118,7 @@ def deployment(name: str, replicas: int, program: str, **requests: str) -> dict[
     labels = {"app": name}
     container = {
         "name": name,
-        "image": "python:3-alpine",
+        "image": "balsa.internal/host",
         "command": ["python3", "-c", program],
         "resources": {"requests": requests},
     }

@@ -101,7 +101,7 @@ Events:
   Type    Reason     Age     From               Message
   ----    ------     ----    ----               -------
   Normal  Scheduled  <age>   default-scheduler  Successfully assigned {namespace}/web to node-<number>
-  Warning ImageNotPulled <age> kubelet          Image "busybox" was not pulled<*>
+  Normal  Pulled     <age>   kubelet            Container image "busybox" already present<*>
   Normal  Created    <age>   kubelet            <*>
   Normal  Started    <age>   kubelet            <*>
 $ describe pod nobody

@@ -32,7 +32,9 @@ def pod(kubectl: Kubectl) -> str:
 
 
 def make_pod(kubectl: Kubectl) -> str:
-    kubectl("run", "web", "--image=python:3", "--port=8080", "--command", "--", "python3", "-c", SERVER)
+    kubectl(
+        "run", "web", "--image=balsa.internal/host", "--port=8080", "--command", "--", "python3", "-c", SERVER
+    )
     kubectl("wait", "--for=condition=Ready", "pod/web", "--timeout=30s")
     until(lambda: kubectl.run("logs", "web").stdout == "first\nsecond\n", "its log")
     return "web"
@@ -181,7 +183,7 @@ def test_events(kubectl: Kubectl, pod: str) -> None:
 $? events --for pod/web
 LAST SEEN   TYPE     REASON      OBJECT    MESSAGE
 ...
-<age>       Warning  ImageNotPulled   Pod/web   Image "python:3" was not pulled<*>
+<age>       Normal   Pulled      Pod/web   Container image "balsa.internal/host" already present<*>
 ...
 <age>       Normal   Created     Pod/web   {Created container: web|Created container web|Container created}
 ...
@@ -192,8 +194,7 @@ $ events --for pod/web
 <age>       Normal   Scheduled   Pod/web   Successfully assigned {namespace}/web to node-<number>
 ...
 $ events --types=Warning
-LAST SEEN   TYPE      REASON           OBJECT    MESSAGE
-<age>       Warning   ImageNotPulled   Pod/web   <*>
+No events found in {namespace} namespace.
 $ get events --field-selector reason=Scheduled
 LAST SEEN   TYPE     REASON      OBJECT    MESSAGE
 <age>       Normal   Scheduled   pod/web   Successfully assigned {namespace}/web to node-<number>

@@ -28,7 +28,17 @@ def box(
     with contextlib.contextmanager(namespace_for)(
         cluster, tmp_path_factory.mktemp("box"), request.param
     ) as made:
-        made("run", "box", "--image=python:3", "--port=8080", "--command", "--", "python3", "-c", BOX)
+        made(
+            "run",
+            "box",
+            "--image=balsa.internal/host",
+            "--port=8080",
+            "--command",
+            "--",
+            "python3",
+            "-c",
+            BOX,
+        )
         made("wait", "--for=condition=Ready", "pod/box", "--timeout=30s")
         script = "import socket; socket.create_connection(('127.0.0.1', 8080))"
         until(lambda: made.run("exec", "box", "--", "python3", "-c", script).returncode == 0, "it serves")

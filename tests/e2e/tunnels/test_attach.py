@@ -10,7 +10,17 @@ from tests.support.waiting import until
 
 
 def test_run_is_attached_and_removed(box: Kubectl) -> None:
-    words = ("run", "-i", "--rm", "--restart=Never", "cat", "--image=x", "--command", "--", "cat")
+    words = (
+        "run",
+        "-i",
+        "--rm",
+        "--restart=Never",
+        "cat",
+        "--image=balsa.internal/host",
+        "--command",
+        "--",
+        "cat",
+    )
     done = box.run(*words, input="hello\n")
     assert done.returncode == 0, done.stderr
     assert "hello" in done.stdout
@@ -24,7 +34,7 @@ def test_run_returns_the_exit_code(box: Kubectl) -> None:
         "--rm",
         "--restart=Never",
         "code",
-        "--image=x",
+        "--image=balsa.internal/host",
         "--command",
         "--",
         "sh",
@@ -44,7 +54,7 @@ def test_attach_joins_a_running_container(box: Kubectl) -> None:
             "containers": [
                 {
                     "name": "c",
-                    "image": "x",
+                    "image": "balsa.internal/host",
                     "command": ["sh", "-c", "read line; echo heard $line; read more; exit 3"],
                     "stdin": True,
                     "stdinOnce": True,
@@ -62,7 +72,7 @@ def test_attach_joins_a_running_container(box: Kubectl) -> None:
 
 def test_debug_adds_a_container_to_a_running_pod(box: Kubectl) -> None:
     script = "hostname; read line; echo you said $line"
-    words = ("debug", "box", "--image=x", "-i", "--container=dbg", "--", "sh", "-c", script)
+    words = ("debug", "box", "--image=balsa.internal/host", "-i", "--container=dbg", "--", "sh", "-c", script)
     done = box.run(*words, input="hi\n")
     assert done.returncode == 0, done.stderr
     until(lambda: "you said hi" in box("logs", "box", "--container=dbg"), "its answer")
@@ -79,7 +89,15 @@ def test_debug_adds_a_container_to_a_running_pod(box: Kubectl) -> None:
 def test_debug_of_a_node(box: Kubectl) -> None:
     node = box("get", "pod", "box", "-o", "jsonpath={.spec.nodeName}")
     done = box.run(
-        "debug", f"node/{node}", "--image=x", "-i", "--", "sh", "-c", "read a; ls -d /host$a", input="/etc\n"
+        "debug",
+        f"node/{node}",
+        "--image=balsa.internal/host",
+        "-i",
+        "--",
+        "sh",
+        "-c",
+        "read a; ls -d /host$a",
+        input="/etc\n",
     )
     name = re.search(r"node-debugger-\S+", done.stdout + done.stderr)
     assert name is not None, done.stderr
@@ -88,7 +106,17 @@ def test_debug_of_a_node(box: Kubectl) -> None:
 
 
 def test_an_attachment_ends_with_its_input_and_the_container_goes_on(box: Kubectl) -> None:
-    box("run", "open", "-i", "--leave-stdin-open", "--image=x", "--command", "--", "cat", input="a line\n")
+    box(
+        "run",
+        "open",
+        "-i",
+        "--leave-stdin-open",
+        "--image=balsa.internal/host",
+        "--command",
+        "--",
+        "cat",
+        input="a line\n",
+    )
     until(lambda: "a line" in box("logs", "open"), "its answer")
     (status,) = box.json("get", "pod", "open")["status"]["containerStatuses"]
     assert ("running" in status["state"], status["restartCount"]) == (True, 0)

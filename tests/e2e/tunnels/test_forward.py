@@ -50,7 +50,7 @@ def fetch(url: str, data: bytes | None = None) -> str:
 def test_port_forward_to(box: Kubectl, target: str) -> None:
     if target != "pod/box":
         command = ("python3", "-c", BOX)
-        box("create", "deployment", "web", "--image=python:3", "--", *command)
+        box("create", "deployment", "web", "--image=balsa.internal/host", "--", *command)
         box("rollout", "status", "deployment/web", "--timeout=30s")
         box("expose", "deployment", "web", "--port=80", "--target-port=8080")
     try:

@@ -68,7 +68,7 @@ def workload(
     """Make a Deployment. With a `secret` it serves TLS; a Python client is ready after its first call."""
     container: dict = {
         "name": "main",
-        "image": "python:3",
+        "image": "balsa.internal/host",
         "command": command,
         "env": [{"name": "POD", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}],
         "volumeMounts": [{"name": "tmp", "mountPath": "/tmp"}],

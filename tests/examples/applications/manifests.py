@@ -74,7 +74,7 @@ def _pod(application: Application) -> dict:
     passed = ("start_s", "on_sigterm", "election", "database", "timeout_s")
     container: dict = {
         "name": "web",
-        "image": "python:3",
+        "image": "balsa.internal/host",
         "command": ["python3", "-S", "/app/server.py"],
         "env": [{"name": each.upper(), "value": str(getattr(application, each))} for each in passed],
         "volumeMounts": [{"name": "programs", "mountPath": "/app"}],

@@ -50,7 +50,7 @@ SILENT = "TimeoutError"
 def workload(name, app, node):
     container = {
         "name": "main",
-        "image": "python:3",
+        "image": "balsa.internal/host",
         "command": ["python3", "-S", "-c", PROGRAM],
         "readinessProbe": {"tcpSocket": {"port": 80}, "periodSeconds": 1},
         "volumeMounts": [{"name": "data", "mountPath": "/data"}],

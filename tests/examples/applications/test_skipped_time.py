@@ -11,7 +11,7 @@ spec:
   template:
     metadata: {labels: {app: web}}
     spec:
-      containers: [{name: main, image: "python:3", command: [sleep, "9999"]}]
+      containers: [{name: main, image: "balsa.internal/host", command: [sleep, "9999"]}]
 ---
 apiVersion: batch/v1
 kind: CronJob
@@ -24,7 +24,7 @@ spec:
       template:
         spec:
           restartPolicy: Never
-          containers: [{name: main, image: "python:3", command: [sleep, "1"]}]
+          containers: [{name: main, image: "balsa.internal/host", command: [sleep, "1"]}]
 """
 
 

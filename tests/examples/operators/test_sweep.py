@@ -66,7 +66,7 @@ def test_a_deployment_runs_on_the_real_node_and_its_pods_on_simulated_ones(tmp_p
     labels, rbac = {"app": "operator"}, {"apiVersion": "rbac.authorization.k8s.io/v1", **named}
     container = {
         "name": "operator",
-        "image": "python:3",
+        "image": "balsa.internal/host",
         "command": ["python3", "-u", "/code/whole_application.py"],
         "volumeMounts": [{"name": "code", "mountPath": "/code"}],
     }

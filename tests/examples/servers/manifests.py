@@ -126,7 +126,13 @@ def _deployment(name: str, command: list[str], fields: dict, replicas: int = 2) 
     selector = {"matchLabels": {"app": name}}
     pod = {
         "containers": [
-            {"name": name, "image": "debian", "command": command, "volumeMounts": mounts, **fields}
+            {
+                "name": name,
+                "image": "balsa.internal/host",
+                "command": command,
+                "volumeMounts": mounts,
+                **fields,
+            }
         ],
         "volumes": [{"name": "app", "hostPath": {"path": str(BUILT)}}],
         "topologySpreadConstraints": [

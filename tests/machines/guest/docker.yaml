@@ -5,7 +5,7 @@ metadata: { name: docker }
 spec:
   containers:
     - name: docker
-      image: debian
+      image: balsa.internal/host
       command: [sh, -ec]
       args:
         - |

@@ -28,7 +28,7 @@ BEFORE = {
 }
 WEB = {
     "name": "web",
-    "image": "python:3-alpine",
+    "image": "balsa.internal/host",
     "command": ["sh", "-c", "cd $(mktemp -d) && exec python3 -m http.server 8080"],
     "readinessProbe": {"tcpSocket": {"port": 8080}, "periodSeconds": 1},
 }

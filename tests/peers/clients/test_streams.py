@@ -52,7 +52,7 @@ CONTAINERS = [
     {"name": "echo", "command": ["sh", "-c", ECHO], "stdin": True, "stdinOnce": True},
     {"name": "talk", "command": ["sh", "-c", TALK]},
 ]
-COMMON = {"image": "python:3-alpine", "volumeMounts": [{"name": "work", "mountPath": "/work"}]}
+COMMON = {"image": "balsa.internal/host", "volumeMounts": [{"name": "work", "mountPath": "/work"}]}
 SPEC = {
     "restartPolicy": "Never",
     "terminationGracePeriodSeconds": 0,

@@ -48,7 +48,7 @@ spec:
   volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]
   containers:
   - name: main
-    image: busybox
+    image: balsa.internal/host
     command: [sleep, "3600"]
     volumeMounts: [{name: data, mountPath: /data}]
     readinessProbe: {exec: {command: ["true"]}}

@@ -30,7 +30,7 @@ spec:
               metadata: {labels: {app: web}}
               spec:
                 terminationGracePeriodSeconds: 1
-                containers: [{name: main, image: busybox, command: [sh, -c, echo started; exec sleep 3600]}]
+                containers: [{name: main, image: balsa.internal/host, command: [sh, -c, echo started; sleep 3600]}]
     - patch:
         resource: {apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {replicas: 2}}
     - assert:

@@ -63,7 +63,15 @@ def test_the_conformance_suite(tmp_path: Path) -> None:
         plain = [each for each in gateways if each["spec"]["listeners"][0]["port"] == 80]
         addresses = {each["status"]["addresses"][0]["value"] for each in plain}
         cluster.kubectl(
-            "run", "client", "--image=python:3", "--restart=Never", "--", "python3", "-c", ASK, *addresses
+            "run",
+            "client",
+            "--image=balsa.internal/host",
+            "--restart=Never",
+            "--",
+            "python3",
+            "-c",
+            ASK,
+            *addresses,
         )
         cluster.wait("pod/client", lambda pod: pod["status"]["phase"] in ("Succeeded", "Failed"), WAIT_S)
         assert cluster.logs("pod/client").split() == ["404"] * 3

@@ -122,7 +122,7 @@ def _job(name: str, queue: str, seconds: str, labels: dict[str, str] | None = No
 
 
 def _pod_spec(seconds: str) -> dict:
-    container = {"name": "main", "image": "busybox", "command": ["sleep", seconds]}
+    container = {"name": "main", "image": "balsa.internal/host", "command": ["sleep", seconds]}
     return {
         "containers": [container | {"resources": {"requests": {"cpu": "10m"}}}],
         "restartPolicy": "Never",

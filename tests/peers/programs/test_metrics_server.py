@@ -27,7 +27,7 @@ spec:
     spec:
       containers:
       - name: main
-        image: python:3
+        image: balsa.internal/host
         command:
         - python3
         - -c

@@ -198,7 +198,12 @@ def until(found: Callable[[], T | None]) -> T:
 def _web_objects() -> list[tuple[str, dict[str, Any]]]:
     name, labels = {"name": "web"}, {"app": "web"}
     probe = {"tcpSocket": {"port": 8080}, "periodSeconds": 1, "failureThreshold": 30}
-    container = {**name, "image": "python:3", "command": ["sh", "-c", _SERVE], "readinessProbe": probe}
+    container = {
+        **name,
+        "image": "balsa.internal/host",
+        "command": ["sh", "-c", _SERVE],
+        "readinessProbe": probe,
+    }
     template = {"metadata": {"labels": labels}, "spec": {"containers": [container]}}
     backend = {"service": {**name, "port": {"number": 8080}}}
     rule = {"host": HOST, "http": {"paths": [{"path": "/", "pathType": "Prefix", "backend": backend}]}}

@@ -230,7 +230,9 @@ def _tls(home: Path, authority: str, client: str) -> ssl.SSLContext:
 def _pod(command: list[str], volume: dict[str, Any], **more: object) -> dict[str, Any]:
     mounts = [{"name": "notes", "mountPath": "/notes"}]
     return {
-        "containers": [{"name": "user", "image": "python:3", "command": command, "volumeMounts": mounts}],
+        "containers": [
+            {"name": "user", "image": "balsa.internal/host", "command": command, "volumeMounts": mounts}
+        ],
         "volumes": [{"name": "notes", **volume}],
         "automountServiceAccountToken": False,
         "terminationGracePeriodSeconds": 0,

@@ -12,9 +12,9 @@ spec:
     spec:
       containers:
         - name: db
-          image: python:3-alpine
+          image: balsa.internal/host # your machine's python3; the image python:3-alpine works too
           # BALSA_VOLUMES is set only where pods have no namespaces, and nothing can be mounted.
-          command: [sh, -c, 'exec python3 "$BALSA_VOLUMES/app/db.py"']
+          command: [sh, -c, 'exec python3 "$BALSA_VOLUMES/srv/shop/app/db.py"']
           ports: [{name: http, containerPort: 8080}]
           readinessProbe:
             httpGet: {path: /healthz, port: http}
@@ -22,8 +22,8 @@ spec:
           resources:
             requests: {cpu: 10m, memory: 32Mi}
           volumeMounts:
-            - {name: app, mountPath: /app}
-            - {name: data, mountPath: /data}
+            - {name: app, mountPath: /srv/shop/app}
+            - {name: data, mountPath: /srv/shop/data}
       volumes:
         - {name: app, configMap: {name: app}}
   volumeClaimTemplates:

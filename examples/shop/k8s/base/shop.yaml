@@ -12,9 +12,9 @@ spec:
     spec:
       containers:
         - name: shop
-          image: python:3-alpine
+          image: balsa.internal/host # your machine's python3; the image python:3-alpine works too
           # BALSA_VOLUMES is set only where pods have no namespaces, and nothing can be mounted.
-          command: [sh, -c, 'exec python3 "$BALSA_VOLUMES/app/shop.py"']
+          command: [sh, -c, 'exec python3 "$BALSA_VOLUMES/srv/shop/app/shop.py"']
           ports: [{name: http, containerPort: 8080}]
           readinessProbe:
             httpGet: {path: /healthz, port: http}
@@ -22,7 +22,7 @@ spec:
           resources:
             requests: {cpu: 10m, memory: 32Mi}
           volumeMounts:
-            - {name: app, mountPath: /app}
+            - {name: app, mountPath: /srv/shop/app}
       volumes:
         - {name: app, configMap: {name: app}}
 ---

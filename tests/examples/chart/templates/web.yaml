@@ -20,6 +20,6 @@ spec:
     spec:
       containers:
         - name: web
-          image: python:3-alpine
+          image: balsa.internal/host
           command: [python3, -m, http.server, "{{ .Values.port }}"]
           readinessProbe: {tcpSocket: {port: {{ .Values.port }}}, periodSeconds: 1}

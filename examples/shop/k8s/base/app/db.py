@@ -7,7 +7,7 @@ from contextlib import closing
 
 from serving import serve
 
-FILE = os.environ.get("BALSA_VOLUMES", "") + "/data/shop.db"
+FILE = os.environ.get("BALSA_VOLUMES", "") + "/srv/shop/data/shop.db"
 
 
 def answer(item: bytes | None) -> str:
