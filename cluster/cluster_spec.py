@@ -217,6 +217,10 @@ class ClusterSpec:
         """Return the release of Kubernetes that the cluster emulates, such as `1.33`."""
         return self.flag_value("apiserver", releases.FLAG, f"1.{releases.UNRECORDED}")
 
+    def is_compaction_off(self) -> bool:
+        """Tell whether the user has told the API servers not to compact the store."""
+        return not self.flag_value("apiserver", "--etcd-compaction-interval", "5m").strip("0.hms")
+
     def version_flags(self) -> list[str]:
         """Return the flag that makes a component emulate the cluster's Kubernetes release, or no flag if that
         is the newest release."""

@@ -64,7 +64,7 @@ def _serve(ready: Connection, _: Fabric) -> None:
 
 def _agent(ready: Connection, made: Fabric) -> None:
     async def main() -> None:
-        outside = Outside(Policy(Egress.ON, [IPv4Network(POD_CIDR)], offline=True))
+        outside = Outside(Policy(Egress.ALL, [IPv4Network(POD_CIDR)], offline=True))
         network = NetnsNetwork(made.directory, "node-1", made.node_address(1), POD_CIDR, outside)
         await network.start()
         ready.send((await network.setup_pod("pod")).netns_path)

@@ -2,6 +2,7 @@
 
 reader       Balsa's own form; `read` is the way in
 kind         what a configuration file of kind means here
+kubeadm      the restrictions of access in such a file's patches
 nodes        the list of nodes, with labels, taints and zones
 description  the result
 entries      YAML that knows its lines, so that an error names line and key

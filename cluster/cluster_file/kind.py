@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Any
 
 from cluster import settings
-from cluster.cluster_file import entries, nodes
+from cluster.cluster_file import entries, kubeadm, nodes
 from cluster.cluster_file.description import Description
 from cluster.cluster_file.entries import BadFile, Entry
 from cluster.cluster_spec import NodeShape
@@ -43,8 +43,6 @@ WHY_NOT = {
     "apiServerAddress": "the API server listens on 127.0.0.1",
     "disableDefaultCNI": "the pod network is built in, with NetworkPolicies",
     "kubeProxyMode": "the service proxy is built in; see `proxy-mode`",
-    "kubeadmConfigPatches": NO_KUBEADM,
-    "kubeadmConfigPatchesJSON6902": NO_KUBEADM,
     "containerdConfigPatches": NO_CONTAINERD,
     "containerdConfigPatchesJSON6902": NO_CONTAINERD,
 }
@@ -95,6 +93,8 @@ def read(top: Entry) -> Description:
             _feature_gates(entry, found)
         elif key == "runtimeConfig":
             _runtime_config(entry, found)
+        elif key in _PATCHES:
+            _patches(entry, found, are_used=False)
         elif key not in ("apiVersion", "kind"):
             _warn_ignored(entry, found, WHY_NOT.get(key, ""))
     return found
@@ -132,18 +132,27 @@ def _node(node: str, given: dict[str, Entry], found: Description) -> dict[str, s
             labels |= nodes.labels(entry)
         elif key == "kubeadmConfigPatches" and (_patched_labels(entry) or _patched_taints(entry) is not None):
             labels |= _patched_labels(entry)
-            found.warnings.append(
-                entry.about("only node-labels and taints are used, because Balsa has no kubeadm")
-            )
+            _patches(entry, found, are_used=True)
+        elif key in _PATCHES:
+            _patches(entry, found, are_used=False)
         elif key == "image":
             _image(entry, found)
         elif key == "extraPortMappings":
             _ports(node, entry, found)
         elif key == "extraMounts":
             _mounts(node, entry, found)
-        else:
-            _warn_ignored(entry, found, WHY_NOT.get(key, ""))
     return labels
+
+
+def _patches(patches: Entry, found: Description, *, are_used: bool) -> None:
+    """Pass on the restrictions of access in patches of kubeadm, and warn of the rest. `are_used` says that they
+    have given a node labels or taints."""
+    if flags := kubeadm.restricting_flags(patches):
+        found.chosen.setdefault("flags", {}).setdefault("apiserver", []).extend(flags)
+    if used := [*(["node-labels and taints"] if are_used else []), *flags]:
+        found.warnings.append(patches.about(f"only {', '.join(used)} are used, because Balsa has no kubeadm"))
+    else:
+        _warn_ignored(patches, found, NO_KUBEADM)
 
 
 def _image(entry: Entry, found: Description) -> None:

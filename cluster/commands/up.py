@@ -24,7 +24,15 @@ from cluster.components import COMPONENTS, plan
 from cluster.errors import ClusterError, Waiting
 from cluster.home import HOME_VARIABLE, Home
 from cluster.host import firewalls
-from cluster.lifecycle import changes, pod_credentials, restored_members, unfinished, up
+from cluster.lifecycle import (
+    changes,
+    pod_credentials,
+    removed_settings,
+    restored_members,
+    shared_paths,
+    unfinished,
+    up,
+)
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.long_waits import ExplainingProgress
 from cluster.lifecycle.progress import Progress
@@ -219,17 +227,32 @@ def _start(
 
         unfinished.check(home)
         _set_autostart(home, args.autostart, "node")
-        return join.up(home)
+        is_upgrade = shared_paths.is_pending(home)
+        status = join.up(home)
+        if is_upgrade:  # The node's agent has converted its own record.
+            shared_paths.report(shared_paths.current(home), Progress(sys.stdout, began))
+        return status
     replace_store = _store_replacement(args, home, request)
     if replace_store is None:
         request = start.with_saved(request, home, args.saved)
+    request, of_removed = removed_settings.with_resets(home, described, request)
     if args.dry_run:
         replacement = [f"would replace the store with {args.saved}"] if replace_store else []
-        return _dry_run(home, request, [*replacement, *start.preview(described, home)])
+        return _dry_run(home, request, [*of_removed, *replacement, *start.preview(described, home)])
+    for line in of_removed:
+        print(as_typed(line))
     if not home.spec.exists():
         _mention_alternatives(home)
     contents = start.Contents(described)
-    started, confirm_risks = project_file.accept(home, args.file, described, contents.objects, must_ask)
+    record_risks, confirm_risks = project_file.accept(home, args.file, described, contents.objects, must_ask)
+
+    def started() -> None:
+        record_risks()
+        removed_settings.record(home, described)
+        if settings.MOUNTS.key in (args.reset or ()):
+            shared_paths.forget(home, Progress(sys.stdout, began))
+
+    removed_settings.record_early(home, described)
     if not (is_home_chosen or home.name):
         _link_state(home)
     owner.choose(home, args.delete_after)
@@ -389,7 +412,7 @@ def _taken_ports(home: Home, spec: ClusterSpec | None, *, is_copy: bool) -> list
 
 def _mention_alternatives(home: Home) -> None:
     """Print how to start the cluster of a parent directory, if there is one, before a new cluster is created."""
-    if (other := Home.find_above(home)) is not None:
+    if (other := Home.find()).root != home.root:
         text = "this creates a new cluster; to start the cluster in the parent directory instead"
         print(as_typed(f"{text}: {home_assignment(other)} balsa up"))
 

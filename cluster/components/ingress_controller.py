@@ -9,6 +9,7 @@ from cluster.components import cloud_controller_manager
 from cluster.components.component import LOCAL, Component, Count, Leaf, Place
 
 NAME = "ingress-controller"
+_OF_EGRESS = ("--egress=", "--loopback-ports=")  # These flags of the nodes limit the backends too.
 
 
 def _port_names(process: str) -> tuple[str, ...]:
@@ -55,7 +56,8 @@ def _command_line_flags(place: Place) -> tuple[str, ...]:
         f"--cluster-signing-cert-file={pki}/ca.crt",
         f"--cluster-signing-key-file={pki}/ca.key",
         f"--cluster-ranges={place.spec.cluster_cidrs()},{place.spec.service_cidrs()}",
-        *(flag for flag in place.spec.flags.get("node", ()) if flag.startswith("--egress=")),
+        *(flag for flag in place.spec.flags.get("node", ()) if flag.startswith(_OF_EGRESS)),
+        f"--network-directory={place.home.network}",
         *place.egress,
     )
 

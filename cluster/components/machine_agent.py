@@ -13,7 +13,14 @@ OF_VXLAN = "vxlan-agent"  # a worker's agent, which a joined control-plane machi
 FOR_SERVERS = "server-agent"  # the certificate that the agent shows to other control-plane machines
 # These node flags are passed on to other machines. The table of settings is in a higher layer, so the list cannot
 # be derived from it. A test fails if a shared setting is missing here.
-FOR_ALL_NODES = ("--egress=", "--proxy-mode=", "--pull=", "--seccomp-default", "--quick-stop")
+FOR_ALL_NODES = (
+    "--egress=",
+    "--loopback-ports=",
+    "--proxy-mode=",
+    "--pull=",
+    "--seccomp-default",
+    "--quick-stop",
+)
 
 
 def _command_line_flags(place: Place) -> tuple[str, ...]:

@@ -7,10 +7,11 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from cluster.cluster_spec import ClusterSpec
-from cluster.components import COMPONENTS
+from cluster.components import COMPONENTS, ingress_controller
 from cluster.components.component import Component, Place, StopPhase
 from cluster.control import ProcessPlan
 from cluster.home import Home
+from node.network import port_mappings
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +64,13 @@ def preview(spec: ClusterSpec, home: Home) -> list[Process]:
     """List the processes that a cluster with this specification would run, without the flags that depend on a
     running cluster's network."""
     return processes(spec, home, lambda _: (), (spec.service_address(), 443))
+
+
+def loopback_ports(spec: ClusterSpec) -> set[int]:
+    """Return the ports that a cluster's processes serve on 127.0.0.1, including its port mappings."""
+    mappings = port_mappings.parse(spec.flag_value("node", "--published-ports", ""))
+    mapped = (each.port for each in mappings if each.address in ("127.0.0.1", "0.0.0.0"))
+    return {*spec.ports.values(), *ingress_controller.ports(spec), *mapped}
 
 
 def _plan_process(component: Component, place: Place) -> Process:

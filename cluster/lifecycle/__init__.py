@@ -4,6 +4,9 @@ up           the steps of `balsa up`: prepare the state, fork the supervisor (`l
 changes      apply the requested settings to the stored specification (pure)
 reconfigure  validate a change (`flag_check`) and carry it out: `rollout`, `store_size`, `node_removal`
 etcd         check an existing etcd, and mark the cluster's keys in it; `store_move` copies them to another store
+compaction   who may compact an existing etcd
+removed_settings  reset or name the settings that a cluster file no longer has
+egress_limits  refuse or name the limits on connections that the cluster's network cannot enforce
 own_data     read the user's own keys (`own_keys`), leases, users and roles; `own_data_move` writes them to an etcd
 restored_members  start from members that were restored into an empty state directory
 shared       the extra steps of a start on one of several control-plane machines
@@ -16,6 +19,7 @@ objects      read, apply and delete objects of any kind
 manifests    read and apply the manifests of a cluster file; `tools` runs kubectl and helm for them
 builds       build the images of a cluster file
 upgrade      bring a running cluster to the code of this command
+shared_paths  keep sharing the machine's paths that an upgraded cluster uses as hostPaths
 adaptation   follow a machine that has gained or lost namespaces; `readdress` rewrites the objects for that
 power        turn the machines of the local cloud off and on
 unfinished   finish, undo or refuse what a killed command has left

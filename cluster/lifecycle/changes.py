@@ -49,6 +49,10 @@ def apply(spec: ClusterSpec, wish: ChangeRequest) -> ClusterSpec:
     changed = settings.apply(changed, wish.chosen)
     if not changed.store_namespaces():  # Pods that get credentials again later must not inherit all keys.
         changed = settings.apply(changed, {"store_for_pods_keys": None})
+    if spec.etcd_servers and not changed.etcd_servers and spec.is_compaction_off():
+        # The user compacted the etcd, but nobody would compact Balsa's own store.
+        changed = changed.without_flags("apiserver", ["--etcd-compaction-interval"])
+        changed = settings.apply(changed, {"flags": wish.chosen.get("flags", {})})
     if why := _refusal_of_kind(spec, changed):
         raise ClusterError(f"{why}; nothing was changed. For another cluster beside it, add --name NAME")
     for setting, old, new in _changed_settings(spec, changed):

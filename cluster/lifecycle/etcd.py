@@ -17,6 +17,7 @@ from typing import TypeVar
 from cluster.cluster_spec import ETCD_PREFIX, ClusterSpec
 from cluster.errors import ClusterError
 from cluster.home import Home
+from cluster.lifecycle import compaction, own_data
 from cluster.store_access import StoreAccess
 from component_base.program.overload import stretched
 from control_plane.apiserver.storage import compactor, keys
@@ -31,7 +32,6 @@ MARK = (ETCD_PREFIX + MARK_SUFFIX).encode()
 MOVING = f"{ETCD_PREFIX}.balsa_moving".encode()
 OLDEST = (3, 4)
 TIMEOUT_S = 2.5
-_NO_REVISION = 2**62  # etcd checks the permission first, and then refuses a revision of the future
 CAUSES = {  # explanations, by a part of the error's text
     "CERTIFICATE_VERIFY_FAILED": "its certificate does not fit --etcd-cafile, or the name in its URL",
     "WRONG_VERSION_NUMBER": "it speaks no TLS; begin its URL with http://",
@@ -99,6 +99,7 @@ async def claim(
             "add --move-data; if its data are lost, restore a snapshot of the etcd"
         )
     await _check_outer(home, spec)
+    await compaction.require_choice(home, spec)
     is_free = [Compare.version(MARK, "=", 0), Compare.version(keys.ROOT, "=", 0, prefix_end(keys.ROOT))]
     marks = [Op.put(MARK, f"{spec.token} {home.root}".encode()), *([Op.put(MOVING, b"")] if for_move else [])]
     if not (await client.txn(is_free, marks)).succeeded:
@@ -126,29 +127,8 @@ def _check_version(status: StatusResponse) -> None:
 
 
 def compaction_warning(home: Home, spec: ClusterSpec) -> str:
-    """Return a warning if the API servers are set to compact an external etcd but their etcd user lacks the
-    permission, or else ""."""
-    intervals = (each.partition("=") for each in spec.flags.get("apiserver", ()))
-    is_off = any(
-        name == "--etcd-compaction-interval" and not value.strip("0ms") for name, _, value in intervals
-    )
-    if not spec.etcd_user or is_off:
-        return ""
-
-    async def may_compact(client: StoreClient) -> bool:
-        try:
-            await client.compact(_NO_REVISION)
-        except StoreError as error:
-            return not isinstance(error, PermissionDenied)
-        return True
-
-    if ask(StoreAccess.of(home, spec), may_compact):
-        return ""
-    return (
-        f"the etcd lets only the role root compact, and {spec.etcd_user} lacks it, so its history grows until its "
-        "quota stops all clients; start it with --auto-compaction-retention=10m, and add "
-        "--flag apiserver=--etcd-compaction-interval=0 here"
-    )
+    """Return the warning of `compaction.warning` for a cluster's existing etcd, or "". Raises ClusterError."""
+    return ask(own_data.plain_access(home, spec), lambda client: compaction.warning(client, spec))
 
 
 def release(home: Home, spec: ClusterSpec) -> None:

@@ -5,6 +5,7 @@ Keys are named as they are stored, whatever the cluster's `--etcd-prefix`.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 
 from cluster.cluster_spec import ETCD_PREFIX
@@ -20,6 +21,7 @@ _SHARED_BY_API_SERVERS = (b"compact_rev_key", b"balsa_format")
 # A Balsa cluster on an existing etcd has the first key beside its prefix. Every Kubernetes cluster has the second.
 _CLUSTER_SUFFIXES = (b".balsa_owner", b"/services/specs/default/kubernetes")
 _MAX_SHOWN_BYTES = 100
+_MAX_PREFIX_DEPTH = 8
 
 
 def of_balsa() -> list[Range]:
@@ -42,6 +44,12 @@ def cluster_prefixes(keys: Iterable[bytes]) -> set[str]:
     """Return the `--etcd-prefix` of each Kubernetes cluster that these keys reveal."""
     found = (key.removesuffix(each) for key in keys for each in _CLUSTER_SUFFIXES if key.endswith(each))
     return {each.decode() for each in found if each.startswith(b"/") and each.isascii()}
+
+
+def cluster_signs(key: bytes) -> list[bytes]:
+    """List the keys of which one exists if `key` belongs to a Kubernetes cluster."""
+    ends = [found.start() for found in re.finditer(rb"/|\.balsa_", key) if found.start()]
+    return [key[:end] + each for end in ends[:_MAX_PREFIX_DEPTH] for each in _CLUSTER_SUFFIXES]
 
 
 def contains(ranges: Iterable[Range], key: bytes) -> bool:

@@ -28,7 +28,7 @@ from cluster.cluster_spec import SHARED_MEMBER, STORE_PEERS, ClusterSpec
 from cluster.components import plan
 from cluster.errors import ClusterError
 from cluster.home import Home
-from cluster.lifecycle import etcd, own_data, own_data_move, own_keys, store_reset
+from cluster.lifecycle import compaction, etcd, own_data, own_data_move, own_keys, store_reset
 from cluster.lifecycle.own_data import OwnData
 from cluster.lifecycle.progress import Progress
 from cluster.state import pki, ports, spec_file
@@ -67,6 +67,7 @@ def move(home: Home, before: ClusterSpec, wanted: ClusterSpec, progress: Progres
     if not wanted.etcd_servers and "store" in wanted.flags:  # For example, the data may need a larger quota.
         settings["flags"] = {**before.flags, "store": wanted.flags["store"]}
     after = spec_file.completed(replace(before, **settings))
+    after = compaction.with_choice_of(wanted, after)
     _check(home, before, after)
     with progress.during("stopping"):
         stop.stop(home)
@@ -245,9 +246,9 @@ async def _renew_mark(client: StoreClient) -> None:
 
 
 def _set_aside(home: Home, spec: ClusterSpec, progress: Progress) -> None:
-    """Move the old data of the store's members aside, and keep them until the next move."""
+    """Move the old data of the store's members aside."""
     if kept := list(filter(None, (store_members.clear(home.stores / name) for name in spec.store_names()))):
-        progress.say(f"the store's earlier data are kept until the next move: {' '.join(map(str, kept))}")
+        progress.say(f"the store's earlier data are kept in {' '.join(map(str, kept))}")
 
 
 def _found_store(home: Home, spec: ClusterSpec, own: OwnData) -> None:

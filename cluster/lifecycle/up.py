@@ -40,6 +40,7 @@ from cluster.lifecycle import (
     changes,
     crash_loop,
     declared,
+    egress_limits,
     flag_check,
     launch,
     node_sizes,
@@ -47,6 +48,7 @@ from cluster.lifecycle import (
     readiness,
     reconfigure,
     rollout,
+    shared_paths,
     unfinished,
     upgrade,
 )
@@ -104,6 +106,7 @@ def up(
             specification(home, request)  # A request that is refused must not turn the machines on.
         instances.restore(home)
         adaptation.adapt(home, request, progress, check=lambda: specification(home, request))
+        _check_egress(home, request)
         try:
             upgrade.upgrade(home, began, progress, check=lambda: specification(home, request))
         except StoreRefuses:
@@ -114,6 +117,12 @@ def up(
         _choose_store(home, request, progress)
         with _shared_settings_trial(home, request):
             return _start_or_join(home, request, exec_, began, progress, meanwhile)
+
+
+def _check_egress(home: Home, request: ChangeRequest) -> None:
+    """Refuse `--egress off` for an existing cluster where it cannot be enforced, before anything is restarted."""
+    if (stored := spec_file.load(home)) is not None:
+        egress_limits.require_enforced(home, changes.apply(stored, request))
 
 
 def _shared_settings_trial(home: Home, request: ChangeRequest) -> contextlib.AbstractContextManager[None]:
@@ -407,11 +416,16 @@ def _finish(
         progress.warn(str(refusal))
     if mixture := unfinished_restore.warning(home):
         progress.warn(mixture)
-    if spec.etcd_user:
+    if unenforced := egress_limits.warning(home, spec):
+        progress.warn(unenforced)
+    if spec.is_compaction_off() and spec.flag_value("store", "--auto-compaction-retention", "0") == "0":
+        progress.say("the API servers do not compact the store; unless you compact it, it grows to its quota")
+    if spec.etcd_servers:
         from cluster.lifecycle import etcd
 
         if growth := etcd.compaction_warning(home, spec):
             progress.warn(growth)
+    shared_paths.upgrade(home, spec, progress)
     declared.publish(home, stored, spec, has_begun=True)
     if stored is not None:
         spec = unfinished.finish_resize(home, spec, request, began, progress)
@@ -479,6 +493,7 @@ def specification(home: Home, wish: ChangeRequest) -> ClusterSpec:
         or settings.misplaced(spec, home.root)
     ):
         raise ClusterError(why)
+    egress_limits.require_enforced(home, spec)
     if flags := request.chosen.get("flags"):
         flag_check.check(plan.preview(spec, home), flags)
         flag_check.check_store(home, spec)

@@ -10,11 +10,13 @@ kinds      their classes
 etcd       those for an existing etcd
 values     applying chosen values to a specification
 conflicts  settings that contradict each other
+removed    what happens to a setting that is removed from a cluster file
 """
 
 from cluster.settings.conflicts import conflict, misplaced
 from cluster.settings.etcd import OF_ETCD
 from cluster.settings.table import (
+    EGRESS,
     KUBERNETES_VERSION,
     MOUNTS,
     MTUS,
@@ -27,6 +29,7 @@ from cluster.settings.table import (
 from cluster.settings.values import apply, further_flags, risks
 
 __all__ = [
+    "EGRESS",
     "KUBERNETES_VERSION",
     "MOUNTS",
     "MTUS",

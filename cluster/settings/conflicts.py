@@ -9,7 +9,7 @@ from cluster.cluster_spec import ClusterSpec, numbered
 from cluster.components import registry
 from cluster.settings.etcd import missing_setting
 from cluster.settings.kinds import MAX_PORT, OFF, ON
-from cluster.settings.table import PORTS, by_key
+from cluster.settings.table import EGRESS, LOOPBACK_PORTS, PORTS, by_key
 from node.dns.names import HOST_NAME
 
 
@@ -30,6 +30,8 @@ def conflict(spec: ClusterSpec) -> str:
     for each in PORTS.of(spec):
         if each.node not in numbered("node", spec.counts["nodes"]):
             return f"port {each.port} leads to {each.node}, which this cluster does not have"
+    if EGRESS.get(spec) == OFF and LOOPBACK_PORTS.opens_access(LOOPBACK_PORTS.get(spec)):
+        return "--loopback-ports cannot be combined with --egress off, which lets pods reach only the cluster"
     return _store_listener_conflict(spec) or _store_for_pods_conflict(spec) or missing_setting(spec)
 
 
@@ -60,7 +62,7 @@ def _store_for_pods_conflict(spec: ClusterSpec) -> str:
         return (
             "--store-for-pods cannot be combined with --listen, since pods on other machines reach no member"
         )
-    if by_key()["egress"].get(spec) == OFF:
+    if EGRESS.get(spec) == OFF:
         return f"--store-for-pods cannot be combined with --egress off, since pods reach the store at {HOST_NAME}"
     return ""
 

@@ -29,6 +29,7 @@ from control_plane.api import feature_gates, releases
 from node.agent import node_size
 from node.agent.volumes import host_mounts
 from node.network import port_mappings
+from node.network.egress import loopback_ports
 from node.network.port_mappings import PortMapping
 
 MAX_PORT = 65535
@@ -59,6 +60,7 @@ class Setting(ABC):
     Three things have no default, since a wrong guess does harm. `is_saved`: `balsa save` keeps it, and `up --from`
     takes it from a file. `is_shared`: all control-plane machines have the same value. `reach(name, value)` lists
     how a value reaches beyond the state directory and the loopback interface, which a user is asked about.
+    `opens(value)` says whether a value gives anybody more access than the default does; see `removed`.
     """
 
     name: str
@@ -72,6 +74,7 @@ class Setting(ABC):
     bare: str = ""
     unavailable: Callable[[Any], str] = lambda _: ""
     refusal: Callable[[Any, Any], str] = lambda _old, _new: ""
+    opens: Callable[[Any], bool] = lambda _: False
     group: Group = Group.CONTROL_PLANE
 
     @property
@@ -87,6 +90,9 @@ class Setting(ABC):
         """List the security risks of giving this setting a value, as phrases such as "opens port 80". The
         default has none."""
         return list(self.reach(self.name, value)) if value and value != self.default else []
+
+    def opens_access(self, value: Any) -> bool:
+        return bool(value) and value != self.default and self.opens(value)
 
     def parse(self, text: str) -> Any:
         """Parse the setting's value from command-line text. Raises ValueError."""
@@ -168,6 +174,13 @@ class Ports(ComponentFlag):
     def of(self, spec: ClusterSpec) -> list[PortMapping]:
         """Return the port mappings that a cluster publishes."""
         return [] if (text := self.get(spec)) == self.default else port_mappings.parse(text)
+
+
+@dataclass(frozen=True, kw_only=True)
+class LoopbackPorts(ComponentFlag):
+    def parse(self, text: str) -> str:
+        loopback_ports.parse(text)
+        return text
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -298,6 +311,11 @@ class RegistryPort(Setting):
         ports = {name: port for name, port in spec.ports.items() if name != registry.PROCESS}
         ports |= {registry.PROCESS: value} if isinstance(value, int) else {}
         return replace(spec, ports=ports).with_counts({registry.COUNT: int(isinstance(value, int))})
+
+
+def always(_value: Any) -> bool:
+    """Return True. This is the `opens` callback of a setting that opens access with every value but its default."""
+    return True
 
 
 def stays_inside(_name: str, _value: Any) -> Iterable[str]:

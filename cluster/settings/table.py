@@ -23,6 +23,7 @@ from cluster.settings.kinds import (
     Group,
     KubernetesVersion,
     Listen,
+    LoopbackPorts,
     Mounts,
     NodeAmounts,
     Parsed,
@@ -31,6 +32,7 @@ from cluster.settings.kinds import (
     RegistryPort,
     Retention,
     Setting,
+    always,
     parse_number,
     reaches_out,
     stays_inside,
@@ -38,8 +40,10 @@ from cluster.settings.kinds import (
 from control_plane.api import machines, names, releases, version
 from control_plane.cloud.local.instances import ZONES
 from node.agent import node_size
+from node.dns.names import HOST_NAME
 from node.images.interface import PullMode
 from node.network import port_mappings
+from node.network.egress import loopback_ports
 from node.network.egress.policy import Egress
 
 MAX_NAME_LENGTH = 253
@@ -130,6 +134,10 @@ def _risks_of_egress(_: str, egress: str) -> list[str]:
     return ["lets pods reach a cloud's metadata service"] if egress == Egress.ALL else []
 
 
+def _risks_of_loopback_ports(_: str, text: str) -> list[str]:
+    return [f"lets pods reach port {each} on this machine's 127.0.0.1" for each in text.split(",") if each]
+
+
 def _risks_of_plain_http(_name: str, _value: str) -> list[str]:
     return ["lets every user of this machine connect to the store without a certificate"]
 
@@ -155,6 +163,7 @@ PORTS = Ports(
     is_saved=False,
     is_shared=False,
     reach=_risks_of_ports,
+    opens=always,
     group=Group.NETWORKING,
     components=("node",),
     flag="--published-ports",
@@ -167,12 +176,38 @@ MOUNTS = Mounts(
     is_saved=False,
     is_shared=False,
     reach=reaches_out,
+    opens=always,
     group=Group.NODES,
     components=("node",),
     flag="--host-mounts",
     metavar="[NODE=]PATH:NODE_PATH[:ro],...",
     default="none",
-    help="make PATH on this machine available to hostPath volumes as NODE_PATH",
+    help="share PATH on this machine with hostPath volumes as NODE_PATH; other hostPaths belong to the node",
+)
+EGRESS = ComponentFlag(
+    name="egress",
+    is_saved=True,
+    is_shared=True,
+    reach=_risks_of_egress,
+    opens=lambda egress: egress == Egress.ALL,
+    group=Group.NETWORKING,
+    components=("node",),
+    choices=Egress,
+    default=Egress.ON,
+    help="outbound connections from pods: on allows everything except cloud metadata services (169.254.0.0/16) "
+    "and this machine's 127.0.0.1 (see --loopback-ports), all allows everything, and off allows nothing",
+)
+LOOPBACK_PORTS = LoopbackPorts(
+    name="loopback-ports",
+    is_saved=False,
+    is_shared=True,
+    reach=_risks_of_loopback_ports,
+    opens=always,
+    group=Group.NETWORKING,
+    components=("node",),
+    metavar=loopback_ports.METAVAR,
+    default="none",
+    help=f"ports on this machine's 127.0.0.1 that pods can reach at {HOST_NAME}, besides the cluster's own",
 )
 STORE_ONLY = _StoreOnly(
     name="store-only",
@@ -258,6 +293,7 @@ SETTINGS: list[Setting] = [
         is_saved=False,
         is_shared=False,
         reach=_risks_of_plain_http,
+        opens=always,
         choices=(ON, OFF),
         bare=ON,
         default=OFF,
@@ -315,6 +351,7 @@ SETTINGS: list[Setting] = [
         is_saved=False,
         is_shared=False,
         reach=stays_inside,
+        opens=always,
         group=Group.CONTAINERS,
         metavar="PORT",
         bare=str(registry.DEFAULT_PORT),
@@ -346,18 +383,8 @@ SETTINGS: list[Setting] = [
         help="auto: pull images, and run this machine's programs when no registry can be reached; "
         "always: pull images, and fail otherwise; off: pull nothing, and run this machine's programs",
     ),
-    ComponentFlag(
-        name="egress",
-        is_saved=True,
-        is_shared=True,
-        reach=_risks_of_egress,
-        group=Group.NETWORKING,
-        components=("node",),
-        choices=Egress,
-        default=Egress.ON,
-        help="outbound connections from pods: on allows everything except cloud metadata services "
-        "(169.254.0.0/16), all allows everything, and off allows nothing",
-    ),
+    EGRESS,
+    LOOPBACK_PORTS,
     ComponentFlag(
         name="proxy-mode",
         is_saved=False,
@@ -422,6 +449,7 @@ SETTINGS: list[Setting] = [
         is_saved=True,
         is_shared=False,
         reach=stays_inside,
+        opens=always,
         metavar="NAMESPACE,...",
         bare=ON,
         default=OFF,
@@ -434,6 +462,7 @@ SETTINGS: list[Setting] = [
         is_saved=True,
         is_shared=False,
         reach=_risks_of_all_keys,
+        opens=always,
         choices=(store_for_pods.OWN_KEYS, store_for_pods.ALL_KEYS),
         default=store_for_pods.OWN_KEYS,
         help="keys that pods can read and write with --store-for-pods: own excludes those of Kubernetes and "
@@ -456,6 +485,7 @@ SETTINGS: list[Setting] = [
         is_saved=False,
         is_shared=False,
         reach=reaches_out,
+        opens=always,
         group=Group.MACHINES,
         metavar="ADDRESS[:PORT]",
         default="127.0.0.1 only",

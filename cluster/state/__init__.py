@@ -7,6 +7,7 @@ set_aside    the store's data and the keys of an earlier membership
 urls         the URLs at which this machine reaches Ingresses and Services
 catalog      all clusters of this user
 project      the balsa.yaml that a cluster was made from
+file_settings  the settings that each cluster file gave
 project_link  the link from a project's folder to its state in the user's data directory
 git          the .gitignore that hides the directory
 layout       which files are Balsa's, so that no others are deleted

@@ -45,6 +45,7 @@ MADE: dict[str, tuple[str, ...]] = {
     "control.sock": (),
     "owner": (),
     "project.json": (),
+    "file-settings.json": (),
     "applied.json": (),
     "applied.lock": (),
     "machine.json": (),

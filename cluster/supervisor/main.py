@@ -29,6 +29,7 @@ from cluster.supervisor.record import Record
 from cluster.supervisor.renewal import Renewal, RenewingSupervisor
 from component_base.program import logs, shortage
 from node import forks
+from node.network.egress import loopback_ports
 from node.network.fabric import Fabric
 
 log = logs.get("supervisor")
@@ -154,6 +155,9 @@ class _Made:
         if self.spec.role.is_server:
             self._note_servers(self.spec)
         spec = network.possible(self.numbers.applied(self.spec))
+        if network.fabric is not None:
+            with suppress(OSError):  # the disk may be full; the next poll tries again
+                loopback_ports.announce(self.home.network, "supervisor", plan.loopback_ports(spec))
         node_flags = partial(network.node_flags, ip_family=spec.ip_family)
         own = plan.processes(
             spec, self.home, node_flags, network.advertise(self.spec), network.egress_flags()

@@ -35,6 +35,7 @@ from control_plane.apiserver.routes import request_info
 from control_plane.client.client import Client
 from control_plane.client.gvr import NODES
 from node.network.addresses import HOST_ADDRESS
+from node.network.egress import loopback_ports
 
 MOST_PAUSES = 40  # the setup may take this many pauses to settle
 _MAX_RIGHTS = 10_000
@@ -133,6 +134,9 @@ class Stage:
         log, name = self._home.log_of("operator"), self._settings.deployment
         has_namespaces = control.call(self._home, {"op": "status"})["network"] == "netns"
         host = HOST_ADDRESS if has_namespaces else LOOPBACK
+        if has_namespaces:
+            announced = loopback_ports.announce(self._home.network, "test-operator", [port])
+            self._stack.callback(announced.unlink, missing_ok=True)
         node = await self._own_node() if name else ""
 
         def pointed(objects: Sequence[Manifest]) -> list[Manifest]:

@@ -18,6 +18,7 @@ from node.agent.volumes import host_mounts
 from node.dns.names import CLUSTER_DOMAIN
 from node.dns.resolv_conf import HOST_FILE
 from node.network import port_mappings
+from node.network.egress import loopback_ports
 from node.offline import NO, is_offline
 
 DESCRIPTION = "Run the pods and the service proxy of one node."
@@ -284,7 +285,14 @@ def _add_network_flags(flags: Parser) -> None:
         choices=["on", "off", "all"],
         default="on",
         help="access of pods to what this machine reaches; all includes 169.254.0.0/16, where machines of a "
-        "cloud get their credentials; without effect for --network=loopback",
+        "cloud get their credentials, and every port of this machine's 127.0.0.1; needs --network=netns",
+    )
+    add(
+        loopback_ports.FLAG,
+        type=loopback_ports.parse,
+        default="",
+        metavar=loopback_ports.METAVAR,
+        help="ports on this machine's 127.0.0.1 that pods can reach with --egress=on, besides the cluster's own",
     )
     add(
         "--container-runtime-endpoint",

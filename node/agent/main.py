@@ -43,6 +43,7 @@ from node.dns import standby_link
 from node.dns.names import usual_address
 from node.dns.upstream import HostServers, Server
 from node.network import ipv6
+from node.network.egress.loopback_ports import LoopbackPorts
 from node.network.egress.outside import Outside
 from node.network.egress.policy import Egress, Policy
 from node.network.interface import Network
@@ -51,7 +52,7 @@ from node.network.netns import NetnsNetwork
 from node.offline import is_offline
 from node.proxy import host_ports
 from node.runtime import leftovers
-from node.runtime.interface import Runtime, RuntimeError_
+from node.runtime.interface import Mount, Runtime, RuntimeError_
 from node.runtime.process.node_client import NodeLayout
 from node.runtime.process.runtime import ProcessRuntime
 
@@ -311,12 +312,16 @@ def network_of(args: argparse.Namespace, root: Path) -> Network:
             balancers = IPv4Network(args.load_balancer_range) if args.load_balancer_range else None
         except ValueError as error:
             raise FatalError(f"--load-balancer-range: {error}") from error
-        outside = Outside(Policy(Egress(args.egress), cluster, offline=is_offline()))
+        ports = LoopbackPorts(args.loopback_ports, Path(args.network_directory))
+        outside = Outside(Policy(Egress(args.egress), cluster, offline=is_offline(), loopback_ports=ports))
         return NetnsNetwork(
             Path(args.network_directory), args.node_name, ipv6.split(args.node_ip)[0],
             ipv6.split(args.pod_cidr)[0], outside, balancers, second, args.mtu,
         )  # fmt: skip
 
+    # `balsa up` checks the nodes that it starts, and may have to restart one before it can change this flag.
+    if args.egress == Egress.OFF and not args.first_node:
+        raise FatalError("--egress=off cannot be enforced with --network=loopback")
     node_ip, pod_cidr = (ipv6.split(each)[0] for each in (args.node_ip, args.pod_cidr))
     return LoopbackNetwork(root / "network", args.node_name, node_ip, pod_cidr)
 
@@ -332,9 +337,14 @@ async def _runtime(args: argparse.Namespace, root: Path, network: Network) -> Ru
     leftovers.end_containerd(root)
     paths = NodePaths(Places(root), mounted=_host_mounts(args))
     layout = NodeLayout(args.node_name, paths.places.host, paths.mounts_of_root())
+    images = image_flags.images(args, root)
     return ProcessRuntime(
-        root / leftovers.BUILT_IN, network, hidden, image_flags.images(args, root), args.quick_stop, layout
+        root / leftovers.BUILT_IN, network, hidden, images, args.quick_stop, layout, _shared_paths(args)
     )
+
+
+def _shared_paths(args: argparse.Namespace) -> list[Mount]:
+    return [Mount(str(each.target), str(each.source)) for each in _host_mounts(args)]
 
 
 def _built_in(args: argparse.Namespace, root: Path, network: Network, hidden: Sequence[Path]) -> Runtime:
@@ -342,8 +352,9 @@ def _built_in(args: argparse.Namespace, root: Path, network: Network, hidden: Se
     from node.runtime.beside import PartOfNetwork
 
     none: Any = PartOfNetwork(network, lambda _: True)
+    images = image_flags.images(args, root)
     return ProcessRuntime(
-        root / leftovers.BUILT_IN, none, hidden, image_flags.images(args, root), args.quick_stop
+        root / leftovers.BUILT_IN, none, hidden, images, args.quick_stop, shared=_shared_paths(args)
     )
 
 

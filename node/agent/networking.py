@@ -13,6 +13,7 @@ from msgspec import structs
 
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
+from control_plane.client import gvr
 from control_plane.client.client import Client
 from control_plane.client.errors import ConnectionFailed
 from control_plane.client.events import EventRecorder
@@ -20,13 +21,16 @@ from control_plane.client.informer import InformerFactory
 from node.agent.dns import DnsSettings
 from node.agent.options import Options
 from node.agent.own_node import OwnNode
+from node.agent.pod_spec import is_terminal
 from node.dns.names import usual_address
 from node.dns.node_dns import DnsOptions, NodeDns
 from node.dns.standby_link import PROGRAM, StandbyLink
 from node.network import ipv6
+from node.network.egress import loopback_ports
 from node.network.egress.policy import Egress, Policy
 from node.network.held_sockets import HeldSockets
 from node.network.interface import Network
+from node.network.netns import NetnsNetwork
 from node.network.policy.gate import PolicyGate
 from node.network.policy.surroundings import Surroundings
 from node.proxy import nftables
@@ -51,6 +55,8 @@ class Networking:
         self.dns = self._make_dns()
         self.policies = self._make_policies()
         self._proxy = self._make_proxy()
+        if isinstance(network, NetnsNetwork):
+            network.report_closed_ports(self._report_closed_port)
 
     def start_policies(self, sandboxes: Iterable[SandboxStatus]) -> None:
         """Start to enforce NetworkPolicies, also on the sandboxes that an earlier agent has left."""
@@ -152,10 +158,24 @@ class Networking:
         )
         return PolicyGate(self._informers, self._network, surroundings)
 
+    def _report_closed_port(self, client: str, port: int) -> None:
+        """Record an event about the pod with this address. Pods with `hostNetwork` cannot be told apart, so their
+        event is about the node."""
+        name = self._options.settings.name
+        pods = self._informers.informer(gvr.PODS, field_selector=f"spec.nodeName={name}").list()
+        senders = ({**pod, "apiVersion": "v1", "kind": "Pod"} for pod in pods if _owns_address(pod, client))
+        about = next(senders, {**self._node.get(), "apiVersion": "v1", "kind": "Node"})
+        self._events.event(about, "Warning", loopback_ports.REFUSED, loopback_ports.refusal(port))
+
     def _policy_without_effect(self, policy: Object, why: str) -> None:
         about = {**policy, "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy"}
         where = f"has no effect on {self._options.settings.name}"
         self._events.event(about, "Warning", "PolicyWithoutEffect", f"{where}: {why}")
+
+
+def _owns_address(pod: Object, address: str) -> bool:
+    has_own_network = not (pod["spec"].get("hostNetwork") or is_terminal(pod))
+    return has_own_network and (pod.get("status") or {}).get("podIP") == address
 
 
 def _owner_of(config: SandboxConfig) -> Object:

@@ -20,6 +20,7 @@ from node.agent.volumes.csi_growth import Growth
 from node.agent.volumes.interface import Services, kept_by_nobody
 from node.agent.volumes.local_path import LocalVolumes
 from node.agent.volumes.manager import VolumeManager
+from node.agent.volumes.memory import Memory
 from node.network.interface import Network
 from node.runtime.interface import Runtime
 from node.runtime.process.pod_mounts import PodMounts
@@ -47,6 +48,9 @@ class Storage:
         self._options, self._client, self._node = options, client, node
         self._tokens = TokenCache(client, client.clock)
         self._certificates = PodCertificates(client, client.clock, options.settings.name)
+        memory = Memory(options.root)
+        # Only a runtime with its own mount namespace has this.
+        memory.adopt(getattr(runtime, "mount_holders", tuple)())
         services = Services(
             read=objects.get,
             token=self._tokens.get,
@@ -72,6 +76,7 @@ class Storage:
             warn=warn,
             has_node_root=lambda: getattr(runtime, "has_node_root", False),
             pod_mounts=getattr(runtime, "mounts_of_pods", PodMounts),
+            keep_in_memory=memory.provide,
         )
         self.volumes = VolumeManager(options.root, services)
         self.growth = Growth(client, services, on_grown)

@@ -54,7 +54,7 @@ class Forwarders:
             await self._made.popitem()[1].close()
 
     def is_allowed(self, server: Server) -> bool:
-        return self._is_inside(server) or self._policy.target(server.address) is not None
+        return self._is_inside(server) or self._policy.target(server.address, server.port) is not None
 
     async def _looked_up(self, server: Server, forward: Forward) -> Server:
         """Return a server by its IP address. Raises OSError if it has a name without one."""
@@ -74,6 +74,6 @@ class Forwarders:
     async def _connect(self, server: Server, kind: socket.SocketKind) -> socket.socket:
         if self._is_inside(server):
             return await self._inside(server.address, server.port, kind)
-        if (target := self._policy.target(server.address)) is None:
+        if (target := self._policy.target(server.address, server.port)) is None:
             raise OSError(errno.EACCES, "the cluster's egress setting does not allow it")
         return await upstream.connect(replace(server, address=target), kind)

@@ -53,6 +53,18 @@ class Backends:
             found = of_service[destination.port] = Balancer(rule, self._now_s, self._admits)
         return found
 
+    def services_at(self, addresses: Iterable[str], port: int) -> list[Object]:
+        """List the Services in use that have a backend with this port at one of these addresses."""
+        wanted = {(each, port) for each in addresses}
+        names = {
+            service
+            for service, ports in self._balancers.items()
+            for each in ports
+            for backend in self._rule(service, each).backends
+            if (backend.address, backend.port) in wanted
+        }
+        return [found for each in sorted(names) if (found := self._services.get(*each.split("/")))]
+
     def _renew(self, service: str) -> None:
         for each in (service, *self._aliases.pop(service, ())):
             for port, balancer in self._balancers.get(each, {}).items():

@@ -18,6 +18,7 @@ from control_plane.client.leader_flags import LOCK_NAMESPACE
 from control_plane.client.renewal import keep_renewed
 from control_plane.client.serving import add_serving_flags, health_server
 from node.ingress.server import IngressServer, Settings
+from node.network.egress import loopback_ports
 from node.network.egress.policy import Egress
 
 COMPONENT = "ingress-controller"
@@ -65,6 +66,14 @@ def parser() -> Parser:
     )
     add("--egress", type=Egress, choices=list(Egress), default=Egress.ON, help="as the flag of a node")
     add(
+        loopback_ports.FLAG,
+        type=loopback_ports.parse,
+        default="",
+        metavar=loopback_ports.METAVAR,
+        help="as the flag of a node",
+    )
+    add("--network-directory", type=Path, metavar="DIR", help="as the flag of a node")
+    add(
         "--leader-elect-identity",
         default="",
         metavar="NAME",
@@ -88,6 +97,7 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         args.egress,
         args.cluster_ranges,
         args.external_ip,
+        loopback_ports.LoopbackPorts(args.loopback_ports, args.network_directory),
     )
     async with Client(
         config, user_agent=f"balsa-{COMPONENT}", field_manager=COMPONENT, has_pings=True

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import socket
+from collections.abc import Callable
 from ipaddress import ip_address
 
 from node.dns.names import HOST_NAME
@@ -17,7 +18,15 @@ from node.network.egress.policy import Egress, Policy
 
 
 class Dialer:
-    def __init__(self, inside: Inside, policy: Policy, *, offline: bool) -> None:
+    def __init__(
+        self,
+        inside: Inside,
+        policy: Policy,
+        *,
+        offline: bool,
+        on_closed_port: Callable[[int], None] = lambda _: None,
+    ) -> None:
+        self._on_closed_port = on_closed_port
         self._inside = inside
         self._outside = Inside("")
         self._policy = policy
@@ -29,7 +38,11 @@ class Dialer:
             return await self._inside.dial(address, port, timeout_s)
         failure: OSError = OSError(errno.EACCES, "the cluster's egress setting does not allow it")
         async with asyncio.timeout(timeout_s):
-            for target in filter(None, map(self._policy.target, await self._addresses(address, port))):
+            for each in await self._addresses(address, port):
+                if self._policy.is_port_closed(each, port):
+                    self._on_closed_port(port)
+                if (target := self._policy.target(each, port)) is None:
+                    continue
                 try:
                     return await self._outside.dial(target, port, timeout_s)
                 except OSError as error:

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import random
+from collections.abc import Container
 from dataclasses import dataclass
+from functools import partial
 from ipaddress import ip_network
 from pathlib import Path
 
@@ -12,6 +14,7 @@ from control_plane.api.ingress_status import HTTP, HTTPS
 from control_plane.client.client import Client
 from control_plane.client.events import EventRecorder
 from control_plane.client.informer import InformerFactory
+from node.dns.names import HOST_NAME
 from node.ingress.backends import Backends
 from node.ingress.certificates import Certificates
 from node.ingress.controller import IngressController
@@ -22,6 +25,8 @@ from node.ingress.policies import Policies
 from node.ingress.proxy.client_side import Proxy
 from node.ingress.proxy.server_side import Pool
 from node.ingress.router import Router
+from node.network.addresses import HOST_ADDRESS
+from node.network.egress import loopback_ports
 from node.network.egress.policy import Egress, Network, Policy
 from node.network.held_sockets import HeldSockets
 from node.offline import is_offline
@@ -45,6 +50,7 @@ class Settings:
     egress: Egress = Egress.ON
     ranges: tuple[Network, ...] = ()  # the pod and Service ranges; if empty, every backend is in the cluster
     external_ip: str = ""  # the address at which other machines reach the same ports
+    loopback_ports: Container[int] = ()  # the ports of this machine's loopback that may be backends
 
 
 class IngressServer:
@@ -55,9 +61,15 @@ class IngressServer:
         self._policies = Policies(self._informers, lambda: self._proxy.end_forbidden())
         backends = Backends(self._informers, asyncio.get_running_loop().time, self._policies.admits)
         router = Router(backends.balancer, random.random)
-        policy = Policy(settings.egress, settings.ranges or EVERYWHERE, offline=is_offline())
+        policy = Policy(
+            settings.egress,
+            settings.ranges or EVERYWHERE,
+            offline=is_offline(),
+            loopback_ports=settings.loopback_ports,
+        )
         certificates = Certificates(settings.authority, router.has_host)
-        pool = Pool(Dialer(self._inside, policy, offline=is_offline()).dial)
+        report = partial(self._report_closed_port, backends)
+        pool = Pool(Dialer(self._inside, policy, offline=is_offline(), on_closed_port=report).dial)
         self._proxy = Proxy(router.decide, pool, certificates.verify, router.decide_plain)
         fixed = {HTTP: settings.http_port, HTTPS: settings.https_port}
         held = HeldSockets.of_supervisor()
@@ -73,6 +85,11 @@ class IngressServer:
         self.controller = IngressController(
             client, self._informers, backends, router, certificates, self._listeners, self._recorder
         )
+
+    def _report_closed_port(self, backends: Backends, port: int) -> None:
+        for service in backends.services_at((HOST_NAME, HOST_ADDRESS), port):
+            about = {**service, "apiVersion": "v1", "kind": "Service"}
+            self._recorder.event(about, "Warning", loopback_ports.REFUSED, loopback_ports.refusal(port))
 
     async def run(self) -> None:
         """Run the ingress controller and its proxy until cancelled. No client is accepted before the

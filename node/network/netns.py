@@ -13,6 +13,7 @@ import hashlib
 import ipaddress
 import os
 import socket
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
@@ -71,6 +72,12 @@ class NetnsNetwork:
     def egress_policy(self) -> Policy:
         """Return what pods may reach outside the cluster."""
         return self._outside.policy if self._outside is not None else Policy(Egress.OFF, ())
+
+    def report_closed_ports(self, report: Callable[[str, int], None]) -> None:
+        """Call `report` with the client's address and the port whenever a connection to a closed port of the
+        machine's loopback interface is refused."""
+        if self._outside is not None:
+            self._outside.on_closed_port = report
 
     async def start(self) -> None:
         """Set up the node's network namespace and its egress, and connect it to the bridge between the nodes.

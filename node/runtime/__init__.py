@@ -10,4 +10,5 @@ leftovers  ends a node's pods without its agent
 node_group limits the cgroup that holds all pods of a node
 oom        kills a container as if it had run out of memory
 pausing    pauses and resumes pods without their agent
+secret_files  deletes the copies of Secrets that a node's ended pods have left
 """

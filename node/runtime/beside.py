@@ -105,6 +105,10 @@ class WithBuiltIn:
         """Return the runtime that has the sandbox or container with this ID."""
         return self._built_in if self._built_in and number in self._its else self._usual
 
+    def mount_holders(self) -> list[int]:
+        """List the usual runtime's processes whose mount namespace has the volumes of pods."""
+        return list(getattr(self._usual, "mount_holders", tuple)())
+
     async def let_go(self, path: Path) -> None:
         """Have the usual runtime release a path, if it can."""
         if release := getattr(self._usual, "let_go", None):

@@ -22,7 +22,8 @@ CHANGED = {
     "runtime": "containerd",
     "pull": "always",
     "node_memory": "1Gi,node-2=4Gi",
-    "egress": "off",
+    "egress": "all",
+    "loopback_ports": "5432,8000-8010",
     "proxy_mode": "userspace",
     "kubernetes_version": "1.33",
 }
@@ -96,6 +97,7 @@ DECLARED = {
     "runtime": ("containerd", ""),
     "pull": ("off", "saved shared"),
     "egress": ("all", "saved shared reaches"),
+    "loopback-ports": ("5432", "shared reaches"),
     "proxy-mode": ("userspace", "shared"),
     "ingress-nginx": ("off", "saved shared"),
     "handover": ("expiry", "saved shared"),

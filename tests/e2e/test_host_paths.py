@@ -23,23 +23,24 @@ FILLED = "mkdir -p $p; echo old >$p/conf"
 class Row(NamedTuple):
     path: str
     at_first: str
-    root: tuple
+    new: tuple
+    root: tuple  # in a cluster from 0.5.0, whose paths stay shared
     rootless: tuple
     early_root: tuple  # in a cluster from 0.4.0
     early_rootless: tuple
 
 
 TABLE = [
-    Row("/etc/canary",           FILLED,                       OVERLAY, OVERLAY,   MACHINE, READ_ONLY),
-    Row("/usr/local/canary",     FILLED,                       OVERLAY, OVERLAY,   MACHINE, READ_ONLY),
-    Row("/usr/share/canary",     FILLED,                       OVERLAY, OVERLAY,   MACHINE, READ_ONLY),
-    Row("/usr/local/users",      f"{FILLED}; chown {USER} $p", MACHINE, MACHINE,   MACHINE, MACHINE),
-    Row("/etc/canary-late",      ":",                          OVERLAY, OVERLAY,   OVERLAY, OVERLAY),
-    Row("/etc/cni/canary",       FILLED,                       NODE,    NODE,      MACHINE, READ_ONLY),
-    Row("/mnt/canary-empty",     "mkdir $p",                   MACHINE, NODE,      MACHINE, READ_ONLY),
-    Row("/mnt/canary-filled",    FILLED,                       MACHINE, READ_ONLY, MACHINE, READ_ONLY),
-    Row("/mnt/canary-users",     f"{FILLED}; chown {USER} $p", MACHINE, MACHINE,   MACHINE, MACHINE),
-    Row("/mnt/canary-late",      ":",                          NODE,    NODE,      NODE,    NODE),
+    Row("/etc/canary",           FILLED,                       OVERLAY, OVERLAY, OVERLAY,   MACHINE, READ_ONLY),
+    Row("/usr/local/canary",     FILLED,                       OVERLAY, OVERLAY, OVERLAY,   MACHINE, READ_ONLY),
+    Row("/usr/share/canary",     FILLED,                       OVERLAY, OVERLAY, OVERLAY,   MACHINE, READ_ONLY),
+    Row("/usr/local/users",      f"{FILLED}; chown {USER} $p", NODE,    MACHINE, MACHINE,   MACHINE, MACHINE),
+    Row("/etc/canary-late",      ":",                          OVERLAY, OVERLAY, OVERLAY,   OVERLAY, OVERLAY),
+    Row("/etc/cni/canary",       FILLED,                       NODE,    NODE,    NODE,      MACHINE, READ_ONLY),
+    Row("/mnt/canary-empty",     "mkdir $p",                   NODE,    MACHINE, NODE,      MACHINE, READ_ONLY),
+    Row("/mnt/canary-filled",    FILLED,                       NODE,    MACHINE, READ_ONLY, MACHINE, READ_ONLY),
+    Row("/mnt/canary-users",     f"{FILLED}; chown {USER} $p", NODE,    MACHINE, MACHINE,   MACHINE, MACHINE),
+    Row("/mnt/canary-late",      ":",                          NODE,    NODE,    NODE,      NODE,    NODE),
 ]  # fmt: skip
 MOUNTS = [*((each.path, f"/v{each.path}") for each in TABLE), ("/run/canary", "/lock")]
 
@@ -84,7 +85,8 @@ class Story(Nodes):
 @pytest.mark.parametrize("version", ["new", *(pytest.param(it, marks=pytest.mark.long) for it in RELEASES)])
 @pytest.mark.parametrize("user", ["root", "rootless"])
 def test_a_host_path_is_current_and_keeps_its_meaning(user, version):
-    gets = {each.path: getattr(each, f"early_{user}" if version == "0.4.0" else user) for each in TABLE}
+    column = {"new": "new", "0.5.0": user, "0.4.0": f"early_{user}"}[version]
+    gets = {each.path: getattr(each, column) for each in TABLE}
     current = [path for path, (reads, _) in gets.items() if reads]
 
     def writing_to(*sides: str) -> list[str]:
@@ -108,7 +110,7 @@ def test_a_host_path_is_current_and_keeps_its_meaning(user, version):
         assert story.rows("second", "echo 2 >$p/own") == writing_to("machine", "node")
         assert story.on_machine(for_each("test -e $p/own", "")) == writing_to("machine")
         events = story.kubectl("get", "events", "--field-selector=involvedObject.name=second")
-        assert [each for each in gets if f"--mounts {each}:{each}" in events] == writing_to("node")
+        assert [each for each in gets if f"add {each}:{each} to" in events] == writing_to("node")
         assert (story.sh("second", "ls /lock"), story.boot_id()) == ("held", boot_id)
 
         if version == "new":
@@ -152,6 +154,7 @@ def check_files_in_use(story: Story) -> None:
 def check_mounts_of_pods(story: Story) -> None:
     """A hostPath below a pod's mount is made in that mount, whoever has the mount point."""
     story.machine.run("mkdir", "bucket")
+    story.machine.balsa("up", f"--mounts={story.home}/bucket:{story.home}/bucket")
     paths = dict(
         enumerate(["/bucket", "/var/lib/kubelet/plugins/bucket", "/etc/bucket", story.home / "bucket"])
     )

@@ -35,6 +35,11 @@ def separate() -> None:
         _separated[0] = True
 
 
+def is_separate() -> bool:
+    """Tell whether this process has a mount namespace of its own, in which it may mount."""
+    return _separated[0]
+
+
 def is_mounted(path: Path | str, pid: int | str = "self") -> bool:
     """Return whether `path` is a mount point as the process `pid` sees it."""
     return any(point == str(path) for point, _ in linux.mounts(pid))

@@ -48,9 +48,12 @@ class Places:
 
     @property
     def host(self) -> Path:
-        """Return the directory in which the node keeps the hostPath volumes whose paths do not exist on the
-        machine."""
+        """Return the directory in which the node keeps its own hostPath volumes."""
         return self.root / "host"
+
+    def in_host(self, path: Path) -> Path:
+        """Return where the node keeps its own files of an absolute path."""
+        return self.host / path.relative_to("/")
 
     @property
     def pod_logs(self) -> Path:

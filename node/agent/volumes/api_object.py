@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from control_plane.api.meta import Object
-from node.agent.volumes import cleanup, payload, renewal
+from node.agent.volumes import memory, payload, renewal
 from node.agent.volumes.interface import Request, Services, Volume
 from node.agent.volumes.payload import Payload
 
@@ -18,12 +18,15 @@ class ObjectVolume:
     directory: str
     read: Callable[[Request, Object, int], Awaitable[Payload]]
     changes: bool = True
+    is_secret: bool = False
 
     async def set_up(self, request: Request) -> Volume:
         source = request.source
         files = await self.read(request, source, payload.mode_of(source.get("defaultMode")))
+        if self.is_secret:
+            request.services.keep_in_memory(request.pod, request.directory)
         renewal.write(request, files)
         return Volume(request.directory, read_only=True)
 
     async def tear_down(self, directory: Path, services: Services) -> None:
-        cleanup.remove(directory)
+        memory.remove(directory)

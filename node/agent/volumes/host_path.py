@@ -63,11 +63,24 @@ def _set_up(source: Object, paths: NodePaths | None) -> Volume:
     seen = paths.reach(found)
     if found.in_read_only_mount and not (seen or found.path).exists():
         raise VolumeError(f"hostPath type check failed: {path} does not exist, and is in a read-only mount")
-    if kind == "FileOrCreate" and not seen and paths.find(str(Path(path).parent)).path.is_dir():
+    if kind == "FileOrCreate" and not seen and found.of_node and os.path.isdir(Path(path).parent):  # noqa: PTH112
         make_directory(found.path.parent)  # the node's counterpart of a directory of the machine
-    check(seen or found.path, kind, path)
-    paths.remember(found)
+    try:
+        check(seen or found.path, kind, path)
+    except VolumeError as error:
+        raise VolumeError(f"{error}{hint(found, path)}") from error
     return found
+
+
+def hint(volume: Volume, path: str) -> str:
+    """Return the end of a message about a hostPath that the node lacks: how to get the machine's, if it has one."""
+    is_unshared = volume.of_node and os.path.lexists(path)
+    return f" on the node; {_how_to_share(path)}" if is_unshared else ""
+
+
+def _how_to_share(path: str) -> str:
+    mount = "PATH:PATH" if path == "/" else shlex.quote(f"{path}:{path}")
+    return f"to use the machine's, add {mount} to the setting mounts (balsa up --mounts)"
 
 
 def find(path: str, services: Services) -> Volume:
@@ -87,13 +100,12 @@ def report(pod: Object, mount: Mount, services: Services) -> None:
     volume = Volume(Path(mount.host_path), of_node=mount.of_node, node_path=mount.node_path)
     path = NodePaths(services.places, has_root=services.has_node_root()).kept_in_node(volume)
     if path and os.path.lexists(path):
-        flag = "PATH:PATH" if path == "/" else shlex.quote(f"{path}:{path}")
         what = (
             f"{path} is the node's own, and writes stay in the node"
             if mount.of_node
             else f"what the pod writes to {path} stays in the node"
         )
-        services.warn(pod, "HostPathInNode", f"{what}; to use the machine's: balsa up --mounts {flag}")
+        services.warn(pod, "HostPathInNode", f"{what}; {_how_to_share(path)}")
 
 
 def _paths(services: Services) -> NodePaths | None:

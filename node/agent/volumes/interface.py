@@ -67,6 +67,7 @@ class Services:
     warn: Callable[[Object, str, str], None] = lambda *_: None  # records an event: pod, reason, message
     has_node_root: Callable[[], bool] = bool
     pod_mounts: Callable[[], PodMounts] = PodMounts
+    keep_in_memory: Callable[[Object, Path], None] = lambda _pod, _directory: None  # as Memory.provide
 
 
 @dataclass(frozen=True, slots=True)

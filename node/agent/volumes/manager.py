@@ -21,10 +21,11 @@ from node.agent import env_file, metrics
 from node.agent.errors import MountError, NotAttached, VolumeError, VolumeErrors
 from node.agent.path_names import segment
 from node.agent.pod_spec import containers_by_role, ephemeral_containers, uid
-from node.agent.volumes import cleanup, csi, host_path, local_path, nested, pod_files, subpath
+from node.agent.volumes import cleanup, csi, host_path, local_path, memory, nested, pod_files, subpath
 from node.agent.volumes.interface import Request, Services, Volume
 from node.agent.volumes.registry import BY_DIRECTORY, PLUGINS
 from node.agent.volumes.usage import VolumeUsage
+from node.runtime import secret_files
 from node.runtime.interface import Device, Mount
 
 _REFRESH_RETRY_S = 60.0
@@ -129,8 +130,8 @@ class VolumeManager:
     def _mounts_of(
         self, ready: Mapping[str, Volume], mount: Object, env: Mapping[str, str], seen: Mapping[Path, Path]
     ) -> list[Mount]:
-        """Convert a volumeMount. A subPath of a system path is a hostPath of its own, so `/` still leads to the
-        machine's folders in that way."""
+        """Convert a volumeMount. A subPath of a system path is a hostPath of its own, so nothing is created
+        among the machine's files."""
         volume, name = ready.get(mount["name"]), mount["name"]
         if volume and volume.node_path and not volume.of_node and (below := subpath.wanted(mount, env)):
             inner = host_path.of_source({"path": posixpath.join(volume.node_path, below)}, self._services)
@@ -206,6 +207,10 @@ class VolumeManager:
 
     def forget(self, pod_uid: str) -> None:
         """Remove the directory and the state of a pod that is gone for good."""
+        for directory in secret_files.volumes(
+            self._root, segment(pod_uid)
+        ):  # An orphan still has its mounts.
+            memory.remove(directory)
         pod_files.remove(self.pod_directory(pod_uid))
         self._volumes.pop(pod_uid, None)
         self._locks.pop(pod_uid, None)
@@ -258,16 +263,23 @@ def _mounts(
     for place, inner in volume.inner.items():
         if below.is_relative_to(place):
             rest = {"name": mount["name"], "subPath": str(below.relative_to(place))}
-            return [Mount(target, str(subpath.resolve(inner.path, rest, {})), read_only, inner.of_node)]
+            return _mounts(
+                {mount["name"]: inner}, {**rest, "mountPath": target, "readOnly": read_only}, {}, {}
+            )
     if volume.in_read_only_mount and not (seen.get(volume.path, volume.path) / below).exists():
         raise VolumeError(
             f'subPath "{below}" does not exist, and volume "{mount["name"]}" is in a read-only mount'
         )
     host = subpath.resolve(volume.path, mount, env, seen.get(volume.path), stand_in)
     inside = (
-        Mount(str(target / Path(place).relative_to(below)), str(inner.path), read_only, inner.of_node)
+        Mount(
+            str(target / Path(place).relative_to(below)),
+            str(inner.path),
+            read_only or inner.read_only,
+            inner.of_node,
+        )
         for place, inner in volume.inner.items()
-        if Path(place).is_relative_to(below) and inner.path.exists()  # a log may be rotated away
+        if Path(place).is_relative_to(below) and inner.path.exists()
     )
     propagation = (mount.get("mountPropagation") or "").removeprefix("None")
     node_path = volume.node_path

@@ -1,20 +1,17 @@
-"""Maps the path of a hostPath volume to a path on this machine. The machine has several nodes, and Balsa must not
-change its own directories.
+"""Maps the path of a hostPath volume to a path on this machine. As in kind, a path belongs to the node unless the
+user shares it, so no pod changes the machine's files by accident.
 
 what `--host-mounts` names                the machine's path that it leads to
 /var/lib/kubelet, /var/run/cdi            the node's (plugins/places.py)
 /var/log/pods, /var/log/containers        the node's
-/var/log                                  the node's, with those two and the machine's logs mounted in it
+/var/log                                  the node's, with those two mounted in it
 /sys/class/net, /sys/devices/virtual/net  those of the node's network namespace, also inside /sys
-/, /run, /var, /var/lib, /dev, /proc      those of the node's own root
-/etc, /usr and what root owns in them     likewise: the machine's files, whose changes stay in the node
-what belongs to runtimes and networks     below `<node>/host`, whatever the machine has installed
-what is closed to the user in /run, /mnt… below `<node>/host`
-any other path that the machine has       the machine's
+what an upgrade has shared                the machine's (path_upgrade.py)
+/dev, /proc, /sys, but not /dev/shm       the kernel's
+/, /run, /var, /var/lib                   those of the node's own root
+/etc, /usr and what root owns in them     the machine's files, whose changes stay in the node's root; read-only
+                                          where the node has no root, or its root lacks them
 any other path                            below `<node>/host`
-
-These rules decide at a path's first use, and path_record.py keeps the result. A node from 0.4.0 or earlier has no
-rules for system paths, except /dev, /proc and /run/netns.
 """
 
 from __future__ import annotations
@@ -27,26 +24,18 @@ from pathlib import Path
 from node.agent.errors import VolumeError
 from node.agent.plugins import mounts
 from node.agent.plugins.places import CDI, KUBELET, Places
-from node.agent.volumes import path_record
+from node.agent.volumes import path_record, path_upgrade, system_paths
 from node.agent.volumes.host_mounts import HostMount, covering
 from node.agent.volumes.interface import Volume
+from node.agent.volumes.system_paths import LOGS, SHARED_MEMORY, TOP, is_below
 from node.runtime.interface import Mount
 from node.runtime.process.pod_mounts import NONE, PodMounts
 from node.runtime.process.shim.node_root import NETNS, SYSTEM
 
-LOGS, SYS = Path("/var/log"), Path("/sys")
+SYS = Path("/sys")
 INTERFACES = (SYS / "class/net", SYS / "devices/virtual/net")
 MAX_LINKS = 40  # the kernel's limit
-MAX_MACHINE_LOGS = 128  # the most entries of the machine's /var/log that a node shows; each is a mount
 MODE = 0o755
-_OF_ROOT = ("/", "/run", "/var", "/var/lib", "/dev")
-_SOURCE_CODE = ("/usr/src", "/usr/local/src")  # images keep the user's project there
-_OF_NODE_SOFTWARE = (
-    NETNS, "/run/xtables.lock", "/run/containerd", "/run/crio", "/var/lib/containerd", "/var/lib/cni", "/opt/cni",
-    "/etc/cni", "/etc/containerd", "/etc/kubernetes",
-)  # fmt: skip
-_FOR_SOFTWARE = ("/run", "/var/lib", "/mnt", "/opt", "/srv")
-_OF_KERNEL = ("/dev", "/proc", "/sys", NETNS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,9 +50,8 @@ class NodePaths:
         """Resolve a hostPath to the machine's own path or to the node's, which may not exist yet. Raises
         VolumeError, OSError.
         """
-        record = path_record.read(self.places.root) or path_record.Record()
         for _ in range(MAX_LINKS):
-            found = self._substitute_volume(Path(os.path.normpath(path))) or self._choose(path, record)
+            found = self._substitute_volume(Path(os.path.normpath(path))) or self._choose(path)
             if (linked := self._behind_link(found)) is None:
                 return found
             path = linked
@@ -75,64 +63,62 @@ class NodePaths:
             return self.pod_mounts.in_root.reach(Path(volume.node_path))
         return self.pod_mounts.in_machine.reach(Path(os.path.realpath(volume.path)))
 
-    def remember(self, volume: Volume) -> None:
-        """Keep a volume that is now in use on its side. Raises VolumeError, OSError."""
-        if self.reach(volume):
-            return  # it goes with the mount
-        if named := self.kept_in_node(volume):
-            if named not in _OF_ROOT:
-                path_record.add(self.places.root, named, "node")
-        elif not (volume.of_node or volume.node_path or self._is_mounted(volume.path)):
-            path_record.add(self.places.root, os.path.realpath(volume.path), "machine")
-
     def kept_in_node(self, volume: Volume) -> str:
         """Return the path in place of which a volume has files of the node, or "". The directories of the kernel,
         the kubelet and the logs do not count, since nobody expects the machine's there."""
         own = self._named(volume) if volume.of_node else self.has_root and volume.node_path
-        return str(own) if own and own != LOGS and not _is_below(Path(own), _OF_KERNEL) else ""
+        is_expected = not own or str(own) in (str(LOGS), NETNS) or system_paths.is_of_kernel(Path(own))
+        return "" if is_expected else str(own)
 
-    def written(self, prefers_machine: bool, below: Path = Path("/")) -> Iterator[str]:
-        """Yield the topmost paths that the rules give to the node now, and at which pods have left something."""
-        for own in _entries(self._path_in_node_root(below)):
-            path = below / own.name
-            if own.is_symlink() or str(path) in _OF_KERNEL:
-                continue
-            if os.path.lexists(path) and (prefers_machine or str(path) in _OF_ROOT or not _is_replaced(path)):
-                yield from self.written(prefers_machine, path)
-            elif own.is_file() or _entries(own):
-                yield str(path)
-
-    def _choose(self, path: str, record: path_record.Record) -> Volume:
+    def _choose(self, path: str) -> Volume:
         real = Path(os.path.realpath(path))
         if (mount := covering(self.mounted, real)) and mount.read_only:
             return _in_mount(mount, real)
-        side = self._side(real, record)
-        if not os.path.exists(path):  # noqa: PTH110 - False too where we may not look
-            is_made_again = side == "machine" and not _is_below(real, (*SYSTEM, *_OF_KERNEL, "/run"))
-            if is_made_again or self.pod_mounts.in_machine.reach(real):
-                return Volume(real)
-        elif side == "node":
-            if self.has_root and _is_below(real, SYSTEM) and not _is_replaced(real):
-                return Volume(Path(path), node_path=str(real))
-        elif side == "machine" or (record.prefers_machine and not _is_below(real, _OF_KERNEL)):
+        if self._is_shared_by_upgrade(real):
             return Volume(Path(path))
-        elif not _is_replaced(real):
-            return Volume(Path(path), node_path=str(real) if _is_of_root(real) else "")
-        own = Volume(self._path_in_node_root(real), of_node=True, node_path=_seen_in_root(real))
-        return self._substitute_volume(real) or own
+        is_behind_link = real != Path(os.path.normpath(path))
+        if found := (is_behind_link and self._substitute_volume(real)) or self._system_volume(
+            Path(path), real
+        ):
+            return found
+        return Volume(self.places.in_host(real), of_node=True, node_path=_seen_in_root(real))
 
-    def _side(self, path: Path, record: path_record.Record) -> path_record.Side | None:
-        """Return the recorded side of a path. What pods have made inside a volume of the node is the node's too."""
-        own, side = self._path_in_node_root(path), record.paths.get(str(path))
-        is_inside = any(record.paths.get(str(each)) == "node" for each in path.parents)
-        if side is None and is_inside and os.path.lexists(own) and not _is_below(path, SYSTEM):
-            side = "node"
-        if side == "node" and not os.path.isdir(path) and not own.is_file() and not _entries(own):  # noqa: PTH112
-            return None  # an empty directory was made where the machine's file or socket was still missing
-        return side
+    def _is_shared_by_upgrade(self, path: Path) -> bool:
+        record = path_record.read(self.places.root)
+        if isinstance(record, path_record.Sides):
+            shared = path_upgrade.machine_paths({self.places: record}, [str(path)])
+            record = path_upgrade.converted(self.places, record, shared)
+        return record is not None and record.shares(path)
 
-    def _is_mounted(self, path: Path) -> bool:
-        return any(path.is_relative_to(each.source) for each in self.mounted)
+    def _system_volume(self, path: Path, real: Path) -> Volume | None:
+        """Return the volume for a path of the kernel or of the machine's system, or None for any other."""
+        if not os.path.exists(real):  # noqa: PTH110 - False too where we may not look
+            return None
+        if system_paths.is_of_kernel(real):
+            is_in_root = real == Path("/dev") or real.is_relative_to("/proc")
+            return Volume(path, node_path=str(real) if is_in_root else "")
+        if str(real) in TOP:
+            return Volume(path, node_path=str(real)) if self.has_root else self._top_without_root(real)
+        if self.has_root and system_paths.is_in_overlay(real):
+            return Volume(path, node_path=str(real))
+        # A file such as /etc/resolv.conf may be a mount, or a link that leads out of the system's directories.
+        is_system_file = system_paths.is_in_system(Path(os.path.normpath(path))) and real.is_file()
+        if is_system_file or (system_paths.is_in_system(real) and system_paths.has_system_owner(real)):
+            return _read_only(path)
+        return None
+
+    def _top_without_root(self, path: Path) -> Volume:
+        """Return the node's own directory for `/` and the like. `/` shows the machine's system read-only."""
+        make_directory(own := self.places.in_host(path))
+        inner = {}
+        for each in map(Path, SYSTEM) if path == Path("/") else ():
+            place = self.places.in_host(each)
+            if each.is_symlink() and not os.path.lexists(place):
+                place.symlink_to(each.readlink())
+            elif each.is_dir() and not each.is_symlink():
+                make_directory(place)
+                inner[each.name] = _read_only(each)
+        return Volume(own, of_node=True, inner=inner)
 
     def _named(self, volume: Volume) -> Path | None:
         """Return the path in the node of a volume below `<node>/host`, or None for any other."""
@@ -163,9 +149,6 @@ class NodePaths:
             return self._logs_volume()
         return self._sysfs_volume(path) if path.is_relative_to(SYS) else None
 
-    def _path_in_node_root(self, path: Path) -> Path:
-        return self.places.host / path.relative_to("/")
-
     def _behind_link(self, volume: Volume) -> str | None:
         """Resolve the first symlink that a pod has left on the way to a volume, in the node's files or in a pod's
         mount. Return the resulting path of the node, or None if there is no symlink."""
@@ -173,7 +156,7 @@ class NodePaths:
         path = named or Path(volume.node_path or os.path.realpath(volume.path))
         view = self.pod_mounts.in_root if volume.node_path else self.pod_mounts.in_machine
         for part in (*reversed(path.parents), path):
-            seen = view.reach(part) or (named and self._path_in_node_root(part))
+            seen = view.reach(part) or (named and self.places.in_host(part))
             if seen and seen.is_symlink():
                 return str(part.parent / seen.readlink() / path.relative_to(part))
         return None
@@ -183,11 +166,12 @@ class NodePaths:
         yield LOGS / "containers", self.places.container_logs
 
     def _logs_volume(self) -> Volume:
-        inner = {each.name: Volume(each) for each in _logs_of_machine()}
+        shared = (each for each in self.mounted if each.target.parent == LOGS)
+        inner = {each.target.name: _in_mount(each, each.target) for each in shared}
         for named, own in self._log_folders():
             make_directory(own)
             inner[named.name] = Volume(own, of_node=True)
-        directory = self._path_in_node_root(LOGS)
+        directory = self.places.in_host(LOGS)
         make_directory(directory)
         for name, each in inner.items():  # no runtime can make mount points in a read-only mount
             if each.path.is_dir():
@@ -218,40 +202,14 @@ def _in_mount(mount: HostMount, path: Path) -> Volume:
     return Volume(source, read_only=mount.read_only, in_read_only_mount=mount.read_only)
 
 
-def _is_below(path: Path, directories: Sequence[str]) -> bool:
-    return any(map(path.is_relative_to, directories))
-
-
-def _entries(directory: Path) -> list[Path]:
-    try:
-        return list(directory.iterdir())
-    except OSError:
-        return []
-
-
-def _is_replaced(path: Path) -> bool:
-    """Tell whether the node has its own in place of this path of the machine, which would be of no use to a pod."""
-    if _is_below(path, _OF_NODE_SOFTWARE):
-        return True
-    if not _is_below(path, _FOR_SOFTWARE) or os.access(path, os.W_OK) or not path.is_dir():
-        return False
-    return not os.access(path, os.R_OK) or not any(path.iterdir())
-
-
-def _is_of_root(path: Path) -> bool:
-    """Tell whether a path of the machine is a system path, which the node's own root has too."""
-    if str(path) in _OF_ROOT or path.is_relative_to("/proc"):
-        return True
-    if not _is_below(path, SYSTEM) or _is_below(path, _SOURCE_CODE):
-        return False
-    # A user's folder or another disk is no part of the system, wherever it lies.
-    found, top = path.stat(), Path(*path.parts[:2]).stat()
-    return (found.st_uid, found.st_dev) == (top.st_uid, top.st_dev)
+def _read_only(path: Path) -> Volume:
+    return Volume(path, read_only=True, in_read_only_mount=True)
 
 
 def _seen_in_root(path: Path) -> str:
     """Return where the node's root has this path of the node's directory, or "" if it shows the machine's there."""
-    return "" if _is_below(path, SYSTEM) and os.path.lexists(path) else str(path)
+    is_covered = path.is_relative_to(SHARED_MEMORY) or (is_below(path, SYSTEM) and os.path.lexists(path))
+    return "" if is_covered else str(path)
 
 
 def make_directory(path: Path) -> None:
@@ -262,11 +220,3 @@ def make_directory(path: Path) -> None:
         make_directory(path.parent)
         path.mkdir(exist_ok=True)
         path.chmod(MODE)
-
-
-def _logs_of_machine() -> list[Path]:
-    try:
-        found = [each for each in LOGS.iterdir() if not each.is_symlink()]
-    except OSError:
-        return []
-    return sorted(found, key=lambda each: (len(each.suffixes), each))[:MAX_MACHINE_LOGS]  # rotated ones last

@@ -142,17 +142,17 @@ async def _volume_from_node_path(request: Request, volume: Object, read_only: bo
         return replace(found, read_only=read_only or found.read_only)
     if "local" not in spec:
         raise VolumeError(f"no volume plugin matched name: {volume['metadata']['name']}")
-    found = host_path.find(spec["local"]["path"], request.services)
+    path = spec["local"]["path"]
+    found = host_path.find(path, request.services)
     read_only = read_only or found.read_only
     seen = host_path.reach(found, request.services)
     if not (seen or found.path).exists():
-        raise VolumeError(f'path "{spec["local"]["path"]}" does not exist')
+        raise VolumeError(f'path "{path}" does not exist{host_path.hint(found, path)}')
     if found.path.is_block_device():
-        raise VolumeError(
-            f'path "{spec["local"]["path"]}" is a device, and none is formatted; use volumeMode: Block'
-        )
-    await host_path.provide({"path": spec["local"]["path"]}, request.services)  # records its side
-    await _use_local(request, meta.name_of(volume), seen or found.path, read_only)
+        raise VolumeError(f'path "{path}" is a device, and none is formatted; use volumeMode: Block')
+    # The agent sees the machine's own files behind a system path, and must not give them to the pod's group.
+    is_of_system = bool(found.node_path) and not found.of_node and not seen
+    await _use_local(request, meta.name_of(volume), seen or found.path, read_only or is_of_system)
     return replace(found, read_only=read_only, is_lasting=not seen)
 
 

@@ -15,7 +15,7 @@ from control_plane.client.errors import ClientError
 from node.agent.errors import VolumeError
 from node.agent.pod_spec import ephemeral_containers
 from node.agent.tokens import DEFAULT_LIFE_S, Token
-from node.agent.volumes import cleanup, ownership, payload, renewal, sources, trust_bundle
+from node.agent.volumes import memory, ownership, payload, renewal, sources, trust_bundle
 from node.agent.volumes.interface import Request, Services, Volume
 from node.agent.volumes.payload import File, Payload
 
@@ -54,12 +54,13 @@ class ProjectedVolume:
                 failures.append(str(error))
         if reasons := list(dict.fromkeys(failures)):
             raise VolumeError(reasons[0] if len(reasons) == 1 else f"[{', '.join(reasons)}]")
+        request.services.keep_in_memory(request.pod, request.directory)
         renewal.write(request, files)
         renewal.note_tokens(request, tokens)
         return Volume(request.directory, read_only=True, renew_at_s=renew_at_s)
 
     async def tear_down(self, directory: Path, services: Services) -> None:
-        cleanup.remove(directory)
+        memory.remove(directory)
 
 
 async def _project_source(request: Request, source: dict[str, dict[str, object]], mode: int) -> Payload:

@@ -5,4 +5,4 @@ from __future__ import annotations
 from node.agent.volumes import sources
 from node.agent.volumes.api_object import ObjectVolume
 
-PLUGIN = ObjectVolume("secret", "kubernetes.io~secret", sources.secret)
+PLUGIN = ObjectVolume("secret", "kubernetes.io~secret", sources.secret, is_secret=True)

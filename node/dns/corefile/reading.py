@@ -163,7 +163,8 @@ class _Reader:
             raise Broken(directive, f"{text} is neither an IP address, a name nor {HOST_FILE}") from None
         if not self._is_allowed(server):
             self._warn(
-                directive, f"{text} is not asked: the cluster is offline, or its --egress forbids that"
+                directive,
+                f"{text} is not asked: the cluster is offline, or its --egress or --loopback-ports forbids that",
             )
             return None
         return server

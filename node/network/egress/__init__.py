@@ -1,6 +1,7 @@
 """Egress: pods reach what this machine reaches, through sockets of the machine's own namespace.
 
     policy.py     which addresses lead out, and where to; pure
+    loopback_ports.py  which ports of the machine's loopback interface are open
     rules.py      what takes packets out of the node's namespace: nftables and a policy route
     tcp.py, udp.py    the agent's side: a socket of the node's for the pod, one of the machine's for the outside
     outside.py    opens connections from the machine's own namespace

@@ -32,13 +32,18 @@ class Outside:
     ) -> None:
         """Set up egress under `policy`. `has_ipv6` tells whether the machine has an IPv6 default route."""
         self.policy = policy
+        # This is called with the client's address and the port when a port of the host's loopback is refused.
+        self.on_closed_port: Callable[[str, int], None] = lambda _client, _port: None
         self.has_ipv6 = has_ipv6
         self._make = make
 
-    async def connect(self, destination: Address, kind: socket.SocketKind) -> socket.socket:
+    async def connect(self, destination: Address, kind: socket.SocketKind, client: str) -> socket.socket:
         """Connect from the host's network to a pod's outside destination, and return the non-blocking socket.
         Raises OSError; if the egress policy forbids the destination, no socket is made."""
-        target = self.policy.target(destination[0])
+        if self.policy.is_port_closed(*destination):
+            self.on_closed_port(client, destination[1])
+            raise OSError(errno.ECONNREFUSED, os.strerror(errno.ECONNREFUSED))
+        target = self.policy.target(*destination)
         if target is None:
             raise OSError(errno.ENETUNREACH, os.strerror(errno.ENETUNREACH))
         made = self._make(socket.AF_INET6 if ":" in target else socket.AF_INET, kind)

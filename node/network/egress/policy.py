@@ -4,13 +4,14 @@ host's own addresses.
 Three kinds of destination:
 
     inside    the cluster's ranges, and what leads nowhere in any network: answered inside
-    closed    refused: everything (`off`), a cloud's credentials (`on`), what is not this host (offline)
+    closed    refused: everything (`off`), a cloud's credentials (`on`), what is not this host (offline), and
+              the ports of the host's loopback that are neither Balsa's nor listed (`on`)
     open      HOST_ADDRESS leads to the host's 127.0.0.1, every other address to itself
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 from enum import StrEnum
 from ipaddress import IPv4Interface, IPv4Network, IPv6Network, ip_address, ip_network
 from pathlib import Path
@@ -55,10 +56,13 @@ class Policy:
         cluster: Iterable[Network],
         *,
         offline: bool = False,
+        loopback_ports: Container[int] = (),
         own_addresses: Callable[[], set[str]] = lambda: own_addresses(_text(ROUTES), _text(ADDRESSES_6)),
     ) -> None:
-        """Set up the egress policy. `cluster` has the ranges of pods and services."""
+        """Set up the egress policy. `cluster` has the ranges of pods and services, and `loopback_ports` the open
+        ports of the host's loopback."""
         self.egress = egress
+        self._loopback_ports = loopback_ports
         self._offline = offline
         self._own_addresses = own_addresses
         nodes = IPv4Interface(FABRIC_ADDRESS).network, ipv6.FABRIC_ADDRESS.network
@@ -67,14 +71,19 @@ class Policy:
             part for network in networks for part in without(network, IPv4Network(HOST_ADDRESS))
         )
 
-    def target(self, address: str) -> str | None:
+    def is_port_closed(self, address: str, port: int) -> bool:
+        """Tell whether a destination is forbidden only because its port on the host's loopback is not open."""
+        is_limited = self.egress is Egress.ON and address == HOST_ADDRESS
+        return is_limited and port not in self._loopback_ports
+
+    def target(self, address: str, port: int) -> str | None:
         """Return the address to which a pod's egress connection for `address` really goes, or None if it is
         forbidden. The packet filter has already excluded the cluster's own ranges; they are checked again
         because this guards the host's loopback from pods."""
         if self.egress is Egress.OFF:
             return None
         if address == HOST_ADDRESS:
-            return LOOPBACK
+            return None if self.is_port_closed(address, port) else LOOPBACK
         parsed = ip_address(address)
         if any(parsed in network for network in self.inside):
             return None

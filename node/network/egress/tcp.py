@@ -66,7 +66,7 @@ class TcpForwarder:
 
     async def _dial(self, packets: HeldPackets, held: Held, key: Key) -> None:
         try:
-            made = await self._outside.connect(held.destination, socket.SOCK_STREAM)
+            made = await self._outside.connect(held.destination, socket.SOCK_STREAM, held.source[0])
         except TimeoutError:  # ETIMEDOUT too
             packets.drop(held)
         except OSError as error:
@@ -89,6 +89,6 @@ class TcpForwarder:
         if made is not None:
             return made
         try:
-            return await self._outside.connect(wanted, socket.SOCK_STREAM)
+            return await self._outside.connect(wanted, socket.SOCK_STREAM, client[0])
         except OSError:
             return None

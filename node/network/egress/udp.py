@@ -73,7 +73,7 @@ class _Pair(Flow):
 
     async def _open_both(self) -> socket.socket:
         client, destination = self._places
-        outer = await self._outside.connect(destination, socket.SOCK_DGRAM)
+        outer = await self._outside.connect(destination, socket.SOCK_DGRAM, client[0])
         try:
             inner = await self._make_inner(destination, client)
             self._inner = await open_endpoint(_FromPod(self), inner)

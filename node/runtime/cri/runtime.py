@@ -251,6 +251,13 @@ class CriRuntime:
         network = (await self._network.allocated()).get(sandbox_id)
         return answers.sandbox(answer["status"], config, network.ips if network else None)
 
+    def mount_holders(self) -> list[int]:
+        """List the running processes whose mount namespace has the volumes of pods."""
+        try:
+            return [surroundings.owner_of(self._endpoint)]
+        except OSError:
+            return []
+
     def sandbox_root(self, sandbox_id: str) -> Path:
         """Return the path under /proc through which the agent can reach the sandbox's mounts. Raises OSError."""
         return Path(f"/proc/{surroundings.owner_of(self._endpoint)}/root")

@@ -10,14 +10,16 @@ import pytest
 from cluster.cluster_spec import ClusterSpec
 from cluster.errors import ClusterError
 from cluster.home import Home
-from cluster.lifecycle import etcd
+from cluster.lifecycle import changes, etcd
+from cluster.state import spec_file
 from cluster.store_access import StoreAccess
 from store.client import PermissionDenied, StoreClient, StoreError, Unavailable
 from store.client.errors import FutureRevision
 from tests.store.in_memory import MemoryStore, status
 
 SERVER = "http://127.0.0.1:1"
-SPEC = ClusterSpec(token="mm", etcd_servers=SERVER, etcd_prefix="/team/shop")
+UNDECIDED = ClusterSpec(token="mm", etcd_servers=SERVER, etcd_prefix="/team/shop")
+SPEC = UNDECIDED.with_flags("apiserver", ["--etcd-compaction-interval=5m"])
 MARK, MOVING = "/team/shop.balsa_owner", "/team/shop.balsa_moving"
 NEIGHBOURS = {"/registry/pods/a": "", "/team/shop-2/pods/a": "", "/team/shop0": "", "/team/shop.other": ""}
 
@@ -159,3 +161,47 @@ def test_a_user_who_may_not_compact_is_warned(home: Home, monkeypatch, refusal, 
     spec = spec.with_flags("apiserver", [f"--etcd-compaction-interval={interval}" if interval else "--v=0"])
     assert etcd.compaction_warning(home, SPEC) == "", "without a user there are no roles"
     assert ("--auto-compaction-retention" in etcd.compaction_warning(home, spec)) is warns
+
+
+OTHER_CLUSTERS = {
+    "/registry/services/specs/default/kubernetes": "",
+    "/registry/pods/a": "",
+    "/team/other.balsa_format": "3",
+    "/team/other.balsa_owner": "",
+    "/team/other/pods/a": "",
+    "compact_rev_key": "1",
+}
+
+
+def test_other_kubernetes_clusters_need_no_choice_of_who_compacts(store: MemoryStore, home: Home) -> None:
+    store.put(OTHER_CLUSTERS)
+    etcd.require(home, UNDECIDED)
+    assert etcd.compaction_warning(home, UNDECIDED) == ""
+
+
+@pytest.mark.parametrize("key", ["/app/config", "/team/otherwise", "zebra"])
+@pytest.mark.parametrize("interval", ["0", "5m"])
+def test_keys_of_other_programs_need_a_choice(
+    store: MemoryStore, home: Home, key: str, interval: str
+) -> None:
+    store.put(OTHER_CLUSTERS | {key: ""})
+    before = store.values()
+    with pytest.raises(ClusterError, match=f"such as {key}, .* Choose who compacts"):
+        etcd.require(home, UNDECIDED)
+    assert store.values() == before
+    chosen = UNDECIDED.with_flags("apiserver", [f"--etcd-compaction-interval={interval}"])
+    etcd.require(home, chosen)
+    assert etcd.compaction_warning(home, chosen) == ""
+
+
+def test_an_existing_cluster_starts_and_warns_of_later_keys(store: MemoryStore, home: Home) -> None:
+    etcd.require(home, UNDECIDED)
+    store.put({"/app/config": ""})
+    etcd.require(home, UNDECIDED)
+    assert "Choose who compacts" in etcd.compaction_warning(home, UNDECIDED)
+
+
+def test_compaction_resumes_when_a_cluster_returns_to_its_own_store() -> None:
+    spec = spec_file.create(etcd_servers=SERVER, flags={"apiserver": ["--etcd-compaction-interval=0"]})
+    assert changes.apply(spec, changes.ChangeRequest({})).is_compaction_off()
+    assert not changes.apply(spec, changes.ChangeRequest({}, ("etcd_servers",))).is_compaction_off()

@@ -15,7 +15,7 @@ from control_plane.api.meta import Object
 from node.agent import container_files
 from node.agent.errors import VolumeError
 from node.agent.plugins.places import Places
-from node.agent.volumes import host_mounts, host_path, node_paths, path_record
+from node.agent.volumes import host_mounts, host_path, node_paths, path_record, system_paths
 from node.agent.volumes.interface import Volume
 from node.agent.volumes.manager import VolumeManager
 from node.agent.volumes.node_paths import NodePaths
@@ -33,8 +33,17 @@ def places(tmp_path: Path) -> Places:
 @pytest.fixture
 def cluster(places: Places) -> Cluster:
     made = Cluster(places.root)
-    made.manager = VolumeManager(places.root, replace(made.manager._services, places=places))
+    made.manager = VolumeManager(
+        places.root, replace(made.manager._services, places=places, has_node_root=lambda: True)
+    )
     return made
+
+
+def share(cluster: Cluster, path: Path) -> None:
+    mounted = host_mounts.parse(f"{path}:{path}", path)
+    cluster.manager = VolumeManager(
+        cluster.manager._root, replace(cluster.manager._services, host_mounts=mounted)
+    )
 
 
 def claim(cluster: Cluster, **source: Any) -> Object:
@@ -93,11 +102,12 @@ def test_a_node_without_directories_of_its_own_has_the_machines() -> None:
 
 
 @pytest.mark.parametrize("kind", ["", "FileOrCreate"])
-async def test_what_the_machine_has_is_used_and_left_alone(
+async def test_what_the_machine_shares_is_used_and_left_alone(
     cluster: Cluster, tmp_path: Path, kind: str
 ) -> None:
     file = tmp_path / "file"
     file.touch()
+    share(cluster, file)
     os.utime(file, (1, 1))
     assert await cluster.mount({"hostPath": {"path": str(file), "type": kind}}) == file
     assert file.stat().st_mtime == 1
@@ -126,23 +136,19 @@ async def test_var_log_has_the_logs_of_the_nodes_pods(cluster: Cluster, places: 
     )
 
 
-def test_var_log_shows_the_machines_logs_and_follows_no_link(
+def test_var_log_shows_only_the_shared_logs_of_the_machine_and_follows_no_link(
     places: Places, tmp_path: Path, monkeypatch
 ) -> None:
     monkeypatch.setattr(node_paths, "LOGS", logs := tmp_path / "log")
     (logs / "journal").mkdir(parents=True)
-    for name in ("syslog", "messages"):
+    for name in ("syslog", "messages", "auth.log"):
         (logs / name).touch()
-    (logs / "link").symlink_to(tmp_path)
-    (own := places.host / logs.relative_to("/")).mkdir(parents=True)
+    (own := places.in_host(logs)).mkdir(parents=True)
     (own / "messages").symlink_to(tmp_path / "of-the-machine")
-    assert NodePaths(places).find(str(logs)).inner.keys() == {
-        "journal",
-        "syslog",
-        "messages",
-        "pods",
-        "containers",
-    }
+    shared = ",".join(f"{logs}/{each}:{logs}/{each}:ro" for each in ("journal", "syslog", "messages"))
+    inner = NodePaths(places, mounted=host_mounts.parse(shared, logs)).find(str(logs)).inner
+    assert inner.keys() == {"journal", "syslog", "messages", "pods", "containers"}
+    assert inner["syslog"].read_only
     assert ((own / "journal").is_dir(), (own / "syslog").is_file()) == (True, True)
     assert not (tmp_path / "of-the-machine").exists()
 
@@ -182,6 +188,7 @@ def owned(path: Path) -> tuple[int, int]:
 async def test_a_local_volume_gets_the_group_while_no_pod_uses_it(cluster: Cluster, tmp_path: Path) -> None:
     disk, key = tmp_path / "disk", tmp_path / "disk/key"
     disk.mkdir(mode=0o700)
+    share(cluster, disk)
     key.touch(mode=0o400)
     source = claim(cluster, local={"path": str(disk)})
     await cluster.manager.set_up(with_group("first", source))
@@ -256,9 +263,31 @@ async def test_a_system_path_is_of_the_nodes_root(cluster: Cluster, path: str) -
     ]
 
 
-async def test_a_sub_path_of_the_root_still_leads_to_the_machine(cluster: Cluster, tmp_path: Path) -> None:
+async def test_a_sub_path_of_the_root_is_the_nodes(cluster: Cluster, places: Places, tmp_path: Path) -> None:
     (found,) = (await mounts(cluster, {"hostPath": {"path": "/"}}, subPath=str(tmp_path)[1:])).values()
-    assert (found.host_path, found.node_path) == (str(tmp_path), "")
+    assert (found.host_path, found.of_node) == (str(places.in_host(tmp_path)), True)
+
+
+async def test_the_system_stays_read_only_in_the_root_directory_of_a_node_without_a_root(
+    cluster: Cluster, places: Places
+) -> None:
+    cluster.manager = VolumeManager(places.root, replace(cluster.manager._services, has_node_root=bool))
+    found = await mounts(cluster, {"hostPath": {"path": "/"}})
+    assert (found["/v"].read_only, found["/v/etc"].read_only) == (False, True)
+    assert (await mounts(cluster, {"hostPath": {"path": "/"}}, subPath="etc"))["/v"].read_only
+    with pytest.raises(VolumeError, match="read-only mount"):
+        await mounts(cluster, {"hostPath": {"path": "/"}}, subPath="etc/of-no-machine")
+
+
+@as_root
+async def test_a_local_volume_at_a_system_path_gives_no_file_of_the_machine_to_a_group(
+    cluster: Cluster, tmp_path: Path, monkeypatch
+) -> None:
+    (disk := tmp_path / "disk").mkdir()
+    monkeypatch.setattr(system_paths, "is_in_overlay", lambda _: True)
+    before = owned(disk)
+    await cluster.manager.set_up(with_group("web", claim(cluster, local={"path": str(disk)})))
+    assert owned(disk) == before
 
 
 async def test_a_sub_path_of_the_node_has_its_place_in_the_root(cluster: Cluster) -> None:
@@ -266,36 +295,6 @@ async def test_a_sub_path_of_the_node_has_its_place_in_the_root(cluster: Cluster
         await mounts(cluster, {"hostPath": {"path": "/no/such"}}, subPath="a", mountPropagation="None")
     ).values()
     assert (found.node_path, found.propagation) == ("/no/such/a", "")
-
-
-@pytest.mark.parametrize(
-    ("table", "allowed", "has_files", "is_of_node"),
-    [
-        ("_OF_NODE_SOFTWARE", os.R_OK | os.W_OK, True, True),
-        ("_FOR_SOFTWARE", 0, True, True),
-        ("_FOR_SOFTWARE", os.R_OK, False, True),
-        ("_FOR_SOFTWARE", os.R_OK, True, False),
-        ("_FOR_SOFTWARE", os.R_OK | os.W_OK, False, False),
-        ("_SOURCE_CODE", 0, False, False),
-    ],
-)
-def test_what_the_machine_has_installed_is_not_in_the_way(
-    places: Places, tmp_path: Path, monkeypatch, table: str, allowed: int, has_files: bool, is_of_node: bool
-) -> None:
-    (path := tmp_path / "installed").mkdir()
-    if has_files:
-        (path / "file").touch()
-    with monkeypatch.context() as patch:
-        patch.setattr(node_paths, table, [str(path)])
-        patch.setattr(os, "access", lambda _, mode: bool(mode & allowed))
-        assert NodePaths(places).find(str(path)).of_node is is_of_node
-        if has_files:
-            assert NodePaths(places).find(str(path / "file")).of_node is (table == "_OF_NODE_SOFTWARE")
-
-
-def test_a_project_below_usr_stays_the_machines(places: Places, monkeypatch) -> None:
-    monkeypatch.setattr(node_paths, "_SOURCE_CODE", ["/usr/share"])
-    assert NodePaths(places).find("/usr/share") == Volume(Path("/usr/share"))
 
 
 def test_the_root_has_the_kubelets_directories_and_the_users_mounts(places: Places, tmp_path: Path) -> None:
@@ -314,8 +313,8 @@ def test_the_root_has_the_kubelets_directories_and_the_users_mounts(places: Plac
 def test_another_file_system_below_a_system_path_is_not_of_the_nodes_root(
     places: Places, monkeypatch
 ) -> None:
-    monkeypatch.setattr(node_paths, "SYSTEM", ("/dev",))
-    assert NodePaths(places).find("/dev/pts").node_path == ""
+    monkeypatch.setattr(system_paths, "SYSTEM", ("/dev",))
+    assert not system_paths.is_in_overlay(Path("/dev/pts"))
 
 
 @pytest.mark.parametrize(
@@ -327,7 +326,6 @@ def test_the_machines_system_path_hides_the_nodes_own_in_its_root(
     path = tmp_path / "cni"
     if exists:
         path.mkdir()
-    monkeypatch.setattr(node_paths, "_OF_NODE_SOFTWARE", (str(path),))
     monkeypatch.setattr(node_paths, "SYSTEM", (str(tmp_path),) if is_system else ())
     assert NodePaths(places).find(str(path)).node_path == ("" if is_hidden else str(path))
 
@@ -389,6 +387,7 @@ async def test_an_interrupted_change_of_the_group_is_finished(
 
     (disk := tmp_path / "disk").mkdir()
     (key := disk / "key").touch(mode=0o600)
+    share(cluster, disk)
     pod = with_group("web", claim(cluster, local={"path": str(disk)}), fsGroupChangePolicy="OnRootMismatch")
     with monkeypatch.context() as patch:
         patch.setattr(os, "lchown", end_at_key)
@@ -405,6 +404,6 @@ def test_a_link_to_the_target_of_a_writable_mount_is_not_redirected(places: Plac
     target.mkdir()
     link.symlink_to(target)
     places.root.mkdir(exist_ok=True)
-    path_record.add(places.root, str(target), "machine")
+    path_record.write(places.root, path_record.Record(shared=[str(target)]))
     mounted = host_mounts.parse(f"{source}:{target}", tmp_path)
     assert NodePaths(places, mounted=mounted).find(str(link)).path == link

@@ -1,4 +1,4 @@
-"""A hostPath keeps its side, lies in the mounts of pods, and is reported; a node boots and is upgraded."""
+"""A hostPath is the node's unless it is shared, and lies in pods' mounts; a node boots and is upgraded."""
 
 from __future__ import annotations
 
@@ -12,15 +12,26 @@ import pytest
 from node.agent import machine
 from node.agent.errors import VolumeError
 from node.agent.plugins.places import Places
-from node.agent.volumes import host_mounts, host_path, node_paths, node_start, path_record, pod_files
+from node.agent.volumes import (
+    host_mounts,
+    host_path,
+    node_paths,
+    node_start,
+    path_record,
+    path_upgrade,
+    pod_files,
+    system_paths,
+)
 from node.agent.volumes.interface import Volume
 from node.agent.volumes.manager import VolumeManager
+from node.agent.volumes.path_record import Record, Sides
 from node.runtime import boot, leftovers
 from node.runtime.interface import Mount
 from node.runtime.process.pod_mounts import PodMounts, View
 from tests.node.agent.test_volumes import Cluster, pod_with
 
 FORMAT_1 = '{"format":1,"prefers_machine":true,"paths":{"/usr/share":"node","/usr/lib":"machine"}}'
+FORMAT_2 = '{"format":2,"shared":["/srv/data"],"kept":["/srv/data/own"]}'
 
 
 @pytest.fixture
@@ -38,95 +49,97 @@ def services(places):
 def system(tmp_path, monkeypatch):
     """Return a folder that counts as the machine's only system path."""
     (path := tmp_path / "usr").mkdir()
-    monkeypatch.setattr(node_paths, "SYSTEM", (str(path),))
+    for module in (node_paths, system_paths):
+        monkeypatch.setattr(module, "SYSTEM", (str(path),))
+    monkeypatch.setattr(system_paths, "_top", lambda _: path)
     return path
+
+
+def read_only(path) -> Volume:
+    return Volume(path, read_only=True, in_read_only_mount=True)
 
 
 def use(path, services) -> Path:
     return host_path.of_source({"path": str(path)}, services).path
 
 
-def test_the_nodes_volume_stays_when_the_machine_gains_the_path(tmp_path, services):
-    own = use(data := tmp_path / "data", services)
-    for each in (own / "inner", data / "inner", data / "other"):
-        each.mkdir(parents=True)
-    found = [use(each, services) for each in (data, data / "inner", data / "other", tmp_path)]
-    assert found == [own, own / "inner", data / "other", tmp_path]
-
-
-def test_a_file_that_comes_late_is_not_hidden_by_an_empty_directory(tmp_path, services):
-    use(file := tmp_path / "docker.sock", services)
-    file.touch()
-    assert use(file, services) == file
-
-
-@pytest.mark.parametrize("is_system", [False, True])
-def test_the_machines_folder_is_made_again_unless_it_is_a_system_path(
-    tmp_path, services, monkeypatch, is_system
-):
-    (data := tmp_path / "data").mkdir()
-    use(data, services).rmdir()
-    monkeypatch.setattr(node_paths, "SYSTEM", (str(tmp_path),) if is_system else ())
-    assert (use(data, services) == data, data.exists()) == (not is_system, not is_system)
-
-
-@pytest.mark.parametrize("kind", ["FileOrCreate", "DirectoryOrCreate"])
+@pytest.mark.parametrize("kind", ["", "DirectoryOrCreate"])
 @pytest.mark.parametrize("has_root", [False, True])
-def test_a_file_that_comes_late_hides_no_data_of_the_node(tmp_path, services, kind, has_root):
-    services, path = replace(services, has_node_root=lambda: has_root), tmp_path / "data"
-    own = host_path.of_source({"path": str(path), "type": kind}, services).path
-    (own / "file" if own.is_dir() else own).write_text("of a pod")
-    path.touch()
-    assert use(path, services) == own != path
-
-
-def test_the_machines_folder_stays_when_the_node_gains_the_path(tmp_path, services):
-    own = use(tmp_path / "data", services)
-    (inner := tmp_path / "data/inner").mkdir(parents=True)
-    use(inner, services)
-    (own / "inner").symlink_to(tmp_path)
-    assert use(inner, services) == inner
-
-
-def test_the_machines_folder_stays_when_the_rules_would_replace_it(tmp_path, services, monkeypatch):
+def test_a_folder_of_the_machine_is_not_shared(tmp_path, places, services, kind, has_root):
     (data := tmp_path / "data").mkdir()
-    use(data, services)
-    monkeypatch.setattr(node_paths, "_OF_NODE_SOFTWARE", (str(data),))
-    assert use(data, services) == data
+    (tmp_path / "link").symlink_to(data)
+    services = replace(services, has_node_root=lambda: has_root)
+    for path in (data, tmp_path / "link"):
+        assert host_path.of_source({"path": str(path), "type": kind}, services).path == places.in_host(data)
 
 
-@pytest.mark.parametrize(("has_root", "is_replaced"), [(True, False), (False, False), (True, True)])
-def test_a_system_path_that_comes_late_is_shown_only_through_the_nodes_root(
-    system, services, monkeypatch, has_root, is_replaced
+def test_the_error_for_a_file_that_only_the_machine_has_names_the_setting(tmp_path, services):
+    (file := tmp_path / "file").touch()
+    with pytest.raises(
+        VolumeError, match=f"not a file on the node; .* add {file}:{file} to the setting mounts"
+    ):
+        host_path.of_source({"path": str(file), "type": "File"}, services)
+
+
+@pytest.mark.parametrize("has_root", [False, True])
+def test_a_system_path_is_readable_but_no_write_reaches_it(system, services, has_root):
+    (path := system / "share").mkdir()
+    found = host_path.find(str(path), replace(services, has_node_root=lambda: has_root))
+    assert found == (Volume(path, node_path=str(path)) if has_root else read_only(path))
+
+
+def test_a_system_file_is_readable_behind_a_link_but_a_folder_is_not(tmp_path, system, places, services):
+    (tmp_path / "run").mkdir()
+    (tmp_path / "run/stub").touch()
+    (file := system / "resolv.conf").symlink_to(tmp_path / "run/stub")
+    (folder := system / "app").symlink_to(tmp_path / "run")
+    assert host_path.find(str(file), services) == read_only(file)
+    assert host_path.find(str(folder), services).path == places.in_host(tmp_path / "run")
+
+
+@pytest.mark.parametrize("table", ["_SOURCE_CODE", "OF_NODE_SOFTWARE"])
+def test_projects_and_node_software_among_system_paths_are_the_nodes(
+    system, places, services, monkeypatch, table
 ):
-    services, path = replace(services, has_node_root=lambda: has_root), system / "tool"
-    monkeypatch.setattr(node_paths, "_OF_NODE_SOFTWARE", (str(path),) if is_replaced else ())
-    own = use(path, services)
-    path.mkdir()
-    expected = (
-        Volume(path, node_path=str(path)) if has_root and not is_replaced else Volume(own, of_node=True)
-    )
-    assert host_path.find(str(path), services) == expected
+    (path := system / "src").mkdir()
+    monkeypatch.setattr(system_paths, table, (str(path),))
+    assert host_path.find(str(path), services).path == places.in_host(path)
 
 
-def test_a_project_inside_a_system_path_of_the_node_is_the_machines(system, services, monkeypatch):
-    (use(system / "local", services) / "src").mkdir()
-    (project := system / "local/src").mkdir(parents=True)
-    monkeypatch.setattr(node_paths, "_SOURCE_CODE", (str(project),))
-    assert host_path.find(str(project), services) == Volume(project)
+def test_a_users_folder_among_system_paths_is_the_nodes(system, places, services, monkeypatch):
+    (path := system / "mine").mkdir()
+    monkeypatch.setattr(system_paths, "has_system_owner", lambda _: False)
+    assert host_path.find(str(path), services) == Volume(places.in_host(path), of_node=True)
 
 
-@pytest.mark.parametrize("path", ["/", "/proc", "/var/log/pods", "/mounted"])
-def test_a_path_whose_side_is_fixed_is_not_recorded(tmp_path, places, services, path):
-    use(path, replace(services, host_mounts=host_mounts.parse("project:/mounted", tmp_path)))
-    assert path_record.read(places.root) is None
+def test_without_a_root_the_top_directories_are_the_nodes(places, services):
+    services = replace(services, has_node_root=lambda: False)
+    for path in ("/", "/run", "/var", "/var/lib"):
+        assert host_path.find(path, services).path == places.in_host(Path(path))
+    assert host_path.find("/", services).inner["etc"] == read_only(Path("/etc"))
+    assert host_path.find("/var", services).inner == {}
+
+
+def test_shared_memory_is_the_nodes_but_devices_are_the_kernels(places, services):
+    assert host_path.find("/dev/shm", services) == Volume(places.host / "dev/shm", of_node=True)
+    assert host_path.find("/dev/null", services) == Volume(Path("/dev/null"))
+
+
+def test_a_node_has_the_usual_directories_and_makes_none_behind_a_link(tmp_path, places):
+    places.host.mkdir()
+    (outside := tmp_path / "outside").mkdir()
+    (places.host / "var").symlink_to(outside)
+    node_start.prepare(places)
+    assert (places.host / "tmp").stat().st_mode == 0o41777
+    assert (places.host / "mnt").stat().st_mode == 0o40755
+    assert list(outside.iterdir()) == []
 
 
 def test_a_link_in_place_of_a_system_path_makes_nothing_on_the_machine(
     tmp_path, system, places, services, monkeypatch
 ):
     (path := system / "cni").mkdir()
-    monkeypatch.setattr(node_paths, "_OF_NODE_SOFTWARE", (str(path),))
+    monkeypatch.setattr(system_paths, "OF_NODE_SOFTWARE", (str(path),))
     (own := use(path, services)).rmdir()
     own.symlink_to(new := tmp_path / "new")
     assert (use(path, services), new.exists()) == (Path(f"{places.host}{new}"), False)
@@ -139,55 +152,78 @@ def test_a_mount_of_the_nodes_files_stays_read_only_behind_a_link(places, servic
     assert host_path.find("/files/current", services) == Volume(link, read_only=True, in_read_only_mount=True)
 
 
-@pytest.mark.parametrize("prefers_machine", [False, True])
-def test_an_upgrade_finds_the_topmost_paths_with_data_of_pods(tmp_path, places, monkeypatch, prefers_machine):
-    own = Path(f"{places.host}{tmp_path}")
-    for name in ("run", "cni", "home", "dev", "missing"):
-        (own / name).mkdir(parents=True)
-        (own / name / "file").touch()
-    for name in ("run", "cni", "home", "dev"):
-        (tmp_path / name).mkdir()
-    (own / "empty").mkdir()
-    (own / "link").symlink_to("missing")
-    monkeypatch.setattr(node_paths, "_OF_KERNEL", (f"{tmp_path}/dev",))
-    monkeypatch.setattr(node_paths, "_OF_ROOT", (f"{tmp_path}/run",))
-    monkeypatch.setattr(node_paths, "_OF_NODE_SOFTWARE", (f"{tmp_path}/run", f"{tmp_path}/cni"))
-    expected = ["cni/file" if prefers_machine else "cni", "home/file", "missing", "run/file"]
-    found = node_paths.NodePaths(places).written(prefers_machine)
-    assert sorted(found) == [str(tmp_path / each) for each in expected]
-
-
-def test_format_1_is_read_and_a_newer_one_refused(places, services):
+def test_both_formats_of_the_record_are_read_and_a_newer_one_refused(places, services):
     (file := places.root / "host-paths.json").write_text(FORMAT_1)
-    found = [host_path.find(each, services).node_path for each in ("/usr/share", "/usr/lib", "/etc", "/proc")]
-    assert found == ["/usr/share", "", "", "/proc"]
-    file.write_text('{"format":2}')
+    found = [host_path.find(each, services).node_path for each in ("/usr/lib", "/etc", "/proc")]
+    assert found == ["", "", "/proc"]
+    file.write_text(FORMAT_2)
+    assert host_path.find("/srv/data/db", services).path == Path("/srv/data/db")
+    assert host_path.find("/srv/data/own/db", services).path == places.host / "srv/data/own/db"
+    assert host_path.find("/srv/database", services).path == places.host / "srv/database"
+    file.write_text('{"format":3}')
     node_start.prepare(places)
     with pytest.raises(VolumeError, match="damaged or of a newer Balsa"):
         host_path.find("/etc", services)
 
 
-def test_the_record_forgets_the_oldest_path(places, monkeypatch):
-    monkeypatch.setattr(path_record, "_MAX_PATHS", 2)
-    for path, side in (("/a", "node"), ("/b", "node"), ("/c", "node"), ("/c", "machine")):
-        path_record.add(places.root, path, side)
-    assert path_record.read(places.root).paths == {"/b": "node", "/c": "node"}
+def test_the_upgrade_shares_what_was_the_machines_and_keeps_the_data_of_nodes(tmp_path, places):
+    used, named, own, late = (tmp_path / each for each in ("used", "named", "used/own", "late"))
+    for each in (used, named, late, places.in_host(own) / "data", places.in_host(late)):
+        each.mkdir(parents=True)
+    recorded = {
+        str(used): "machine",
+        str(own): "node",
+        str(late): "node",
+        "/dev/kvm": "machine",
+        "/": "machine",
+    }
+    sides = Sides(paths=recorded)
+    never = ["/etc", "/var/lib", "/var/log", "/var/lib/kubelet", "/sys", str(tmp_path / "missing")]
+    shared = path_upgrade.machine_paths({places: sides}, [str(named), str(late), *never])
+    assert path_upgrade.converted(places, sides, shared) == Record(
+        shared=[str(named), str(used)], kept=[str(own)]
+    )
+
+
+def test_a_shared_path_keeps_a_nodes_software_apart():
+    record = Record(shared=["/opt", "/etc/cni"])
+    assert [record.shares(Path(each)) for each in ("/opt/a", "/opt/cni/bin", "/etc/cni")] == [
+        True,
+        False,
+        True,
+    ]
+
+
+def test_a_lone_node_keeps_only_its_recorded_paths(tmp_path, places, services):
+    (used := tmp_path / "used").mkdir()
+    path_record.write(places.root, Sides(paths={str(used): "machine"}))
+    node_start.prepare(places)
+    assert path_record.read(places.root) == Record(shared=[str(used)])
+    assert [use(each, services) for each in (used, tmp_path)] == [used, places.in_host(tmp_path)]
+
+
+def test_a_new_node_shares_what_the_first_one_shares(tmp_path, places):
+    path_record.write(places.root, Record(shared=["/srv"], kept=["/srv/own"]))
+    (added := Places(tmp_path / "added")).root.mkdir()
+    node_start.prepare(added, places.root)
+    assert path_record.read(added.root) == Record(shared=["/srv"])
 
 
 @pytest.mark.parametrize("release", ["new", "0.4.0", "0.5.0"])
-def test_only_an_early_cluster_writes_to_system_paths(tmp_path, places, services, release):
+def test_a_node_without_a_record_keeps_its_paths_until_the_upgrade(tmp_path, places, services, release):
     if release != "new":
         (places.root / "runtime").mkdir()
     if release == "0.5.0":
         pod_files.lay_out(places)
     (own := Path(f"{places.host}{tmp_path}/data/written")).mkdir(parents=True)
     (added := Places(tmp_path / "added")).root.mkdir()
-    for each in (places, places, added):
+    for each in (added, places, places):
         node_start.prepare(each, places.root)
         found = host_path.find("/etc", replace(services, places=each))
         assert found.node_path == ("" if release == "0.4.0" else "/etc")
     (tmp_path / "data").mkdir()
     assert use(tmp_path / "data", services) == own.parent
+    assert (use(tmp_path, services) == tmp_path) is (release != "new")
 
 
 @pytest.mark.parametrize("event", ["agent restart", "upgrade", "power off", "machine reboot"])
@@ -213,6 +249,8 @@ async def test_a_path_is_made_in_a_pods_mount_and_never_behind_its_links(tmp_pat
     bucket, root = tmp_path / "bucket", tmp_path / "view"
     (seen := Path(f"{root}{bucket}")).mkdir(parents=True)
     (seen / "link").symlink_to(tmp_path)
+    if view == "in_machine":
+        services = replace(services, host_mounts=host_mounts.parse(f"{bucket}:{bucket}", tmp_path))
     services = replace(services, pod_mounts=lambda: PodMounts(**{view: View(root, (str(bucket),))}))
     manager, pod = (
         VolumeManager(places.root, services),
@@ -223,13 +261,6 @@ async def test_a_path_is_made_in_a_pods_mount_and_never_behind_its_links(tmp_pat
     assert [each.exists() for each in (seen / "a/b", bucket, places.host)] == [True, False, False]
     assert use(bucket / "link/new", services).is_relative_to(places.host)
     assert not (tmp_path / "new").exists()
-
-
-def test_a_path_in_a_pods_mount_is_not_made_on_the_machine_afterwards(tmp_path, places, services):
-    bucket = tmp_path / "bucket"
-    mounts = PodMounts(in_machine=View(tmp_path / "view", (str(bucket),)))
-    assert use(bucket, replace(services, pod_mounts=lambda: mounts)) == bucket
-    assert (use(bucket, services), bucket.exists()) == (Path(f"{places.host}{bucket}"), False)
 
 
 def test_a_file_in_a_pods_mount_is_made_only_there(tmp_path, places, services):
@@ -282,7 +313,7 @@ def test_an_event_tells_hidden_files_from_writes_that_stay(places, services):
     hidden, written = messages
     assert hidden.startswith("/etc is the node's own")
     assert written.startswith("what the pod writes to / stays")
-    assert written.endswith("--mounts PATH:PATH")
+    assert "add PATH:PATH to the setting mounts" in written
 
 
 @pytest.mark.parametrize(
@@ -290,12 +321,10 @@ def test_an_event_tells_hidden_files_from_writes_that_stay(places, services):
     [
         ("/etc", False, True, True),
         ("/run", False, True, True),
+        ("/tmp", True, True, True),
         ("/etc", True, True, False),
         ("/etc", False, False, False),
-        *(
-            (each, False, True, False)
-            for each in ("/proc", "/tmp", "/no/such", "/var/log", "/var/lib/kubelet")
-        ),
+        *((each, False, True, False) for each in ("/proc", "/no/such", "/var/log", "/var/lib/kubelet")),
     ],
 )
 def test_an_event_says_where_writes_stay_in_the_node(services, path, read_only, has_root, is_reported):
@@ -307,7 +336,7 @@ def test_an_event_says_where_writes_stay_in_the_node(services, path, read_only, 
     host_path.report(
         {}, Mount("/v", str(found.path), read_only, found.of_node, node_path=found.node_path), services
     )
-    assert [each.endswith(f"--mounts {path}:{path}") for each in messages] == ([True] if is_reported else [])
+    assert [f"add {path}:{path} to" in each for each in messages] == ([True] if is_reported else [])
 
 
 def test_the_first_boot_keeps_what_a_saved_cluster_or_an_earlier_release_had_below_run(places):

@@ -186,7 +186,9 @@ def dialled(monkeypatch) -> Iterator[list[str]]:
 async def test_forward_reaches_only_what_a_pod_reaches(
     virtual_time, dialled, egress, offline, address, expected
 ):
-    policy = Policy(egress, [ip_network("10.96.0.0/16")], offline=offline, own_addresses=set)
+    policy = Policy(
+        egress, [ip_network("10.96.0.0/16")], offline=offline, loopback_ports=[53], own_addresses=set
+    )
     forwarders = Forwarders(
         Upstream(tuple, float), policy, lambda at, _, kind: upstream.connect(Server(at), kind, "node"), float
     )

@@ -15,18 +15,24 @@ from node.network.egress.policy import Egress, Policy
 from node.proxy.rules import Backend
 
 
-def dialer(egress):
-    policy = Policy(egress, [ip_network("10.244.0.0/16")], offline=True, own_addresses=set)
-    return Dialer(Inside(""), policy, offline=True)
+def dialer(egress, ports=(), **options):
+    policy = Policy(
+        egress, [ip_network("10.244.0.0/16")], offline=True, loopback_ports=ports, own_addresses=set
+    )
+    return Dialer(Inside(""), policy, offline=True, **options)
 
 
 @pytest.mark.parametrize("host", [HOST_ADDRESS, "host.balsa.internal"])
-async def test_this_machine_is_reached_unless_egress_is_off(host):
+async def test_this_machine_is_reached_only_at_open_ports(host):
     with socket.create_server(("127.0.0.1", 0)) as server:
-        with await dialer(Egress.ON).dial(host, server.getsockname()[1], 10) as made:
+        port, reports = server.getsockname()[1], []
+        with pytest.raises(PermissionError, match="egress"):
+            await dialer(Egress.ON, on_closed_port=reports.append).dial(host, port, 10)
+        assert reports == [port]
+        with await dialer(Egress.ON, [port]).dial(host, port, 10) as made:
             assert made.getpeername() == server.getsockname()
         with pytest.raises(PermissionError, match="egress"):
-            await dialer(Egress.OFF).dial(host, server.getsockname()[1], 10)
+            await dialer(Egress.OFF, [port]).dial(host, port, 10)
 
 
 async def test_no_name_is_resolved_offline():

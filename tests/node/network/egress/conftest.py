@@ -57,11 +57,18 @@ class World:
         egress: Egress = Egress.ON,
         *,
         offline: bool = False,
+        loopback_ports: tuple[int, ...] = (53, 80, 5432),
         second: SecondFamily | None = None,
         has_ipv6: bool = True,
     ) -> NetnsNetwork:
         """An agent's network, whose machine is `host`; again: as after a restart."""
-        policy = Policy(egress, CLUSTER, offline=offline, own_addresses=lambda: {HOST, HOST_6})
+        policy = Policy(
+            egress,
+            CLUSTER,
+            offline=offline,
+            loopback_ports=loopback_ports,
+            own_addresses=lambda: {HOST, HOST_6},
+        )
         outside = Outside(policy, self._socket, lambda: has_ipv6)
         address, directory = self._fabric.node_address(1), self._fabric.directory
         made = NetnsNetwork(directory, "node-1", address, "10.244.1.0/24", outside, second=second)

@@ -76,6 +76,20 @@ async def test_settings_that_the_node_has_inherited_are_reset(world: World, sett
 
 
 @pytest.mark.integration
+async def test_a_closed_port_of_the_hosts_loopback_is_refused_and_reported(world: World) -> None:
+    await world.echo_datagrams(world.host, 53)
+    node, reports = await world.node(loopback_ports=()), []
+    node.report_closed_ports(lambda *report: reports.append(report))
+    pod = await node.setup_pod("pod")
+    with pytest.raises(ConnectionRefusedError):
+        await ask(pod.netns_path, HOST_ADDRESS, 5432)
+    with datagram_client(pod.netns_path, HOST_ADDRESS, 53) as client:
+        client.send(b"?")
+        await eventually(lambda: len(reports) == 2, "the datagram is refused")
+    assert reports == [(pod.ips[0], 5432), (pod.ips[0], 53)]
+
+
+@pytest.mark.integration
 async def test_the_hosts_loopback_has_one_address(world: World) -> None:
     node = await world.node()
     assert node.host_address == HOST_ADDRESS

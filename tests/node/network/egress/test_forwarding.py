@@ -38,7 +38,7 @@ class World:
             each.bind("")  # asyncio takes a socket for connected if its peer has a name
         return ends
 
-    async def connect(self, destination: tuple[str, int], kind: int) -> socket.socket:
+    async def connect(self, destination: tuple[str, int], kind: int, client: str = "") -> socket.socket:
         await asyncio.sleep(1)
         if (port := destination[1]) < 200:
             raise OSError(port, "") if port else TimeoutError()
@@ -176,11 +176,15 @@ async def test_the_flow_that_was_silent_longest_makes_room(world: World, virtual
 
 
 async def test_a_connection_to_the_outside_has_keepalive_and_obeys_the_policy() -> None:
-    outside = Outside(SimpleNamespace(target={"192.0.2.1": "127.0.0.1"}.get))
+    outside = Outside(
+        SimpleNamespace(
+            target=lambda address, _: {"192.0.2.1": "127.0.0.1"}.get(address), is_port_closed=lambda *_: False
+        )
+    )
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
         for kind, has_keepalive in ((socket.SOCK_STREAM, 1), (socket.SOCK_DGRAM, 0)):
-            with await outside.connect(("192.0.2.1", port), kind) as made:
+            with await outside.connect(("192.0.2.1", port), kind, "") as made:
                 found = (
                     made.getpeername(),
                     made.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE),
@@ -188,7 +192,7 @@ async def test_a_connection_to_the_outside_has_keepalive_and_obeys_the_policy() 
                 )
                 assert found == (("127.0.0.1", port), has_keepalive, False)
     assert "Network is unreachable" in await awaited(
-        OSError, outside.connect(("192.0.2.2", 1), socket.SOCK_STREAM)
+        OSError, outside.connect(("192.0.2.2", 1), socket.SOCK_STREAM, "")
     )
 
 

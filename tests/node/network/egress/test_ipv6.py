@@ -88,7 +88,7 @@ async def error_of(namespace: str | None, address: str) -> int | None:
     ],
 )
 def test_where_an_address_leads(address: str, leads_out: bool) -> None:
-    assert Policy(Egress.ON, ()).target(address) == (address if leads_out else None)
+    assert Policy(Egress.ON, ()).target(address, 80) == (address if leads_out else None)
 
 
 ROUTES = """\

@@ -5,6 +5,7 @@ from ipaddress import IPv4Address, IPv4Network
 import pytest
 
 from node.network.addresses import HOST_ADDRESS
+from node.network.egress import loopback_ports
 from node.network.egress.policy import Egress, Policy, own_addresses
 
 CLUSTER = [IPv4Network("10.244.0.0/16"), IPv4Network("10.96.0.0/16")]
@@ -28,16 +29,45 @@ CLUSTER = [IPv4Network("10.244.0.0/16"), IPv4Network("10.96.0.0/16")]
     ],
 )
 def test_where_an_address_leads(address: str, leads_to: str | None) -> None:
-    assert Policy(Egress.ON, CLUSTER).target(address) == leads_to
-    assert Policy(Egress.OFF, CLUSTER).target(address) is None
+    assert Policy(Egress.ON, CLUSTER, loopback_ports=[80]).target(address, 80) == leads_to
+    assert Policy(Egress.OFF, CLUSTER, loopback_ports=[80]).target(address, 80) is None
     in_all = address if address.startswith("169.254") else leads_to
-    assert Policy(Egress.ALL, CLUSTER).target(address) == in_all
+    assert Policy(Egress.ALL, CLUSTER).target(address, 80) == in_all
+
+
+@pytest.mark.parametrize(
+    ("port", "is_open"), [(5432, True), (8000, True), (8010, True), (8011, False), (6443, True), (644, False)]
+)
+def test_only_listed_and_announced_ports_of_the_loopback_are_open(tmp_path, port: int, is_open: bool) -> None:
+    loopback_ports.announce(tmp_path, "supervisor", [6443])
+    ports = loopback_ports.LoopbackPorts(loopback_ports.parse("5432,8000-8010"), tmp_path)
+    policy = Policy(Egress.ON, CLUSTER, loopback_ports=ports)
+    assert policy.target(HOST_ADDRESS, port) == ("127.0.0.1" if is_open else None)
+    assert policy.is_port_closed(HOST_ADDRESS, port) is not is_open
+    assert policy.target("10.1.2.3", port) == "10.1.2.3"
+    assert Policy(Egress.ALL, CLUSTER).target(HOST_ADDRESS, port) == "127.0.0.1"
+
+
+def test_a_port_closes_when_its_owner_stops_announcing_it(tmp_path) -> None:
+    ports = loopback_ports.LoopbackPorts((), tmp_path)
+    loopback_ports.announce(tmp_path, "a", [1, 2])
+    file = loopback_ports.announce(tmp_path, "b", [3])
+    assert [each for each in range(5) if each in ports] == [1, 2, 3]
+    loopback_ports.announce(tmp_path, "a", [2])
+    file.unlink()
+    assert [each for each in range(5) if each in ports] == [2]
+
+
+@pytest.mark.parametrize("text", ["0", "65536", "9-8", "80-", "-80", "http", "1-2-3", "８０"])
+def test_a_bad_list_of_ports_is_refused(text: str) -> None:
+    with pytest.raises(ValueError, match="neither a port"):
+        loopback_ports.parse(text)
 
 
 def test_offline_ends_at_this_host() -> None:
     policy = Policy(Egress.ALL, CLUSTER, offline=True, own_addresses=lambda: {"10.1.2.3", "127.0.0.1"})
     asked = ("10.1.2.3", "10.1.2.4", "127.0.0.1", HOST_ADDRESS)
-    assert [policy.target(each) for each in asked] == ["10.1.2.3", None, None, "127.0.0.1"]
+    assert [policy.target(each, 80) for each in asked] == ["10.1.2.3", None, None, "127.0.0.1"]
 
 
 def test_the_hosts_address_is_not_inside() -> None:

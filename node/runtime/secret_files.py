@@ -1,0 +1,56 @@
+"""Deletes the plain copies of Secrets from the directory of a node whose pods have ended.
+
+These are the volumes that could not be kept in memory, and the containers' records, which have the values of
+environment variables. The next agent writes new volumes, and needs the old records only for the statuses.
+"""
+
+from __future__ import annotations
+
+import glob
+import json
+import os
+import shutil
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+_VOLUME_TYPES = ("kubernetes.io~secret", "kubernetes.io~projected")
+_CONTAINERS = "runtime/sandboxes/*/containers/*"
+_CRI_RECORDS = "cri/containers/*.json"
+# A command and its arguments may have the values of variables, through $(NAME).
+_WITHOUT_VALUES: dict[str, list[str]] = {"env": [], "command": [], "args": []}
+
+
+def volumes(node_root: Path, pod_uid: str = "") -> Iterator[Path]:
+    """Yield the directories of the secret and projected volumes of one pod, or of all pods."""
+    for each in _VOLUME_TYPES:
+        yield from _find(node_root, f"kubelet/pods/{glob.escape(pod_uid) or '*'}/volumes/{each}/*")
+
+
+def remove(node_root: Path) -> None:
+    """Delete what can be deleted. A failure must not keep a cluster from stopping."""
+    for volume in volumes(node_root):
+        shutil.rmtree(volume, ignore_errors=True)
+    for container in _find(node_root, _CONTAINERS):
+        for name in ("spec.json", "spec.json.tmp", "config.json.tmp"):
+            with suppress(OSError):
+                (container / name).unlink()
+        _blank(container / "config.json")
+    for record in _find(node_root, _CRI_RECORDS):
+        _blank(record)
+
+
+def _find(node_root: Path, pattern: str) -> list[Path]:
+    """List the matches that no symbolic link leads to, since a pod may have left one that leads anywhere."""
+    root = node_root.resolve()
+    return [each for each in root.glob(pattern) if os.path.realpath(each) == str(each)]
+
+
+def _blank(record: Path) -> None:
+    with suppress(OSError, ValueError, KeyError, TypeError):  # The next agent discards a damaged record.
+        document = json.loads(record.read_bytes())
+        if any(document["config"][each] for each in _WITHOUT_VALUES):
+            document["config"] |= _WITHOUT_VALUES
+            draft = record.with_name(f".{record.name}")
+            draft.write_text(json.dumps(document))
+            draft.replace(record)
