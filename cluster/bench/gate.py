@@ -29,6 +29,9 @@ def obstacles(runs: Mapping[str, Outcome], rows: Sequence[Row]) -> Iterator[str]
                 f"{row} cannot be checked: no cluster in {first_runs[row.step]} is known to have had the same "
                 "settings. Use the same --vary in both runs."
             )
+    for name in runs:
+        for row in _missing(name, list(runs), rows):
+            yield f"{row} cannot be checked: {name} lacks that measurement."
 
 
 def passed(rows: Sequence[Row], tolerated: float) -> str:
@@ -50,17 +53,11 @@ def mismatches(rows: Sequence[Row]) -> Iterator[str]:
                 yield f"{row} has another key distribution than {name}. Measure it with --distribution zipfian."
 
 
-def omissions(runs: Mapping[str, Outcome], rows: Sequence[Row]) -> Iterator[str]:
-    """Describe each row of a baseline that a run lacks. That alone is no obstacle."""
-    for name in runs:
-        for row in _missing(name, list(runs), rows):
-            yield f"{name} lacks the measurement of {row}, so that was not compared."
-
-
 def _missing(name: str, names: Sequence[str], rows: Sequence[Row]) -> Iterator[Row]:
     """Yield the rows of a run's baselines that it has not measured. All runs are baselines of the last."""
     own = [each for each in rows if each.run == name]
     compared = [each.baseline for each in own if each.baseline]
     baselines = names[:-1] if name == names[-1] else [each.run for each in compared]
     covered = [(each.step, each.settings) for each in (*own, *compared)]
-    return (each for each in rows if each.run in baselines and (each.step, each.settings) not in covered)
+    gated = (row for row in rows if row.run in baselines and not row.is_etcd)
+    return (row for row in gated if (row.step, row.settings) not in covered)

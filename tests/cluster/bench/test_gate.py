@@ -91,15 +91,15 @@ def test_identical_distributions_are_rarely_reported_as_different(name, comparis
     "change",
     [lambda result: result["step"].update(clients=1), lambda result: result.update(settings={"stores": "5"})],
 )
-def test_a_row_that_only_the_baseline_has_gets_a_warning(sim, change):
+def test_a_row_that_only_the_baseline_has_fails_the_gate(sim, change):
     save(sim, "main", *BASELINE)
     save(sim, "branch", *BASELINE)
     run = json.loads((sim.directory / "main").read_text())
     change(run["results"][4])
     (sim.directory / "main").write_text(json.dumps(run))
     output = sim.balsa(GATE)
-    assert "branch lacks" in output
-    assert "exit 1" not in output
+    assert "branch lacks that measurement" in output
+    assert "exit 1" in output
 
 
 @pytest.mark.parametrize(

@@ -54,8 +54,10 @@ def test_a_run_is_checked_against_the_row_of_the_same_cluster(sim, other, same, 
     save(sim, "branch", THREE_MEMBERS, {"": per_s})
     output = sim.balsa(GATE)
     assert f"{per_s / 1000:.2f} ×" in output
-    assert (PASSED in output) == passes
-    assert output.endswith("exit 1\n") != passes
+    is_complete = other.startswith("store=etcd")  # The gate does not check etcd's rows.
+    assert ("branch lacks that measurement" in output) != is_complete
+    assert (PASSED in output) == (passes and is_complete)
+    assert output.endswith("exit 1\n") != (passes and is_complete)
 
 
 def test_only_the_variant_that_the_baseline_has_measured_is_checked(sim):
