@@ -11,7 +11,6 @@ from __future__ import annotations
 import asyncio
 import math
 import os
-import warnings
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
@@ -82,7 +81,7 @@ async def _hold_lock(
 ) -> AsyncIterator[Lock]:
     if not isinstance(timeout_s, SupportsFloat | None):
         raise TypeError(f"timeout_s must be a number of seconds, not {type(timeout_s).__name__}")
-    _warn_of_bytes(name)
+    _check_name(name)
     deadline = asyncio.get_running_loop().time() + (math.inf if timeout_s is None else timeout_s)
     async with _kept(link, ttl_s) as lease:
         key = f"{name}/{lease.id:x}"
@@ -97,11 +96,10 @@ async def _hold_lock(
         await _confirm(lease, partial(_if_held, link, lock))
 
 
-def _warn_of_bytes(name: object) -> None:
-    """Warn of a lock's name in bytes. If it were decoded, the lock would not exclude older clients."""
-    if isinstance(name, bytes):
-        advice = "a lock's name must be a str: a name in bytes does not exclude the same name as text"
-        warnings.warn(advice, RuntimeWarning, stacklevel=4)
+def _check_name(name: object) -> None:
+    """Raise TypeError unless a name is text. In a key, `b"a"` and `"a"` would be two different locks."""
+    if not isinstance(name, str):
+        raise TypeError(f"the name of a lock or an election must be a str, not {type(name).__name__}")
 
 
 @asynccontextmanager
@@ -222,6 +220,7 @@ async def _deletion(link: _Link, key: bytes, after_revision: int) -> None:
 
 
 async def _read_lock_holder(link: _Link, name: str) -> Entry | None:
+    _check_name(name)
     with link.call() as client:
         first = await client.range(
             *_span(f"{name}/", True), limit=1, sort_order="ASCEND", sort_target="CREATE"

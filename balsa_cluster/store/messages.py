@@ -6,7 +6,6 @@ import asyncio
 import math
 import operator
 import time
-import warnings
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Literal, SupportsIndex, TypeVar
@@ -180,9 +179,8 @@ def _span(key: str, prefix: object, end: str | None = None) -> tuple[bytes, byte
     The empty prefix stands for all keys, and the empty `end` for the end of all keys.
     """
     first = _encoded(key)
-    if prefix and isinstance(prefix, str | bytes):
-        advice = "prefix must be a bool, and text counts as True; give the end of a range as end=..."
-        warnings.warn(advice, RuntimeWarning, stacklevel=3)
+    if isinstance(prefix, str | bytes):
+        raise TypeError("prefix must be a bool; give the end of a range as end=...")
     if end is not None:
         if prefix:
             raise ValueError("prefix and end exclude each other")

@@ -9,7 +9,6 @@ from __future__ import annotations
 import os
 import re
 import shutil
-import sys
 from argparse import ArgumentParser, Namespace, _SubParsersAction
 from collections.abc import Iterator, Sequence
 
@@ -28,35 +27,25 @@ def parse(parser: ArgumentParser, words: Sequence[str], args: Namespace) -> Name
     rest = list(words)
     parser = _find_command(parser, rest, args)
     flags, positionals, verbatim = _split(parser, iter(rest))
-    command = verbatim if parser.get_default("runs_after_dashes") and positionals else None
+    command = verbatim if parser.get_default("runs_after_dashes") else None
     if command is None:
         positionals += verbatim or ()
-        if verbatim and parser.get_default("runs_after_dashes"):
-            print(
-                "warning: the words after -- count as keys; to run a command, put the key before --",
-                file=sys.stderr,
-            )
+    elif not positionals and len(command) == 1:  # A key that begins with a dash needs `--` too.
+        positionals, command = command, None
+    elif not positionals:
+        parser.error("the key has to stand before --, and the command after it")
     elif not command:
         parser.error("a command has to follow --")
+    elif shutil.which(command[0]) is None:
+        parser.exit(1, f"{parser.prog}: cannot find the command {command[0]!r}\n")
     protected = [_DASHES if word == "--" else word for word in positionals]
     args, unknown = parser.parse_known_args([*flags, "--", *protected] if protected else flags, args)
     if unknown:
         parser.error(f"unrecognized arguments: {' '.join(unknown).replace(_DASHES, '--')}")
     vars(args).update({name: _restored(value) for name, value in vars(args).items()})
-    if command and _is_range_end(command, args):
-        print(f"warning: {command[0]} is not a program, so it counts as the end of a range", file=sys.stderr)
-        args.range_end = os.fsencode(command[0])
-    elif command:
+    if command:
         args.command = command
     return args
-
-
-def _is_range_end(command: list[str], args: Namespace) -> bool:
-    """Tell whether a watch has the form `KEY -- RANGE_END`, which 0.6.0 accepted, instead of `KEY -- COMMAND`."""
-    has_range = args.range_end is not None or args.prefix or args.from_key
-    if has_range or len(command) > 1:
-        return False
-    return os.fsencode(command[0]) > args.key and shutil.which(command[0]) is None
 
 
 def _find_command(parser: ArgumentParser, words: list[str], args: Namespace) -> ArgumentParser:

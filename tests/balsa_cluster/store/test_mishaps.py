@@ -168,14 +168,15 @@ async def test_a_revision_is_not_compared_with_bytes(store):
         await store.txn([Compare.create_revision("missing", "=", b"7")], [Delete("a", prefix=True)])
 
 
-async def test_a_key_in_place_of_the_prefix_flag_gets_a_warning(store):
+async def test_a_key_in_place_of_the_prefix_flag_deletes_nothing(store):
     await store.put("a9", "1")
-    with pytest.warns(RuntimeWarning, match="prefix must be a bool"):
+    with pytest.raises(TypeError, match="prefix must be a bool"):
         await store.txn(then=[Delete("a", "a5")])
+    assert [entry.key for entry in await store.list()] == ["a9"]
+
+
+async def test_a_lock_name_in_bytes_is_refused(store):
+    with pytest.raises(TypeError, match="must be a str, not bytes"):
+        async with store.lock(b"report"):
+            pass
     assert await store.list() == []
-
-
-async def test_a_lock_name_in_bytes_gets_a_warning_and_keeps_its_keys(store):
-    with pytest.warns(RuntimeWarning, match="must be a str"):
-        async with store.lock(b"report") as lock:
-            assert lock.key.startswith("b'report'/")

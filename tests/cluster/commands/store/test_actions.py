@@ -149,12 +149,11 @@ def test_wrong_usage(line, capsys):
         ("put k '-Da=b -Xmx1g'", {"value": b"-Da=b -Xmx1g"}),
         ("put k --password='a b'", {"value": None, "password": "a b"}),
         ("lock l -- echo a -- b", {"command": ["echo", "a", "--", "b"]}),
-        ("watch k -- reload -- -x", {"range_end": None, "command": ["reload", "--", "-x"]}),
+        ("watch k -- true -- -x", {"range_end": None, "command": ["true", "--", "-x"]}),
         ("watch k -- sh", {"range_end": None, "command": ["sh"]}),
-        ("watch k -- ./missing.sh", {"range_end": None, "command": ["./missing.sh"]}),
-        ("watch k --prefix -- missing", {"range_end": None, "command": ["missing"]}),
-        ("watch k --from-key -- missing", {"range_end": None, "command": ["missing"]}),
-        ("watch k l -- missing", {"range_end": b"l", "command": ["missing"]}),
+        ("watch k --prefix -- true", {"range_end": None, "command": ["true"]}),
+        ("watch k --from-key -- true", {"range_end": None, "command": ["true"]}),
+        ("watch k l -- true", {"range_end": b"l", "command": ["true"]}),
         ("watch -- -k", {"key": b"-k", "command": []}),
         ("get --prefix=true k", {"prefix": True}),
         ("del k --prefix --prefix=false --range", {"prefix": False}),
@@ -243,12 +242,14 @@ def test_an_unsupported_switch_before_the_command_is_named(capsys):
     assert "unrecognized arguments: --cluster" in capsys.readouterr().err
 
 
-def test_a_word_after_the_dashes_that_is_no_program_still_ends_the_range_of_a_watch(capsys):
-    args = parse("watch key1 -- key5")
-    assert (args.key, args.range_end, args.command) == (b"key1", b"key5", [])
-    assert "end of a range" in capsys.readouterr().err
+def test_a_watch_with_a_mistyped_command_fails(capsys):
+    with pytest.raises(SystemExit, match="1"):
+        parse("watch config -- relaod.sh")
+    assert "cannot find the command 'relaod.sh'" in capsys.readouterr().err
 
 
-def test_a_watch_without_a_key_before_the_dashes_says_that_it_runs_nothing(capsys):
-    assert parse("watch -- a echo").range_end == b"echo"
-    assert "count as keys" in capsys.readouterr().err
+def test_a_watch_without_a_key_before_the_dashes_takes_only_a_key(capsys):
+    assert parse("watch -- -a").key == b"-a"
+    with pytest.raises(SystemExit, match="2"):
+        parse("watch -- a echo")
+    assert "the key has to stand before --" in capsys.readouterr().err
