@@ -1,9 +1,9 @@
 """`balsa export DIR`: write a cluster's diagnostic data into a directory, for a later review. Objects and events
-are left out while no API server answers. Secrets are always left out; in the journal they are encrypted with a key
-that is not exported."""
+are left out while no API server answers. Secrets are always left out, and everything else is masked."""
 
 from __future__ import annotations
 
+import os
 import shutil
 import sys
 import time
@@ -23,6 +23,8 @@ from cluster import health
 from cluster.client import ApiClient, Refused
 from cluster.commands.hints import as_typed
 from cluster.errors import ClusterError
+from cluster.evidence import exported_secrets
+from cluster.evidence.masked_objects import ObjectMask
 from cluster.home import Home
 from cluster.lifecycle import crash_loop
 from cluster.lifecycle.progress import Progress
@@ -31,10 +33,12 @@ from cluster.past import journals, server
 from cluster.state import layout, spec_file
 from control_plane.api import meta
 from control_plane.client.blocking import discovery
+from node.agent import ended_logs
 
 POD_LOGS = ("logs/pods", "logs/ended")
 EVENTS = "events.txt"
 CONTENTS = ".exported"  # the files that were written, one a line
+_SECRETS = "secrets"
 METRICS = "metrics.k8s.io"
 LEFT_OUT = ("events.k8s.io",)  # this group serves the core group's events again
 
@@ -70,6 +74,7 @@ def export(home: Home, directory: Path) -> str:
             f"{directory} holds another cluster, whose journal this would replace; name another one"
         )
     written: set[Path] = set()
+    previous_umask = os.umask(0o077)
     try:
         directory.mkdir(parents=True, exist_ok=True)
         _remove_previous(directory)
@@ -82,14 +87,39 @@ def export(home: Home, directory: Path) -> str:
                 print(path.relative_to(directory), file=contents)
                 return path
 
-            _copy_logs(home, directory, note)
-            _write_json(note(directory / "processes.json"), crash_loop.rows(home))
-            if spec_file.is_store_only(home):
-                return ""
-            journals.copy(home, Home(directory).journal)
-            return _export_objects(home, directory, note)
+            return _write(home, directory, note)
     except (OSError, shutil.Error) as error:
         raise ClusterError(f"cannot write to {directory}: {error}") from error
+    finally:
+        os.umask(previous_umask)
+
+
+def _write(home: Home, directory: Path, note: Callable[[Path], Path]) -> str:
+    """Write the files of an export, and return why objects are missing, or "". Raises OSError."""
+    _write_json(note(directory / "processes.json"), crash_loop.rows(home))
+    if spec_file.is_store_only(home):
+        _copy_logs(home.logs, directory / EXPORTED_PROCESSES, ObjectMask(()).process_log, note)
+        return ""
+    try:
+        lists, complaints = health.guarded(home, lambda: _fetch(home))
+    except (ClusterError, CertsError) as error:
+        lists, complaints = {}, [str(error)]
+    journals.flush(home)
+    values, has_all_secrets = exported_secrets.of_journal(home)
+    values.update(exported_secrets.of_objects(obj for found in lists.values() for obj in _objects(found)))
+    mask = ObjectMask(values)
+    _copy_logs(home.logs, directory / EXPORTED_PROCESSES, mask.process_log, note)
+    if lists.pop(_SECRETS, None) is not None or has_all_secrets:
+        for logs in (node / name for node in home.nodes.glob("*/") for name in POD_LOGS):
+            _copy_logs(logs, directory / EXPORTED_PODS, mask.container_log, note)
+    elif any(home.nodes.glob("*/logs/*/*")):
+        complaints.append(
+            "the pods' logs are left out, because the Secrets that they might reveal cannot be read"
+        )
+    journals.copy(home, Home(directory).journal, mask.object)
+    if lists:
+        _write_objects({name: _masked(found, mask) for name, found in lists.items()}, directory, note)
+    return "; ".join(complaints)
 
 
 def _remove_previous(directory: Path) -> None:
@@ -108,32 +138,39 @@ def _remove_previous(directory: Path) -> None:
                     folder.rmdir()
 
 
-def _copy_logs(home: Home, directory: Path, note: Callable[[Path], Path]) -> None:
+def _copy_logs(
+    logs: Path, target: Path, mask: Callable[[bytes], bytes], note: Callable[[Path], Path]
+) -> None:
     def copy(source: str, target: str) -> None:
         with suppress(FileNotFoundError):  # the log's pod has just been deleted
-            shutil.copy2(source, note(Path(target)))
+            data = Path(source).read_bytes()
+            note(Path(target)).write_bytes(data if Path(source).name == ended_logs.ABOUT else mask(data))
 
-    of_pods = [(node / logs, EXPORTED_PODS) for node in home.nodes.glob("*/") for logs in POD_LOGS]
-    for source, name in [(home.logs, EXPORTED_PROCESSES), *of_pods]:
-        if source.is_dir():
-            shutil.copytree(source, directory / name, dirs_exist_ok=True, copy_function=copy)
+    if logs.is_dir():
+        shutil.copytree(logs, target, dirs_exist_ok=True, copy_function=copy)
+        target.chmod(0o700)
 
 
-def _export_objects(home: Home, directory: Path, note: Callable[[Path], Path]) -> str:
-    try:
-        lists, complaints = health.guarded(home, lambda: _fetch(home))
-    except (ClusterError, CertsError) as error:
-        return str(error)
+def _objects(found: dict[str, Any]) -> Iterator[dict[str, Any]]:
+    """Yield the objects of a list, with the kind that the items of built-in lists omit."""
+    kind = {"apiVersion": found["apiVersion"], "kind": found["kind"].removesuffix("List")}
+    return (kind | item for item in found["items"] or ())
+
+
+def _masked(found: dict[str, Any], mask: ObjectMask) -> dict[str, Any]:
+    return found | {"items": list(map(mask.object, _objects(found)))}
+
+
+def _write_objects(lists: dict[str, Any], directory: Path, note: Callable[[Path], Path]) -> None:
     note(directory / EVENTS).write_text("".join(_lines(lists.pop("events", {}).get("items", []))))
     (directory / "objects").mkdir(exist_ok=True)
     for name, found in lists.items():
         _write_json(note(directory / "objects" / f"{name}.json"), found)
-    return "; ".join(complaints)
 
 
 def _fetch(home: Home) -> tuple[dict[str, Any], list[str]]:
-    """Fetch the cluster's objects for `balsa export`. Return the non-empty lists by RESOURCE.GROUP, and a
-    message for each that could not be read. Raises ClusterError."""
+    """Fetch the cluster's objects for `balsa export`. Return the non-empty lists and that of Secrets by
+    RESOURCE.GROUP, and a message for each that could not be read. Raises ClusterError."""
     api, lists, complaints = ApiClient(KubeConfig.load(home.admin)), {}, []
     left_out = set(LEFT_OUT)
     for row in health.processes(home):
@@ -151,10 +188,11 @@ def _fetch(home: Home) -> tuple[dict[str, Any], list[str]]:
     groups = [each for each in api.send("GET", "/apis")["groups"] if each["name"] not in left_out]
     for version in ("v1", *(each["preferredVersion"]["groupVersion"] for each in groups)):
         for kind in discovery.of_version(version, read(discovery.root(version))):
-            if "list" not in kind.verbs or kind.resource == "secrets":
+            if "list" not in kind.verbs:
                 continue
-            if (found := read(kind.path())).get("items"):
-                lists[f"{kind.resource}.{kind.group}".removesuffix(".")] = found
+            name, found = f"{kind.resource}.{kind.group}".removesuffix("."), read(kind.path())
+            if found.get("items") or (found and name == _SECRETS):
+                lists[name] = found
     return lists, complaints
 
 

@@ -6,5 +6,6 @@ statuses   words restarts, events and connections (pure)
 routes     words what lies between a pod and the Services that it names (pure)
 edits      chooses and words what people and programs have changed
 mask       takes Secrets out of all that is quoted, and masked_cause out of an explanation (pure)
+exported_secrets  collects what an export has to mask, and masked_objects masks its objects and logs (pure)
 explained  adds evidence to an explanation of `balsa why`
 """

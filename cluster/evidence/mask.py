@@ -11,7 +11,7 @@ import base64
 import html
 import re
 from bisect import bisect_right
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cached_property
 from itertools import chain, islice
 
@@ -61,12 +61,22 @@ class Mask:
     def __call__(self, text: str) -> str:
         if not self.knows_values:
             return _WITHHELD
-        data, kept, at = text.encode(errors="replace"), list[bytes](), 0
+        return redacted(self._masked(text.encode(errors="replace"), keeps_lines=False))
+
+    def lines(self, lines: Sequence[bytes]) -> list[bytes]:
+        """Mask the lines of a text together, and return as many lines."""
+        masked = self._masked(b"\n".join(lines), keeps_lines=True).split("\n") if lines else []
+        return [redacted(line).encode() for line in masked]
+
+    def _masked(self, data: bytes, *, keeps_lines: bool) -> str:
+        pieces, at = list[bytes](), 0
         for start, end in sorted(self._spans(data, _MAX_LAYERS)):
-            if start > at or not kept:
-                kept.append(data[at:start])
+            if start > at or not pieces:
+                pieces += (data[at:start], b"***")
+            if keeps_lines:
+                pieces.append(b"\n" * data.count(b"\n", max(at, start), end))
             at = max(at, end)
-        return redacted(b"***".join([*kept, data[at:]]).decode(errors="replace"))
+        return b"".join([*pieces, data[at:]]).decode(errors="replace")
 
     @cached_property
     def sparing_names(self) -> Mask:
@@ -99,7 +109,12 @@ class Mask:
 def _parts(value: bytes) -> Iterator[bytes]:
     yield value
     yield from map(bytes.strip, value.splitlines())
-    yield from (found for each in _WITHIN_A_VALUE for found in each.findall(value))
+    yield from parts_of(value)
+
+
+def parts_of(text: bytes) -> Iterator[bytes]:
+    """Yield the credentials in a URL or a configuration file."""
+    return (found for pattern in _WITHIN_A_VALUE for found in pattern.findall(text))
 
 
 def _encodings(value: bytes) -> Iterator[bytes]:

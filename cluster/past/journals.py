@@ -1,9 +1,9 @@
-"""Opens the journal of a cluster with the cluster's keys, and copies it without them."""
+"""Opens the journal of a cluster with the cluster's keys, and copies it without its secrets."""
 
 from __future__ import annotations
 
-import shutil
 import sys
+from collections.abc import Callable
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
@@ -13,7 +13,8 @@ from cluster.errors import ClusterError, NotRunning
 from cluster.home import Home
 from cluster.past import server
 from cluster.state import spec_file
-from control_plane.journal import BadJournal, Journal, NoKey
+from control_plane.api.meta import Object
+from control_plane.journal import BadJournal, Journal, NoKey, rewriting
 from control_plane.journal.catch_up import catch_up
 from control_plane.journal.change import Decrypt
 
@@ -39,7 +40,7 @@ def up_to_date(home: Home) -> Journal:
     if not home.journal.is_dir():
         raise NotRunning(f"there is no journal in {home.root}; `balsa up` starts a cluster that has one")
     journal = of_cluster(home)
-    if home.is_running() and not _catch_up(home):
+    if home.is_running() and not flush(home):
         warn_not_recording(home)
     return journal
 
@@ -48,7 +49,7 @@ def warn_not_recording(home: Home) -> None:
     warn(f"{server.NOT_RECORDING}. {_cluster_trouble(home)}".removesuffix(". "))
 
 
-def _catch_up(home: Home) -> bool:
+def flush(home: Home) -> bool:
     """Ask the process that writes the journal to flush its latest changes, and return whether it has. It is
     not asked if the cluster is known to be unable to answer."""
     return not _cluster_trouble(home) and catch_up(home.journal) is not None
@@ -69,10 +70,9 @@ def encryption_config(home: Home) -> Path | None:
     return Path(given[-1]) if given else None
 
 
-def copy(home: Home, directory: Path) -> None:
+def copy(home: Home, directory: Path, change: Callable[[Object], Object]) -> None:
     """Copy the newest files of the cluster's journal (the record of all changes) to a directory, in place of
-    an earlier copy. The Secrets in them stay unreadable. Raises OSError."""
-    _catch_up(home)
+    an earlier copy. Each object passes through `change`, and Secrets lose their values. Raises OSError."""
     directory.mkdir(exist_ok=True)
     if home.journal.exists() and directory.samefile(home.journal):
         return
@@ -80,8 +80,9 @@ def copy(home: Home, directory: Path) -> None:
     with suppress(BadJournal):
         for segment in Journal(directory).segments():
             segment.path.unlink()
-        for each in reversed(Journal(home.journal).segments()):
-            size += Path(shutil.copy(each.path, directory)).stat().st_size
+        for segment in reversed(Journal(home.journal).segments()):
+            with (directory / segment.path.name).open("wb") as file:
+                size += sum(map(file.write, rewriting.rewritten(segment, change, warn)))
             if size > MAX_COPY_BYTES:
                 break
 

@@ -34,12 +34,17 @@ def redacted(text: str, known: Iterable[str] = ()) -> str:
     return text
 
 
+def is_telling(name: str) -> bool:
+    """Tell whether a name such as `password` or `apiKey` says that its value is secret."""
+    return re.search(_TELLING_NAME, name) is not None
+
+
 def secret_values(document: object, is_secret: bool = False) -> Iterator[str]:
     """Yield the scalars of a document that lie below a key such as `password` or `apiKey`, or else all of them if
     it `is_secret`."""
     if isinstance(document, dict):
         for key, value in document.items():
-            yield from secret_values(value, is_secret or bool(re.search(_TELLING_NAME, str(key))))
+            yield from secret_values(value, is_secret or is_telling(str(key)))
     elif isinstance(document, list):
         for value in document:
             yield from secret_values(value, is_secret)

@@ -11,6 +11,7 @@ segment     one file, read
 journal     all of them: `Journal.changes(since, until, object)` and `Journal.state(moment)`
 doubts      why a state may be wrong: gaps, damage, a clock that went back
 catch_up    asks the recorder for the changes of the last second
+rewriting   a copy of a file with other values, for an export
 change      one change as readers get it, and what it has changed
 
 Anyone who can read the files can read every object except Secrets. This package does not depend on a server or its

@@ -46,7 +46,8 @@ def test_objects_and_events_but_no_secrets(sim):
     sim.balsa("down")
     assert sim.balsa("export out") == (
         "2> balsa: wrote logs and the journal to out, but not all objects: no cluster is running "
-        "in HOME; `balsa up` starts one\n"
+        "in HOME; `balsa up` starts one; the pods' logs are left out, because the Secrets that they might "
+        "reveal cannot be read\n"
         "exit 1\n"
     )
     assert sorted(each.name for each in (sim.directory / "out").iterdir()) == [
@@ -54,7 +55,6 @@ def test_objects_and_events_but_no_secrets(sim):
         "components",
         "journal",
         "mine.txt",
-        "pods",
         "processes.json",
     ]
 

@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from operator import attrgetter
 from pathlib import Path
 from string import ascii_lowercase
 
@@ -11,7 +12,7 @@ from cluster.chaos import changes
 from cluster.home import Home
 from cluster.past import history_text, journals
 from cluster.past.change_filter import ChangeFilter
-from control_plane.journal import Kind, Reference
+from control_plane.journal import Journal, Kind, NoKey, Reference
 from control_plane.journal.change import Change, Difference
 from tests.cluster.past import recorded
 from tests.cluster.past.recorded import BEGINS_MS, Recorder
@@ -222,9 +223,9 @@ def test_a_copy_has_the_newest_files_in_place_of_the_earlier_ones(shop, monkeypa
     size_bytes = newer.stat().st_size
     for limit_bytes, expected in ((size_bytes, [older.name, newer.name]), (size_bytes - 1, [newer.name])):
         monkeypatch.setattr(journals, "MAX_COPY_BYTES", limit_bytes)
-        journals.copy(shop.home, shop.directory / "copy")
+        journals.copy(shop.home, shop.directory / "copy", dict)
         assert names_in(shop.directory / "copy") == expected
-    journals.copy(shop.home, shop.home.journal)
+    journals.copy(shop.home, shop.home.journal, dict)
     assert older.exists()
 
 
@@ -245,3 +246,21 @@ def test_an_annotation_that_is_written_with_the_status_counts_as_status(verb, fi
     states, web = ({"metadata": {}}, {"metadata": {field: {"a": "1"}}}), Reference("", "pods", "shop", "web")
     change = Change(1, 0, web, Kind.MODIFIED, "", verb, "", 0, *states, lambda _, it: it)
     assert len(ChangeFilter(None, "", with_status=False).of([change])) == count
+
+
+def test_a_copy_keeps_every_change_with_other_values_and_no_secrets(sim):
+    with Recorder(sim.home, ("/configmaps/default/old", {"data": {"a": "plain"}})) as recorder:
+        recorder.note("/secrets/default/db", {"data": {"a": "cGxhaW4="}})
+        recorder.note("/configmaps/default/old", {"data": {"a": "plain too"}}, cause=11)
+        recorder.note("/configmaps/default/old", None)
+    journals.copy(sim.home, sim.directory / "copy", lambda obj: obj | {"data": {"a": "***"}})
+    original, copy = (
+        journals.of_cluster(sim.home),
+        Journal(sim.directory / "copy", sim.home.pki / "journal.key"),
+    )
+    described = attrgetter("revision", "time_ms", "object", "kind", "user", "verb", "agent", "cause")
+    assert list(map(described, copy.changes())) == list(map(described, original.changes()))
+    secret, edit, _ = copy.changes()
+    assert edit.before()["data"] == edit.after()["data"] == {"a": "***"}
+    with pytest.raises(NoKey):
+        secret.after()

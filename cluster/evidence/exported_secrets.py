@@ -1,0 +1,40 @@
+"""Collects every secret that an export has to mask, also those that exist only in the cluster's history."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+
+from cluster.evidence import masked_objects
+from cluster.evidence.edits import UNREADABLE
+from cluster.evidence.mask import values_of
+from cluster.home import Home
+from cluster.past import journals
+from control_plane.api.meta import Object
+
+# These kinds change often, and define no secrets.
+_WITHOUT_SECRETS = ("/events/", "/endpoints/", "coordination.k8s.io/", "discovery.k8s.io/", "/nodes/")
+
+
+def of_objects(objects: Iterable[Object]) -> Iterator[bytes]:
+    for obj in objects:
+        yield from values_of([obj]) if obj.get("kind") == "Secret" else masked_objects.secrets_in(obj)
+
+
+def of_journal(home: Home) -> tuple[set[bytes], bool]:
+    """Return the secrets in all versions of all objects, and whether the journal has shown every Secret."""
+    values: set[bytes] = set()
+    is_complete = False
+    with suppress(*UNREADABLE):
+        journal = journals.of_cluster(home)
+        unread = 0
+        for segment in journal.segments():
+            for entry in segment.entries(on_damage=journals.warn):
+                if entry.value is None or entry.object.startswith(_WITHOUT_SECRETS):
+                    continue
+                try:
+                    values.update(of_objects([journal.read(entry.object, entry.value)]))
+                except UNREADABLE:
+                    unread += 1
+        is_complete = bool(journal.segments()) and not unread
+    return values, is_complete
