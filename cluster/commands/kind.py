@@ -110,6 +110,7 @@ def _create_cluster(call: _Call) -> None:
         home = Home.named(described.name)
         clusters.check_free(home.name)
         path = contexts.target(home, call.text("kubeconfig"), os.environ)
+        kubeconfigs.check_replaceable(path, f"kind-{home.name}")
         for each in described.warnings:
             call.say(f"warning: {each}")
         call.say(f"Creating cluster {quoted(home.name)} ...")
@@ -145,8 +146,7 @@ def _start(call: _Call, home: Home, chosen: dict[str, object]) -> None:
 
 
 def _set_context(call: _Call, cluster: Cluster, path: Path) -> str:
-    if warning := contexts.export(cluster, path, is_internal=call.is_on("internal")):
-        call.say(f"warning: {warning}")
+    contexts.export(cluster, path, is_internal=call.is_on("internal"))
     context = kubeconfigs.context_name(*cluster)
     call.say(f"Set kubectl context to {quoted(context)}")
     return context

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import os
 import shlex
-import stat
 import sys
 import time
 from argparse import ArgumentParser, ArgumentTypeError, Namespace
-from pathlib import Path
 
 from certs.errors import CertsError
 from cluster import health
@@ -71,22 +69,11 @@ def run(args: Namespace) -> int:
         print(f"the current context in {path} is {now}")
         if before and before != now:
             print(f"to switch back: kubectl config use-context {shlex.quote(before)}")
-        _warn_of_readers(path)
     elif args.content:
         print(home.kubeconfig.read_text(), end="")
     else:
         print(home.kubeconfig)
     return 0
-
-
-def _warn_of_readers(path: Path) -> None:
-    """Warn if other users may read the kubeconfig. Its mode is left as it is, as kubectl leaves it."""
-    if path.stat().st_mode & (stat.S_IRGRP | stat.S_IROTH):
-        print(
-            f"warning: other users may read {path}, which now has the key of this cluster's administrator; "
-            f"to prevent that: chmod 600 {shlex.quote(str(path))}",
-            file=sys.stderr,
-        )
 
 
 def _print_guest_kubeconfig(home: Home, spec: ClusterSpec, args: Namespace) -> int:

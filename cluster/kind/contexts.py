@@ -41,14 +41,7 @@ def credentials(cluster: Cluster, *, is_internal: bool) -> KubeConfig:
     return replace(admin, server=internal) if is_internal else admin
 
 
-def export(cluster: Cluster, path: Path, *, is_internal: bool = False) -> str:
-    """Make a cluster the current context of a kubeconfig. Return a warning if another cluster's context had its
-    name, or "". Raises ClusterError, CertsError."""
-    if path == Path(os.devnull):  # scripts that want no context name this file
-        return ""
-    name, config = kubeconfigs.context_name(*cluster), credentials(cluster, is_internal=is_internal)
-    is_taken = kubeconfigs.leads_elsewhere(path, name, config)
-    kubeconfigs.merge(*cluster, path, config)
-    if not is_taken:
-        return ""
-    return f"{name} in {path} led to another cluster; if that is a real kind's, its `export kubeconfig` restores it"
+def export(cluster: Cluster, path: Path, *, is_internal: bool = False) -> None:
+    """Make a cluster the current context of a kubeconfig. Raises ClusterError, CertsError."""
+    if path != Path(os.devnull):  # scripts that want no context name this file
+        kubeconfigs.merge(*cluster, path, credentials(cluster, is_internal=is_internal))

@@ -77,14 +77,14 @@ def _is_of_real_kind(path: Path, home: Home, spec: ClusterSpec) -> bool:
     has created.
     """
     try:
-        return spec.is_of_kind and leads_elsewhere(
+        return spec.is_of_kind and _leads_elsewhere(
             path, context_name(home, spec), KubeConfig.load(home.admin)
         )
     except Unreadable:
         return True
 
 
-def leads_elsewhere(path: Path, name: str, admin: KubeConfig) -> bool:
+def _leads_elsewhere(path: Path, name: str, admin: KubeConfig) -> bool:
     """Tell whether a kubeconfig has a cluster of this name with another CA than `admin`'s. Return False if the file
     cannot be read.
     """
@@ -94,6 +94,29 @@ def leads_elsewhere(path: Path, name: str, admin: KubeConfig) -> bool:
             base64.b64encode(admin.ca_data).decode(),
         )
     return False
+
+
+def check_replaceable(path: Path, name: str) -> None:
+    """Raise ClusterError if a kubeconfig has entries of this name that Balsa did not write, as a real kind does."""
+    with contextlib.suppress(Unreadable, OSError):  # A merge reports a file that cannot be read.
+        text = _read(path)
+        if kubeconfig_merge.remove(text, name) != text and not _is_balsas(
+            kubeconfig_merge.authority(text, name)
+        ):
+            raise ClusterError(
+                f"{path} has a context {name} of another cluster, and was not changed; choose another name, or "
+                f"delete that cluster or its context first"
+            )
+
+
+def _is_balsas(authority: str | None) -> bool:
+    from cryptography import x509  # most commands do without it
+
+    try:
+        certificate = x509.load_pem_x509_certificate(base64.b64decode(authority or ""))
+    except ValueError:
+        return False
+    return certificate.subject.rfc4514_string() == "CN=balsa-ca"
 
 
 def _server_urls(spec: ClusterSpec) -> dict[str, str]:
@@ -106,7 +129,11 @@ def _renew_copy(path: Path, name: str, admin: KubeConfig, servers: Mapping[str, 
     updates that too."""
     with contextlib.suppress(Unreadable, OSError, ClusterError):
         real = path.resolve()
-        if not _has(text := _read(real), name) or kubeconfig_merge.has_comments(text):
+        if not _has(text := _read(real), name):
+            return
+        if not _is_private(real):
+            real.chmod(PRIVATE_MODE)
+        if kubeconfig_merge.has_comments(text):
             return
         with _locked(real):
             text = _read(real)
@@ -127,6 +154,8 @@ def merge(home: Home, spec: ClusterSpec, path: Path, access: KubeConfig | None =
         real.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
         with _locked(real):
             text = _read(real)
+            if _is_of_real_kind(real, home, spec):
+                check_replaceable(real, name)
             before = kubeconfig_merge.current_context(text)
             kept = kubeconfig_merge.remove(text, name) if spec.is_of_kind else text
             merged = kubeconfig_merge.merge(
@@ -136,7 +165,7 @@ def merge(home: Home, spec: ClusterSpec, path: Path, access: KubeConfig | None =
                 make_current=True,
                 servers=_server_urls(spec),
             )
-            if merged != text:
+            if merged != text or not _is_private(real):
                 _replace_keeping_backup(real, text, merged)
     except Unreadable as error:
         raise ClusterError(f"cannot merge into {path}: {error}; the file was not changed") from error
@@ -217,9 +246,14 @@ def _replace_keeping_backup(path: Path, text: str, merged: str) -> None:
     _write_like(previous, path, merged)
 
 
+def _is_private(path: Path) -> bool:
+    return not path.stat().st_mode & (stat.S_IRWXG | stat.S_IRWXO)
+
+
 def _write_like(previous: os.stat_result | None, path: Path, text: str) -> None:
-    """Write a file with the mode and owner of a previous one, so that `sudo` does not take it from its user."""
-    write_atomic(path, text.encode(), stat.S_IMODE(previous.st_mode) if previous else PRIVATE_MODE)
+    """Write a file that only its owner can read, because it holds keys. The owner is that of the previous file, so
+    that `sudo` does not take it from its user."""
+    write_atomic(path, text.encode(), PRIVATE_MODE)
     if previous:
         with contextlib.suppress(OSError):  # only root can give a file away
             os.chown(path, previous.st_uid, previous.st_gid, follow_symlinks=False)

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from certs.ca import CertificateAuthority
 from certs.kubeconfig import KubeConfig
 from cluster import cli
 from cluster.errors import ClusterError
@@ -103,10 +104,27 @@ def test_the_context_of_a_real_kind_is_neither_renewed_nor_removed(kind, name):
     assert path.read_text() == before
 
 
-def test_replacing_the_context_of_a_real_kind_is_said(kind):
-    KubeConfig("https://127.0.0.1:1", b"real").write("a", "kind-demo")
-    messages = [kind(["export", "kubeconfig", "-n", "demo"], {"KUBECONFIG": "a"})[2] for _ in range(2)]
-    assert ["led to another cluster" in each for each in messages] == [True, False]
+@pytest.mark.parametrize(
+    ("line", "name"), [("export kubeconfig -n demo", "demo"), ("create cluster", "kind")]
+)
+def test_the_context_of_a_real_kind_is_not_replaced(kind, line, name):
+    KubeConfig("https://127.0.0.1:1", CertificateAuthority.create("kubernetes").cert_pem).write(
+        "a", f"kind-{name}"
+    )
+    before = Path("a").read_text()
+    status, _, message = kind(line.split(), {"KUBECONFIG": "a"})
+    assert status == 1
+    assert f"has a context kind-{name} of another cluster" in message
+    assert Path("a").read_text() == before
+    assert not Home.named("kind").root.exists()
+
+
+def test_the_context_of_an_earlier_balsa_cluster_is_replaced(kind):
+    KubeConfig("https://127.0.0.1:1", CertificateAuthority.create("balsa-ca").cert_pem).write(
+        "a", "kind-demo"
+    )
+    assert kind(["export", "kubeconfig", "-n", "demo"], {"KUBECONFIG": "a"})[0] == 0
+    assert KubeConfig.load(Path("a")).server != "https://127.0.0.1:1"
 
 
 @pytest.mark.parametrize("line", ["create cluster", "export kubeconfig -n demo"])

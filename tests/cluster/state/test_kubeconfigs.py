@@ -145,21 +145,19 @@ def test_the_users_copy_is_renewed_with_the_certificate(
 
 
 @pytest.mark.costly
-@pytest.mark.parametrize(("mode", "is_warned"), [(0o600, False), (0o640, True), (0o604, True)])
-def test_a_merge_keeps_the_mode_as_kubectl_does_and_warns_of_other_readers(
-    mode: int,
-    is_warned: bool,
-    tmp_path: Path,
-    monkeypatch: pytest.MonkeyPatch,
-    capsys: pytest.CaptureFixture[str],
-) -> None:
+@pytest.mark.parametrize("mode", [0o600, 0o640, 0o604])
+def test_a_merged_kubeconfig_is_private(mode: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     home, _ = cluster_in(tmp_path / "c")
     (path := tmp_path / "config").touch()
     path.chmod(mode)
     monkeypatch.setenv("BALSA_HOME", str(home.root))
     monkeypatch.setenv("KUBECONFIG", str(path))
-    assert kubeconfig.run(Namespace(merge=True, user=None, role=None, namespace=None, valid_for=None)) == 0
-    assert (path.stat().st_mode & 0o777, f"chmod 600 {path}" in capsys.readouterr().err) == (mode, is_warned)
+    for _ in range(2):  # The second merge changes no entry.
+        assert (
+            kubeconfig.run(Namespace(merge=True, user=None, role=None, namespace=None, valid_for=None)) == 0
+        )
+        assert path.stat().st_mode & 0o777 == 0o600
+        path.chmod(mode)
 
 
 @pytest.fixture
