@@ -24,6 +24,8 @@ _PRIVATE_NAMES = {
     "component_base": "_balsa_base",
     "control_plane": "_balsa_control_plane",
     "cluster": "_balsa_launcher",
+    "certs": "_balsa_certs",
+    "node": "_balsa_node",
 }
 
 

@@ -27,6 +27,7 @@ UNWANTED = (
 # Each would lead a program to another cluster than KUBECONFIG and BALSA_HOME name; the last two are set in pods.
 MISLEADING = (
     "BALSA_NAME",
+    "BALSA_STORE_HOME",
     "BALSA_AT",
     "HELM_KUBEAPISERVER",
     "HELM_KUBECONTEXT",

@@ -81,7 +81,8 @@ class _Tests:
         self._pointed = wanted
         self._variables.close()
         if uses_store:
-            home = {} if uses_cluster else {"BALSA_HOME": str(self._cluster._balsa.home), "BALSA_NAME": None}
+            root = str(self._cluster._balsa.home)
+            home = {"BALSA_STORE_HOME": root} if uses_cluster else {"BALSA_HOME": root, "BALSA_NAME": None}
             store = ambient._leading_to_store(self._cluster._balsa.store_variables())
             self._variables.enter_context(ambient._variables({**store, **home}))
 

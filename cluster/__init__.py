@@ -11,6 +11,7 @@ bottom, each layer imports only those below it:
     machines/           joining other machines, and inviting them
     sweep/, envtest/    for authors of operators
     chaos/, dashboard/  the engines behind the larger commands, with saved/, log_view/, past/, snapshots/ and why/
+    choice/             the rules that find the cluster and the store that a command means
     evidence/           what was observed of pods, for `balsa why`, `chaos` and `up`; it imports why/
     report/             the page and the charts of the HTML reports
     lifecycle/          starting a cluster and changing it, seen from the command that waits for it

@@ -47,6 +47,10 @@ from component_base.program.waiting import Polls
 HOME_VARIABLE = "BALSA_HOME"
 NAME_VARIABLE = "BALSA_NAME"
 CLUSTERS_VARIABLE = "BALSA_CLUSTERS"
+# `balsa env` repeats the name or the directory that it exports here, so that it can be told from the user's own.
+SELECTED_VARIABLE = "BALSA_SELECTED_BY_ENV"
+# A test can have both a cluster and a separate store. This is the state directory of that store.
+STORE_HOME_VARIABLE = "BALSA_STORE_HOME"
 NAME_PATTERN = r"[a-z0-9]([a-z0-9.-]{0,38}[a-z0-9])?"
 DEFAULT_NAME = ".balsa"
 UNIX_PATH_LIMIT_BYTES = 107
@@ -133,6 +137,11 @@ class Home:
         """Return the name of the cluster, or "" for one that is known by its directory."""
         return self.root.name if self.root.parent == clusters_directory() else ""
 
+    @property
+    def label(self) -> str:
+        """Return what messages call the cluster: its name, or else its directory."""
+        return self.name or str(self.root)
+
     @classmethod
     def named(cls, name: str) -> Home:
         """Return the state directory of a named cluster, which may not exist. Raises ClusterError for an
@@ -147,10 +156,14 @@ class Home:
         """Return the state directory: `$BALSA_HOME`, else that of the cluster `$BALSA_NAME`, else `.balsa` in the
         working directory. Raises ClusterError.
         """
-        if not os.environ.get(HOME_VARIABLE) and (name := os.environ.get(NAME_VARIABLE)):
-            return cls.named(name)
+        if root := os.environ.get(HOME_VARIABLE):
+            return cls._at(root)
+        return cls.named(name) if (name := os.environ.get(NAME_VARIABLE)) else cls._at(DEFAULT_NAME)
+
+    @classmethod
+    def _at(cls, root: str) -> Home:
         try:
-            return cls(Path(os.environ.get(HOME_VARIABLE) or DEFAULT_NAME))
+            return cls(Path(root))
         except FileNotFoundError as error:
             raise ClusterError(
                 "the working directory does not exist any more; change to another one"
@@ -158,21 +171,20 @@ class Home:
 
     @classmethod
     def find(cls) -> Home:
-        """Return the state directory as `resolve` does, but if the working directory has no cluster, use the
-        nearest directory above that has one.
-        """
-        here = cls.resolve()
-        return here if here._owner() is not None else cls.find_above(here) or here
+        """Return the state directory that `$BALSA_HOME` or `$BALSA_NAME` selects, or else the `nearest` one."""
+        return (
+            cls.resolve() if os.environ.get(HOME_VARIABLE) or os.environ.get(NAME_VARIABLE) else cls.nearest()
+        )
 
     @classmethod
-    def find_above(cls, here: Home) -> Home | None:
-        """Find the nearest cluster of this user in the directories above; another user's could send kubectl
-        anywhere. Return None if there is none, or if `$BALSA_HOME` or `$BALSA_NAME` selects a cluster.
-        """
-        if os.environ.get(HOME_VARIABLE) or os.environ.get(NAME_VARIABLE):
-            return None
+    def nearest(cls) -> Home:
+        """Return `.balsa` in the working directory. If that has no cluster, use the nearest one above that has a
+        cluster of this user; another user's could send kubectl anywhere."""
+        here = cls._at(DEFAULT_NAME)
+        if here._owner() is not None:
+            return here
         above = (cls(parent / DEFAULT_NAME) for parent in here.root.parent.parents)
-        return next((each for each in above if each._owner() == os.geteuid()), None)
+        return next((home for home in above if home._owner() == os.geteuid()), here)
 
     def _owner(self) -> int | None:
         """Return the UID of the cluster's owner, or None if there is no cluster or it cannot be accessed."""

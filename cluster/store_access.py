@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -38,9 +39,14 @@ class StoreAccess:
     def of(cls, home: Home, spec: ClusterSpec) -> StoreAccess:
         """Return the access to the cluster's etcd if it has one, and else to its own store."""
         if spec.etcd_servers:
-            return cls(*(getattr(spec, f"etcd_{name}") for name in cls.__slots__))
+            return cls.of_etcd(spec)
         files = (str(home.pki / name) for name in ("store-ca.crt", "store-client.crt", "store-client.key"))
         return cls(",".join(spec.store_endpoints()), *files)
+
+    @classmethod
+    def of_etcd(cls, spec: ClusterSpec) -> StoreAccess:
+        """Return the access to the existing etcd of a cluster that has one."""
+        return cls(*(getattr(spec, f"etcd_{name}") for name in cls.__slots__))
 
     @property
     def endpoints(self) -> list[str]:
@@ -58,6 +64,13 @@ class StoreAccess:
         given = {"ENDPOINTS": self.servers, "CACERT": self.cafile, "CERT": self.certfile, "KEY": self.keyfile}
         given["USER"] = f"{login.user}:{login.password}" if login else ""
         return {f"ETCDCTL_{name}": value for name, value in given.items() if value}
+
+    def etcdctl(self) -> str:
+        """Return the beginning of a shell command that runs etcdctl on this store, whatever variables are set.
+        etcdctl asks for the password."""
+        given = {"endpoints": self.servers, "cacert": self.cafile, "cert": self.certfile, "key": self.keyfile}
+        flags = [f"--{name}={value}" for name, value in (given | {"user": self.user}).items() if value]
+        return f'env -i PATH="$PATH" etcdctl {shlex.join(flags)}'
 
     def context(self) -> ssl.SSLContext:
         """Build the store client's TLS context. Raises certs.errors.Unreadable."""

@@ -15,21 +15,26 @@ import json
 from collections.abc import Mapping, Sequence
 
 ENDPOINTS = "ETCDCTL_ENDPOINTS"
+DISCOVERY = "ETCDCTL_DISCOVERY_SRV"
+CA = "ETCDCTL_CACERT"
+USER = "ETCDCTL_USER"
 ADDED = "BALSA_ADDED_VARIABLES"  # Its value is a JSON object of the added variables.
 DEFAULTS = "BALSA_DEFAULT_VARIABLES"  # Its value is a JSON object of the variables that are not exported.
 # Among the defaults, this key lists the variables that the user had exported for another store.
 _FOREIGN = "foreign"
 # Without any endpoints, clients try 127.0.0.1:2379, where a live store may listen. Nothing can listen here.
-NOWHERE = "unix:///dev/null/a-past-state-has-no-store"
-_LOCATIONS = (ENDPOINTS, "ETCDCTL_DISCOVERY_SRV")
-_CERTIFICATE = ("ETCDCTL_CERT", "ETCDCTL_KEY")
-_USER, _PASSWORD = _LOGIN = ("ETCDCTL_USER", "ETCDCTL_PASSWORD")
+NOWHERE = "unix:///dev/null/no-store-is-selected"
+_LOCATIONS = (ENDPOINTS, DISCOVERY)
+CERT = "ETCDCTL_CERT"
+_CERTIFICATE = (CERT, "ETCDCTL_KEY")
+PASSWORD = "ETCDCTL_PASSWORD"  # noqa: S105 - this is the name of a variable
+_LOGIN = (USER, PASSWORD)
 # A password is not among these. It has no effect without a user, and a script may use it for several stores.
 OF_A_STORE = (
     *_LOCATIONS,
     *_CERTIFICATE,
-    _USER,
-    "ETCDCTL_CACERT",
+    USER,
+    CA,
     "ETCDCTL_DISCOVERY_SRV_NAME",
     "ETCDCTL_AUTH_JWT_TOKEN",
 )
@@ -38,7 +43,7 @@ OF_A_STORE = (
 def misleading(own: Mapping[str, str]) -> tuple[str, ...]:
     """Return the names of the variables that could keep a client from the store with the variables `own`."""
     # Balsa's user includes its password. With a separate password, etcdctl would take all of that as the name.
-    return (*OF_A_STORE, _PASSWORD) if _USER in own else OF_A_STORE
+    return (*OF_A_STORE, PASSWORD) if USER in own else OF_A_STORE
 
 
 def replaced(inherited: Mapping[str, str], own: Mapping[str, str]) -> dict[str, str]:
@@ -46,7 +51,7 @@ def replaced(inherited: Mapping[str, str], own: Mapping[str, str]) -> dict[str, 
 
     A login that was exported without any endpoints belongs to no other store, so it stays.
     """
-    dropped = set(misleading(own)) if inherited.keys() & _LOCATIONS else set(misleading(own)) - {_USER}
+    dropped = set(misleading(own)) if inherited.keys() & _LOCATIONS else set(misleading(own)) - {USER}
     return {name: value for name, value in inherited.items() if name not in dropped} | {**own}
 
 
@@ -107,8 +112,18 @@ def completed(inherited: Mapping[str, str], own: Mapping[str, str]) -> dict[str,
     if the user's variables name another store."""
     if names_another_store(inherited, own[ENDPOINTS]):
         return dict(inherited)
-    chosen = {name for group in (_CERTIFICATE, _LOGIN) if group[0] in inherited for name in group}
-    return {name: value for name, value in own.items() if name not in chosen} | {**inherited}
+    return overridden(own, inherited)
+
+
+def overridden(variables: Mapping[str, str], chosen: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables with the chosen ones in their place. A certificate takes its key with it."""
+    dropped = _CERTIFICATE if CERT in chosen else ()
+    return {name: value for name, value in variables.items() if name not in dropped} | {**chosen}
+
+
+def of_user(variables: Mapping[str, str]) -> dict[str, str]:
+    """Return the environment without what Balsa has added, and without what Balsa's defaults replace."""
+    return without_added(without_foreign(variables))
 
 
 def record_of(added: Mapping[str, str]) -> dict[str, str]:
@@ -130,7 +145,7 @@ def for_flags(variables: Mapping[str, str], arguments: Sequence[str]) -> dict[st
     """Return the environment for etcdctl with these arguments. A flag removes the added variable for the same
     setting. If the flags or the user's variables name another store, all added variables are removed."""
     given, variables = variables, with_defaults(variables)
-    flags, users = _flags_as_variables(arguments), without_added(variables)
+    flags, users = flags_as_variables(arguments), without_added(variables)
     if names_another_store(users | flags, _added(variables).get(ENDPOINTS, variables.get(ENDPOINTS, ""))):
         return without_added(given)
     chosen = (users | flags).keys()
@@ -142,7 +157,7 @@ def _added(variables: Mapping[str, str]) -> dict[str, str]:
     return dict(json.loads(variables.get(ADDED) or "{}"))
 
 
-def _flags_as_variables(arguments: Sequence[str]) -> dict[str, str]:
+def flags_as_variables(arguments: Sequence[str]) -> dict[str, str]:
     """Return etcdctl's connection flags among the arguments, under the names of their variables."""
     found: dict[str, str] = {}
     for word, following in zip(arguments, (*arguments[1:], ""), strict=False):
@@ -160,6 +175,12 @@ def names_another_store(variables: Mapping[str, str], endpoints: str) -> bool:
     """Tell whether the variables name a store that has none of these comma-separated endpoints."""
     is_named = bool(variables.keys() & _LOCATIONS)
     return is_named and not _addresses(variables.get(ENDPOINTS, "")) & _addresses(endpoints)
+
+
+def among(endpoints: str, known: Sequence[str]) -> list[str]:
+    """Return those of the comma-separated endpoints that have the address of a known one."""
+    addresses = _addresses(",".join(known))
+    return [endpoint.strip() for endpoint in endpoints.split(",") if _addresses(endpoint) & addresses]
 
 
 def _addresses(endpoints: str) -> set[tuple[str, str]]:

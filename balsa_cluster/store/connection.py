@@ -4,10 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-import shlex
 import ssl
-import subprocess
-import sys
 import threading
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
@@ -16,7 +13,6 @@ from pathlib import Path
 from typing import Any, SupportsFloat, TypeVar
 
 from balsa_cluster._library import load
-from balsa_cluster.balsa import COMMAND, TIMEOUT_S
 from balsa_cluster.store._library import client as library
 from balsa_cluster.store._library import etcdctl_flags, login
 from balsa_cluster.store.blocking import BlockingStore, _Loop
@@ -26,8 +22,6 @@ from balsa_cluster.store.errors import StoreError, Unavailable
 _File = str | os.PathLike[str] | None
 _Stack = TypeVar("_Stack", ExitStack, AsyncExitStack)
 _PREFIX = "ETCDCTL_"
-_NOWHERE: str = load("cluster.store_variables").NOWHERE
-_with_defaults = load("cluster.store_variables").with_defaults
 # These are the open blocks, each with the thread or task that has opened it. No collection of garbage ends one.
 _blocks: list[tuple[Connection, object, ExitStack]] = []
 _async_blocks: list[tuple[Connection, object, AsyncExitStack]] = []
@@ -43,8 +37,8 @@ def connect(
     timeout_s: float = 5.0,
 ) -> Connection:
     """Return a connection to an etcd v3 store, which `with` or `async with` opens. The arguments are
-    etcdctl's flags, so `user` is "NAME:PASSWORD". Without `endpoints`, etcdctl's variables are read, or else
-    the store is that of the cluster which `balsa status` shows. A request fails when no member has answered
+    etcdctl's flags, so `user` is "NAME:PASSWORD". Without `endpoints`, the store is the one that `balsa store`
+    would use. A request fails when no member has answered
     it within `timeout_s`."""
     if not isinstance(timeout_s, SupportsFloat):
         raise TypeError(f"timeout_s must be a number of seconds, not {type(timeout_s).__name__}")
@@ -88,14 +82,7 @@ class Connection:
 
     @asynccontextmanager
     async def _open_store(self) -> AsyncIterator[Store]:
-        settings = dict(self._given)
-        if "ENDPOINTS" not in settings:
-            found = _settings_from_variables(_with_defaults(os.environ))
-            if found.get("ENDPOINTS") == _NOWHERE:
-                raise Unavailable(
-                    "`balsa at` and `balsa open` have no store; pass endpoints to use a live one"
-                )
-            settings = (found if "ENDPOINTS" in found else await asyncio.to_thread(_of_cluster)) | settings
+        settings = self._given if "ENDPOINTS" in self._given else await asyncio.to_thread(_found, self._given)
         make = partial(_client, settings, self._timeout_s)
         store = Store(make(), make)
         try:
@@ -104,24 +91,19 @@ class Connection:
             await store._link.close()
 
 
+def _found(given: Mapping[str, str]) -> dict[str, str]:
+    """Return the settings of the store that `balsa store` would use with these settings. Raises Unavailable."""
+    try:
+        choice = load("cluster.choice.stores").find({_PREFIX + name: value for name, value in given.items()})
+    except load("cluster.errors").ClusterError as error:
+        raise Unavailable(f"no endpoints are given, and {error}") from error
+    return _settings_from_variables(choice.variables)
+
+
 def _settings_from_variables(variables: Mapping[str, str]) -> dict[str, str]:
-    return {name.removeprefix(_PREFIX): each for name, each in variables.items() if name.startswith(_PREFIX)}
-
-
-def _of_cluster() -> dict[str, str]:
-    """Return the connection settings of the current cluster's store, from `balsa env`. Raises Unavailable."""
-    command = [sys.executable, "-P", str(COMMAND), "env"]
-    done = subprocess.run(
-        command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=TIMEOUT_S
-    )
-    if done.returncode:
-        raise Unavailable(f"no endpoints are given, and {done.stderr.strip().removeprefix('balsa: ')}")
-    return _settings_from_variables(_exported(done.stdout))
-
-
-def _exported(script: str) -> dict[str, str]:
-    """Return the variables that the output of `balsa env` sets."""
-    return dict(word.split("=", 1) for word in shlex.split(script) if "=" in word)
+    return {
+        name.removeprefix(_PREFIX): value for name, value in variables.items() if name.startswith(_PREFIX)
+    }
 
 
 def _client(settings: Mapping[str, str], timeout_s: float) -> library.StoreClient:

@@ -14,7 +14,6 @@ from cluster.home import HOME_VARIABLE, Home
 from cluster.state import spec_file
 from cluster.store_access import StoreAccess
 
-_CA = "ETCDCTL_CACERT"
 _MAX_SCRIPT_BYTES = 1 << 18
 _CONNECTION_FLAG = re.compile(r"--(endpoints|cacert|cert|key|user)\b")
 
@@ -29,9 +28,7 @@ def of_checks(home: Home, argv: Sequence[str] = ()) -> dict[str, str]:
     if (spec := spec_file.load(home)) is None:
         return variables
     own = StoreAccess.of(home, spec).variables()
-    variables = store_variables.without_added(store_variables.without_foreign(variables))
-    if _has_another_ca(variables, own):
-        return variables
+    variables = store_variables.of_user(variables)
     variables |= store_variables.as_defaults(own)
     if argv and Path(argv[0]).name == "etcdctl":  # With a directory, it would bypass the wrapper.
         return store_variables.for_flags(variables, argv[1:])
@@ -48,13 +45,6 @@ def without_exports(variables: Mapping[str, str]) -> dict[str, str]:
         return dict(variables)
     endpoints = {store_variables.ENDPOINTS: variables[store_variables.ENDPOINTS]}
     return users | store_variables.as_defaults(endpoints | added)
-
-
-def _has_another_ca(variables: Mapping[str, str], own: Mapping[str, str]) -> bool:
-    """Tell whether the user has exported another store's CA without its endpoints, as for 127.0.0.1:2379."""
-    if store_variables.ENDPOINTS in variables or not variables.get(_CA) or _CA not in own:
-        return False
-    return os.path.realpath(variables[_CA]) != os.path.realpath(own[_CA])
 
 
 def _bypasses_wrapper(argv: Sequence[str]) -> bool:

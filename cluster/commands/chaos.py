@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
+import os
 import random
 import secrets
 from argparse import ArgumentParser, Namespace, RawDescriptionHelpFormatter
@@ -12,9 +13,10 @@ from pathlib import Path
 
 import yaml
 
-from cluster import control
+from cluster import control, store_variables
 from cluster.chaos import aim, catalog, schedule, strikes, words
 from cluster.chaos import plan as plans
+from cluster.chaos.checks import COMMAND, PYTHON
 from cluster.chaos.default_plan import Target
 from cluster.chaos.fault_kind import Landing
 from cluster.chaos.outcome import EXIT_BAD_PLAN, EXIT_UNPROVEN, Outcome
@@ -23,7 +25,9 @@ from cluster.chaos.planned import Entry, Plan
 from cluster.chaos.schedule import Schedule
 from cluster.chaos.settings import REPEATED, SINGLE
 from cluster.chaos.words import BadPlan
+from cluster.choice import stores
 from cluster.client import ClusterClient, other_servers
+from cluster.commands import selection
 from cluster.commands.chaos_results import Results, print_result
 from cluster.commands.hints import as_typed, with_cluster_name
 from cluster.commands.parser import complain
@@ -151,6 +155,8 @@ def _run_chaos(args: Namespace) -> int:
     rounds = Schedule(plan, strikes.all_victims(client))
     if args.dry_run:
         return _preview(args, plan, rounds)
+    if any(check.kind in (COMMAND, PYTHON) for check in plan.checks):
+        _lead_checks_to_store(client)
     results = Results(args, client, plan)
     outcome = _run_plan(results, client, plan, rounds, target)
     _add_replay(outcome, given, target)
@@ -161,6 +167,14 @@ def _run_chaos(args: Namespace) -> int:
         f"{outcome.headline}. {outcome.summary()}",
     ]
     return results.finish(outcome, lines)
+
+
+def _lead_checks_to_store(client: ClusterClient) -> None:
+    """Make sure that the user's checks will use the store that gets the faults. Raises ClusterError."""
+    chosen = stores.of_cluster(client.home, client.spec, {}, is_named=bool(selection.typed_name))
+    for name in store_variables.OF_A_STORE:
+        if os.environ.get(name) and os.environ[name] != chosen.get(name):
+            del os.environ[name]
 
 
 def _observe(args: Namespace, given: Settings) -> int:

@@ -18,7 +18,7 @@ from cluster.lifecycle.progress import Progress, error_line
 from cluster.past import server as past_server
 from cluster.role import Role
 from cluster.state import catalog, intents, kubeconfigs, layout, project_link, roster, spec_file
-from cluster.supervisor import network
+from cluster.supervisor import network, store_members
 
 
 def arguments(parser: ArgumentParser) -> None:
@@ -72,7 +72,7 @@ def _all(args: Namespace) -> int:
         try:
             _stop_and_maybe_delete(home, args)
         except ClusterError as error:
-            print(error_line(sys.stderr, as_typed(str(error))), file=sys.stderr)
+            print(error_line(sys.stderr, as_typed(str(error), home)), file=sys.stderr)
             status = 1
     return status
 
@@ -90,9 +90,30 @@ def _stop_and_maybe_delete(home: Home, args: Namespace) -> None:
             delete_state=lambda others: _delete(home, others),
         )
         return
+    if not args.delete:
+        _rescue_members(home)
     _stop_and_report(home, args.now)
     if args.delete:
         _delete(home, [])
+
+
+def _rescue_members(home: Home) -> None:
+    """Save the data of running store members whose directories are gone. Raises ClusterError if that fails, and
+    the other members do not have all the data."""
+    spec = None
+    with suppress(ClusterError):  # A cluster with damaged files must still stop.
+        spec = spec_file.load(home) if home.is_running() else None
+    if spec is None or spec.etcd_servers or not home.good_spec.exists():
+        return
+    if all(store_members.has_data(home.stores / name) for name in spec.store_names()):
+        return
+    from cluster.lifecycle import store_reset
+
+    try:
+        store_reset.rescue(home, spec)
+    except ClusterError:
+        if store_members.loss(home, spec):
+            raise
 
 
 def _stop_and_report(home: Home, now: bool) -> None:
@@ -139,7 +160,7 @@ def _check_deletable(home: Home) -> None:
     if layout.is_removable(home):
         return
     hint = ""
-    if (other := Home.find_above(home)) is not None:
+    if (other := Home.find()).root != home.root:
         hint = (
             f"; to delete the cluster in the parent directory: {home_assignment(other)} balsa down --delete"
         )

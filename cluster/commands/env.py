@@ -11,6 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from cluster import store_variables
+from cluster.choice import stores
 from cluster.cluster_spec import ClusterSpec
 from cluster.commands import selection
 from cluster.commands.hints import as_typed
@@ -20,7 +21,6 @@ from cluster.past import moment
 from cluster.role import Role
 from cluster.state import spec_file
 from cluster.store_access import StoreAccess
-from component_base.program.redaction import redacted
 
 STORE_COMMANDS = ("status", "snapshot")
 OF_SOME_STORES = ("ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY", "ETCDCTL_USER")
@@ -59,55 +59,29 @@ def lead_to_own_store(words: list[str]) -> None:
     connects = words[1] == "status" or words[2:3] == ["save"]
     if not connects or flags & {"--data-dir", "-h", "--help"}:
         return
-    if "--endpoints" in flags:
-        _export(store_variables.for_flags(os.environ, words))
-        return
-    # The caller may have chosen another cluster since.
-    _export(store_variables.without_added(store_variables.without_foreign(os.environ)))
-    if "--endpoint" not in flags:
-        moment.require_present("store")
-    if selection.typed_name:
-        _export(store_variables.replaced(os.environ, variables(*spec_file.existing())))
-        _mention_if_stopped(*spec_file.existing())
-        return
-    from cluster.commands import implied
+    if "--endpoints" not in flags:
+        from cluster.commands import implied
 
-    implied.choose("store")
+        if "--endpoint" not in flags:
+            moment.require_present("store")
+        implied.choose("store")
     try:
-        own = variables(*spec_file.existing())
+        choice = stores.find(store_variables.flags_as_variables(words), is_named=bool(selection.typed_name))
     except ClusterError:
-        return  # the command itself reports what it lacks
-    if not (reason := _reason_for_another_store(flags, own[store_variables.ENDPOINTS])):
-        _export(store_variables.completed(os.environ, own))
-        _mention_if_stopped(*spec_file.existing())
-    elif "--endpoint" not in flags:
-        print(f"warning: this command does not use the current cluster's store, {reason}", file=sys.stderr)
-
-
-def _reason_for_another_store(flags: set[str], own_endpoints: str) -> str:
-    """Explain why `store status` or `store snapshot save` does not use the cluster's store, or return ""."""
-    if store_variables.names_another_store(os.environ, own_endpoints):
-        if not (endpoints := os.environ.get("ETCDCTL_ENDPOINTS")):
-            return "because ETCDCTL_ENDPOINTS names none of its members"
-        return (
-            f"because ETCDCTL_ENDPOINTS names {redacted(endpoints)}; unset that variable to use the cluster"
-        )
-    has_certificates = "ETCDCTL_CACERT" in os.environ or flags & {"--cacert", "--cert", "--key"}
-    if has_certificates and "ETCDCTL_ENDPOINTS" not in os.environ and "127.0.0.1:2379" not in own_endpoints:
-        return "because certificates without --endpoints or ETCDCTL_ENDPOINTS select https://127.0.0.1:2379"
-    return ""
+        if "--endpoint" in flags:  # This flag names one member, which may belong to any store.
+            return
+        raise
+    for name in (*store_variables.OF_A_STORE, store_variables.PASSWORD):
+        os.environ.pop(name, None)
+    os.environ.update(choice.variables)
+    if choice.cluster:
+        _mention_if_stopped(*choice.cluster)
 
 
 def _mention_if_stopped(home: Home, spec: ClusterSpec) -> None:
     """Explain the refused connections that will follow. Members on other machines may still answer."""
     if not spec.etcd_servers and not home.is_running():
         print(as_typed(f"note: no cluster is running in {home.root}; `balsa up` starts it"), file=sys.stderr)
-
-
-def _export(wanted: dict[str, str]) -> None:
-    for name in os.environ.keys() - wanted.keys():
-        del os.environ[name]
-    os.environ.update(wanted)
 
 
 def _member_flags(words: list[str]) -> list[str]:
@@ -126,8 +100,8 @@ def _member_flags(words: list[str]) -> list[str]:
     return store.restore_flags(spec, directory.name) if spec and directory.name in spec.store_names() else []
 
 
-def run(_: Namespace) -> int:
-    if getattr(_, "kind", False):  # the parameter keeps this name, since it was released
+def run(args: Namespace) -> int:
+    if getattr(args, "kind", False):
         _print_for_kind()
         return 0
     home, spec = spec_file.existing(for_clients=True)

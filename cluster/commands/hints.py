@@ -14,12 +14,22 @@ from functools import cache, partial
 from pathlib import Path
 
 from cluster.commands import COMMANDS, COMPONENT_NAMES, selection
+from cluster.errors import ClusterError
 from cluster.home import HOME_VARIABLE, NAME_VARIABLE, Home
 from component_base.program import manual
 
 _NAMES = (*(command.name for command in COMMANDS), *COMPONENT_NAMES)
 # These patterns are compiled at their first use.
 _NAMED = rf"(?<![\w/.'\"-])(?<!usage: )balsa(?= ({'|'.join(_NAMES)})(?![\w-]))"
+_CHANGING_BALSA = (
+    r" (down|up)\b.* --(delete(?!-after)|cluster-reset|move-data)"
+    r"| (restore|revert|cloud rm|store (put|del|txn|compact|alarm disarm))\b"
+)
+_CHANGING_KUBECTL = (
+    r"(?<![\w/.'\"-])kubectl(?=( -n \S+)? "
+    r"(annotate|apply|cordon|create|delete|drain|label|patch|scale|set|taint|uncordon"
+    r"|rollout (restart|resume|undo)) \S)"
+)
 _QUOTED_LINE = r"\s*\| "
 _OPEN_QUOTE = r"""(?<!\S)('[^']*|"(?!\$\()[^" ][^"]*)$"""
 _CLOSING_QUOTE = r"""['"](?!\w)"""
@@ -30,33 +40,72 @@ _ASSIGNED = rf"({HOME_VARIABLE}|{NAME_VARIABLE})=('[^']*'|\S)* $"
 _NOT_ABOUT_THIS_CLUSTER = (*selection.ABOUT_ALL, "run", "test-operator", "join")
 
 
-def as_typed(text: str, cluster_name: str = "") -> str:
+def as_typed(text: str, about: Home | None = None) -> str:
     """Rewrite each `balsa COMMAND` in a message so that it works in the user's shell: with the program's path
     if it is not on the PATH, and with the flag that names the current cluster if that is needed. An installed
     Balsa also gives the full path of a page of its manual, since the user has no checkout.
 
+    A command of `balsa` or kubectl that changes data always names its cluster, so that it cannot hit another one,
+    whatever the directory and the variables are when it is pasted.
+
     The user's own text stays as it is: a value in quotation marks, and a line of a log after `| `. Rewriting a
-    message twice changes nothing more. Pass `cluster_name` if the message is about another cluster."""
-    spelled = partial(_spelled, cluster_name or selection.chosen_name())
-    return "\n".join(
-        line if re.match(_QUOTED_LINE, line) else re.sub(_NAMED, spelled, manual.located(line))
-        for line in text.split("\n")
-    )
+    message twice changes nothing more. Pass `about` if the message is about another cluster."""
+    return _rewritten(text, about, is_spelled=True)
 
 
 def with_cluster_name(text: str) -> str:
-    """Rewrite a message with `as_typed` if the user has named a cluster, and else return it unchanged."""
-    return as_typed(text) if selection.chosen_name() else text
+    """Rewrite a message with `as_typed` if the user has named a cluster. Otherwise rewrite only the commands that
+    change data."""
+    return _rewritten(text, None, is_spelled=bool(selection.chosen_name()))
 
 
-def _spelled(name: str, found: re.Match[str]) -> str:
-    before, after = found.string[: found.start()], found.string[found.end() :]
-    if re.search(_OPEN_QUOTE, before) and re.search(_CLOSING_QUOTE, after):
+def _rewritten(text: str, about: Home | None, *, is_spelled: bool) -> str:
+    def rewritten(line: str) -> str:
+        line = re.sub(
+            _NAMED, partial(_spelled, about, is_spelled), manual.located(line) if is_spelled else line
+        )
+        return re.sub(_CHANGING_KUBECTL, partial(_with_kubeconfig, about), line)
+
+    return "\n".join(line if re.match(_QUOTED_LINE, line) else rewritten(line) for line in text.split("\n"))
+
+
+def _spelled(about: Home | None, is_spelled: bool, found: re.Match[str]) -> str:
+    before, arguments = found.string[: found.start()], _arguments(found)
+    changes_data = re.match(_CHANGING_BALSA, arguments)
+    if _is_quoted(found) or not (is_spelled or changes_data):
         return found[0]
-    arguments = re.split(_END_OF_COMMAND, after, maxsplit=1)[0]
     names_its_own = re.search(_ASSIGNED, before) or re.search(_OWN_SELECTION, arguments)
-    is_named = name and not names_its_own and _is_about_a_cluster(arguments.split())
-    return f"{program()} --name {shlex.quote(name)}" if is_named else program()
+    if names_its_own or not _is_about_a_cluster(arguments.split()):
+        return program()
+    name = about.name if about else selection.chosen_name()
+    if changes_data and not name and (home := about or _current()):
+        if not home.name:
+            return f"{home_assignment(home)} {program()}"
+        name = home.name
+    return f"{program()} --name {shlex.quote(name)}" if name else program()
+
+
+def _with_kubeconfig(about: Home | None, found: re.Match[str]) -> str:
+    names_its_own = re.search(r" --(kubeconfig|context)\b", _arguments(found))
+    if _is_quoted(found) or names_its_own or (home := about or _current()) is None:
+        return found[0]
+    return f"kubectl --kubeconfig {shlex.quote(str(home.kubeconfig))}"
+
+
+def _arguments(found: re.Match[str]) -> str:
+    return re.split(_END_OF_COMMAND, found.string[found.end() :], maxsplit=1)[0]
+
+
+def _is_quoted(found: re.Match[str]) -> bool:
+    before, after = found.string[: found.start()], found.string[found.end() :]
+    return bool(re.search(_OPEN_QUOTE, before) and re.search(_CLOSING_QUOTE, after))
+
+
+def _current() -> Home | None:
+    try:
+        return Home.find()
+    except ClusterError:  # The message may be this very error.
+        return None
 
 
 def _is_about_a_cluster(words: list[str]) -> bool:

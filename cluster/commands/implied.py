@@ -1,8 +1,4 @@
-"""Finds the cluster that a command means when none is named: that of the project's balsa.yaml, of kubectl's
-context, or the named one that was last started in this directory without `--name`.
-
-None of these overrules `--name`, the environment, or a cluster in a nearer directory.
-"""
+"""Selects the cluster for a command by the rule in `choice.clusters`, and tells the user which one it is."""
 
 from __future__ import annotations
 
@@ -10,16 +6,24 @@ import os
 import sys
 from argparse import Namespace
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 
+from cluster.choice import clusters
+from cluster.choice.clusters import Purpose
 from cluster.commands import COMMANDS, selection
 from cluster.commands.hints import as_typed, home_assignment
-from cluster.errors import ClusterError
 from cluster.home import HOME_VARIABLE, NAME_VARIABLE, Home
-from cluster.state import catalog, project, spec_file
+from cluster.state import catalog, project
 
 _MAKING = {command.name for command in COMMANDS if command.finds_own_cluster}
 _CHANGING = {command.name for command in COMMANDS if command.announces_cluster}
+# These commands delete or replace a cluster's data. Where flags are listed, the command needs one of them to do so.
+_DESTROYING = {
+    "down": ("delete",),
+    "up": ("saved", "cluster_reset", "move_data", "delete_volumes", "delete_data"),
+    "restore": (),
+    "leave": (),
+}
 
 
 def choose(command: str, *, is_deleting: bool = False) -> None:
@@ -27,14 +31,20 @@ def choose(command: str, *, is_deleting: bool = False) -> None:
     the working directory implies, and tell the user which."""
     if command in (*selection.ABOUT_ALL, *_MAKING):
         return
-    if _is_named() or _choose_by_project() or is_deleting or _exists(Home.find()):
+    purpose = Purpose.DELETE if is_deleting else Purpose.STOP if command == "down" else Purpose.USE
+    home, note = clusters.find(purpose)
+    if note:
+        os.environ |= {NAME_VARIABLE: home.name} if home.name else {HOME_VARIABLE: str(home.root)}
+        _print_to_stderr(note)
+
+
+def check_destruction(args: Namespace) -> None:
+    """Raise ClusterError if the command would delete or replace a cluster that the user may not mean."""
+    flags = _DESTROYING.get(args.command_name)
+    if flags is None or selection.typed_name or getattr(args, "all", False):
         return
-    if (home := _home_of_current_context()) is not None and (command != "down" or _is_of_kind(home)):
-        os.environ[HOME_VARIABLE] = str(home.root)
-        _print_to_stderr(f"using kubectl's cluster, {_cluster_label(home)}")
-    elif (home := catalog.started_here()) is not None:
-        os.environ[NAME_VARIABLE] = home.name
-        _print_to_stderr(f"using the cluster that was started in this directory, {home.name}")
+    if not flags or any(getattr(args, flag) for flag in flags):
+        clusters.check_destroyable()
 
 
 @contextmanager
@@ -63,64 +73,25 @@ def announce(args: Namespace) -> None:
         or not (meant := Home.find()).spec.exists()
     ):
         return
-    if (other := _home_of_current_context()) is not None and other.root.resolve() != meant.root.resolve():
+    if (other := clusters.of_current_context()) is not None and other.root.resolve() != meant.root.resolve():
         how = f"for that one, begin the command with {home_assignment(other)}"
-        changed, current = _cluster_label(meant), _cluster_label(other)
-        _print_to_stderr(f"warning: this changes {changed}, but kubectl's context is {current}; {how}")
+        _print_to_stderr(
+            f"warning: this changes {meant.label}, but kubectl's context is {other.label}; {how}"
+        )
     elif args.command_name != "down":  # `down` names the cluster itself
-        _print_to_stderr(f"cluster: {_cluster_label(meant)}")
+        _print_to_stderr(f"cluster: {meant.label}")
 
 
 def _mention_started_here() -> None:
     """Tell the user if a plain `balsa up` would create a new cluster, although a named one was started in this
     directory before.
     """
-    if _is_named() or (home := catalog.started_here()) is None:
+    if clusters.is_named() or (home := catalog.started_here()) is None:
         return
-    if not (_exists(Home.find()) or project.nearest_file()):
+    if not (Home.find().root.exists() or project.nearest_file()):
         _print_to_stderr(
             f"this creates a new cluster; to start {home.name} instead: balsa up --name {home.name}"
         )
-
-
-def _choose_by_project() -> bool:
-    if (file := project.nearest_file()) is None:
-        return False
-    if _exists(nearest := Home.find()) and nearest.root.is_relative_to(file.parent):
-        return False
-    if (home := project.named_cluster_of(file)) is None:
-        return False
-    os.environ[NAME_VARIABLE] = home.name
-    _print_to_stderr(f"using {os.path.relpath(file)}")
-    return True
-
-
-def _home_of_current_context() -> Home | None:
-    if not (homes := catalog.homes()):
-        return None
-    from cluster.past import server  # these take a while to import
-    from control_plane.apiserver.past import readers
-
-    return next((each for each in homes if readers.context(server.own_kubeconfig(), each.admin)), None)
-
-
-def _is_of_kind(home: Home) -> bool:
-    """Tell whether `balsa kind` has made a cluster, whose user knows it only as kubectl's context."""
-    with suppress(ClusterError):
-        return (spec := spec_file.load(home)) is not None and spec.is_of_kind
-    return False
-
-
-def _is_named() -> bool:
-    return bool(os.environ.get(HOME_VARIABLE) or os.environ.get(NAME_VARIABLE))
-
-
-def _exists(home: Home) -> bool:
-    return home.root.exists()
-
-
-def _cluster_label(home: Home) -> str:
-    return home.name or str(home.root)
 
 
 def _print_to_stderr(text: str) -> None:

@@ -194,7 +194,7 @@ def leave(args: Namespace) -> int:
     member.forget(home)
     print(f"this machine has left the cluster, and {home.root} is tidied up")
     if not has_left:
-        print(f"the cluster could not be told; there, type: kubectl delete node {name}")
+        print(f"the cluster could not be told, so delete the Node {name} there")
     return 0
 
 
@@ -229,7 +229,7 @@ def _remove_lost(name: str) -> int:
     ) is None:
         raise ClusterError(
             f"there is no other control-plane machine {name!r}; `balsa status` lists them, and "
-            "`kubectl delete node` removes a node"
+            "deleting a Node removes a worker"
         )
     health.require(home)
     servers.remove_lost(ClusterClient(home, spec), lost, ApiClient(KubeConfig.load(home.admin)))

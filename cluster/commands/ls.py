@@ -6,6 +6,7 @@ import os
 import shlex
 import sys
 from argparse import ArgumentParser, Namespace
+from pathlib import Path
 from typing import Any
 
 from cluster import health
@@ -76,5 +77,5 @@ def _print_table(rows: list[dict[str, Any]]) -> None:
     output.print_table(lines, gap="  ")
     for row in rows:
         if row["problem"]:
-            problem = as_typed(row["problem"], row["name"]) if row["name"] else row["problem"]
+            problem = as_typed(row["problem"], Home(Path(row["directory"])))
             print(f"{row['name'] or row['directory']}: {problem}", file=sys.stderr)

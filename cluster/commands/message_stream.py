@@ -39,7 +39,7 @@ class _MessageStream:
 
     def write(self, text: str) -> int:
         # The supervisor is a fork of `balsa up`, and its log is for all readers.
-        is_rewritten = "balsa " in text and os.getpid() == self._pid
+        is_rewritten = ("balsa " in text or "kubectl " in text) and os.getpid() == self._pid
         self.verbatim.write(hints.with_cluster_name(text) if is_rewritten else text)
         return len(text)
 

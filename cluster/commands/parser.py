@@ -76,6 +76,7 @@ def _run_command(args: argparse.Namespace) -> int:
     try:
         if name := getattr(args, "cluster_name", ""):
             selection.select(name)
+        implied.check_destruction(args)
         if not getattr(args, "kind", False):  # `env --kind` is about no cluster
             implied.choose(args.command_name, is_deleting=getattr(args, "delete", False))
         _follow_link(args)

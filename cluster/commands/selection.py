@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from cluster.commands import COMMANDS
 from cluster.errors import ClusterError
-from cluster.home import HOME_VARIABLE, NAME_VARIABLE, Home
+from cluster.home import HOME_VARIABLE, NAME_VARIABLE, SELECTED_VARIABLE, Home
 
 FLAG = "--name"
 ABOUT_ALL = tuple(command.name for command in COMMANDS if command.is_global)
@@ -46,8 +46,11 @@ def select(name: str) -> None:
 def variables(home: Home) -> dict[str, str]:
     """Return the variables that the calling shell has to export so that `balsa` uses this cluster."""
     if home.name:
-        return {**({HOME_VARIABLE: ""} if typed_name and overrules_home else {}), NAME_VARIABLE: home.name}
-    return {HOME_VARIABLE: str(home.root)} if os.environ.get(NAME_VARIABLE) else {}
+        unset = {HOME_VARIABLE: ""} if typed_name and overrules_home else {}
+        return {**unset, NAME_VARIABLE: home.name, SELECTED_VARIABLE: home.name}
+    if os.environ.get(NAME_VARIABLE):
+        return dict.fromkeys((HOME_VARIABLE, SELECTED_VARIABLE), str(home.root))
+    return {}
 
 
 def take(words: Sequence[str], position: int) -> list[str]:

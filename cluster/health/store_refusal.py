@@ -104,11 +104,13 @@ def of_etcd(errors: list[str], access: StoreAccess) -> Refusal | None:
     """Return the refusal that these errors of an existing etcd show. Pure."""
     where = f"at {access.servers}"
     if _has_alarm(errors, "CORRUPT"):
-        remedy = "Replace the damaged member or restore a backup, and then run `etcdctl alarm disarm`."
+        remedy = (
+            f"Replace the damaged member or restore a backup, and then run `{access.etcdctl()} alarm disarm`."
+        )
         return Refusal(f"{where} refuses requests under the alarm CORRUPT", remedy)
     if _has_alarm(errors, "NOSPACE"):
         says = f"{where} refuses writes, because it has reached its quota (alarm NOSPACE)"
-        remedy = "Run `etcdctl compact REVISION`, `etcdctl defrag` and `etcdctl alarm disarm`."
+        remedy = f"Run `{access.etcdctl()}` with `compact REVISION`, `defrag` and `alarm disarm`, in turn."
         return Refusal(says, remedy, allows_reads=True)
     for error in errors:
         if any(text in error for text in _LOGIN_ERRORS):

@@ -19,6 +19,7 @@ from itertools import groupby
 from cluster.cluster_spec import ClusterSpec
 from cluster.lifecycle import own_data, own_keys
 from cluster.lifecycle.own_data import OwnData
+from cluster.store_access import StoreAccess
 from cluster.wording import some
 from store.auth.messages import AuthState, Role, User
 from store.auth.table import ROOT
@@ -184,7 +185,10 @@ async def _write_accounts(client: StoreClient, spec: ClusterSpec, data: OwnData)
         await client.put(marker, f"user {user.name}".encode())
         await _add_user(client, user, withheld, takes_hashes)
     await client.delete_range(marker)
-    return list(_account_warnings(auth, users, withheld, takes_hashes=takes_hashes, is_enabled=is_enabled))
+    etcdctl = StoreAccess.of_etcd(spec).etcdctl()
+    return list(
+        _account_warnings(auth, users, withheld, etcdctl, takes_hashes=takes_hashes, is_enabled=is_enabled)
+    )
 
 
 async def _remove_incomplete(client: StoreClient, entry: str, users: set[str], roles: set[str]) -> None:
@@ -229,7 +233,13 @@ async def _add_user(client: StoreClient, user: User, withheld: set[str], takes_h
 
 
 def _account_warnings(
-    auth: AuthState, existing: set[str], withheld: set[str], *, takes_hashes: bool, is_enabled: bool
+    auth: AuthState,
+    existing: set[str],
+    withheld: set[str],
+    etcdctl: str,
+    *,
+    takes_hashes: bool,
+    is_enabled: bool,
 ) -> Iterator[str]:
     added = [each for each in auth.users if each.name not in existing]
     if names := sorted(each.name for each in auth.users if each.name in existing):
@@ -239,16 +249,16 @@ def _account_warnings(
     if grants := [f"{role} to {each.name}" for each in added for role in each.roles if role in withheld]:
         yield (
             "these roles were not granted, because they would give access to other data in the etcd: "
-            f"{some(grants)}; `etcdctl user grant-role` grants them"
+            f"{some(grants)}; `{etcdctl} user grant-role USER ROLE` grants them"
         )
     if not takes_hashes and (names := sorted(each.name for each in added if each.password_hash)):
         yield (
-            f"etcd 3.4 cannot import passwords, so these users cannot log in until you run `etcdctl user passwd`: "
-            f"{some(names)}"
+            f"etcd 3.4 cannot import passwords, so these users cannot log in until you run "
+            f"`{etcdctl} user passwd USER`: {some(names)}"
         )
     if auth.enabled and not is_enabled:
         yield (
             "authentication was on, but is off in the etcd, and turning it on would lock out the etcd's other "
             "clients; to turn it on, pass --etcd-user and --etcd-password-file to `balsa up`, and run "
-            "`etcdctl auth enable`"
+            f"`{etcdctl} auth enable`"
         )

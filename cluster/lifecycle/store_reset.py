@@ -53,7 +53,7 @@ def reset(home: Home, spec: ClusterSpec, progress: Progress) -> None:
     if home.is_running():
         if not membership.survey(home, spec).dead_end:
             raise ClusterError(_NEEDLESS)
-        _rescue(home, spec)
+        rescue(home, spec)
         with progress.during("stopping"):
             stop.stop(home)
     lock = home.take_lock()
@@ -72,7 +72,7 @@ def replace_store(home: Home, spec: ClusterSpec, machine: StoreMachine, progress
     """Replace the store by one with this state, and leave the cluster stopped. The new revision is above every
     revision of the old members that can still be read. Raises ClusterError."""
     if home.is_running():
-        _rescue(home, spec)
+        rescue(home, spec)
         with progress.during("stopping"):
             stop.stop(home)
     lock = home.take_lock()
@@ -106,28 +106,27 @@ def _highest_revision(home: Home, spec: ClusterSpec) -> int:
 def newest_state(home: Home, spec: ClusterSpec) -> StoreMachine | None:
     """Load the most up-to-date state of this machine's stopped members, or return None if none has data. Raises
     StorageError, Damaged, OSError."""
-    newest = _newest_stopped(home, spec)
+    newest = _most_up_to_date(list(_copies(home, spec)))
     return newest.machine if newest else None
 
 
 def newest_member(home: Home, spec: ClusterSpec) -> str | None:
-    """Return the name of the member whose state `newest_state` loads. Raises StorageError, Damaged, OSError."""
-    newest = _newest_stopped(home, spec)
+    """Return the name of the stopped member with the most up-to-date directory. Raises StorageError, Damaged,
+    OSError."""
+    directories = filter(store_members.has_data, (home.stores / name for name in spec.store_names()))
+    newest = _most_up_to_date([_read_copy(directory, {}) for directory in directories])
     return newest.name if newest else None
 
 
-def _newest_stopped(home: Home, spec: ClusterSpec) -> _Copy | None:
-    directories = filter(store_members.has_data, (home.stores / name for name in spec.store_names()))
-    return _most_up_to_date([_read_copy(directory, {}) for directory in directories])
-
-
-def _rescue(home: Home, spec: ClusterSpec) -> None:
+def rescue(home: Home, spec: ClusterSpec) -> None:
     """Save the data of the members that run without their files, since it ends with them. Raises ClusterError."""
     rows = health.processes(home)
     running = (row["name"] for row in health.store_rows(rows) if row["pid"])
     wiped = [name for name in running if not store_members.has_data(home.stores / name)]
     if away := absences.describe(each for each in absences.find(rows) if each.name in wiped):
-        raise ClusterError(f"--cluster-reset cannot save a member's data, and nothing was changed. {away}")
+        raise ClusterError(
+            f"a member's data is only in its memory, and cannot be saved; nothing was changed. {away}"
+        )
     pki = home.pki
     tls = (f"--cacert={pki}/store-ca.crt", f"--cert={pki}/store-client.crt", f"--key={pki}/store-client.key")
     for name in wiped:
@@ -137,8 +136,8 @@ def _rescue(home: Home, spec: ClusterSpec) -> None:
         file, url = store_members.rescued(home, name), spec.store_members()[name]
         if snapshot_command.main(["save", str(file), f"--endpoints={url}", *tls]):
             raise ClusterError(
-                f"--cluster-reset cannot save the data of {name}, and nothing was changed. To continue without "
-                f"that data, run `balsa kill {name}` first"
+                f"the data of {name} is only in its memory, and cannot be saved; nothing was changed. To continue "
+                f"without that data, run `balsa kill {name}` first"
             )
         durability.sync_directory(home.stores)
 

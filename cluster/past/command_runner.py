@@ -18,6 +18,7 @@ from cluster.past import moment
 SIGNALLED = 128
 # Clients prefer these to KUBECONFIG; in a pod of CI, the last two lead to the cluster that runs the job.
 OF_ANOTHER_CLUSTER = (
+    "BALSA_STORE_HOME",
     "HELM_KUBEAPISERVER",
     "HELM_KUBECONTEXT",
     "KUBERNETES_MASTER",

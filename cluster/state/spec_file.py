@@ -240,11 +240,11 @@ def _read_if_present(path: Path) -> bytes | None:
         raise StateDamaged(f"cannot read {path}: {error.strerror}") from error
 
 
-def existing(*, for_clients: bool = False) -> tuple[Home, ClusterSpec]:
+def existing(home: Home | None = None, *, for_clients: bool = False) -> tuple[Home, ClusterSpec]:
     """Return the state directory and the specification of the cluster that the current command addresses.
     With `for_clients`, only the addresses of the API and the store are sure to be in it, which spares the import
     of the components. Raises NotRunning, StateDamaged, StateNewer."""
-    home = Home.find()
+    home = home or Home.find()
     spec = _stored(home) if for_clients else load(home)
     if spec is None and home.role().has_joined:
         raise NotRunning(

@@ -66,7 +66,7 @@ def loss(home: Home, spec: ClusterSpec, removed: Collection[str] = (), running: 
     elif not spec.role.is_server:
         left = f"go on without it: {RESET}"
         if in_memory := [name for name in lost if name in running]:
-            left += f". Do not stop {' or '.join(in_memory)} before: a running member still has its data"
+            left += f". It first saves the data in the memory of {' and '.join(in_memory)}"
     else:
         left = (
             "save that of the other members with `balsa store snapshot save`, as docs/guides/store-recovery.md "
@@ -86,7 +86,7 @@ def reset_directory(home: Home) -> Path:
 
 
 def rescued(home: Home, name: str) -> Path:
-    """Return the file in which a reset of the store saves the data of a member that runs without its files."""
+    """Return the file that gets the data of a member that is stopped while it runs without its files."""
     return home.stores / f"{name}.rescued"
 
 
@@ -123,15 +123,14 @@ def unmark(directory: Path) -> None:
 
 def clear(directory: Path) -> Path | None:
     """Remove the directory of a store member that does not run. If it has data that are not marked as safe to
-    delete, rename it to NAME.former instead, replacing an earlier one, and return that path. Raises OSError."""
+    delete, rename it to NAME.former-N instead, and return that path. Raises OSError."""
     if not directory.exists():
         return None
     if (directory / _SPARE).exists() or not has_data(directory):
         shutil.rmtree(directory / "member", ignore_errors=True)  # the data must go before the mark does
         shutil.rmtree(directory)
         return None
-    shutil.rmtree(kept := directory.with_suffix(".former"), ignore_errors=True)
-    return directory.rename(kept)
+    return set_aside(directory, "former")
 
 
 def has_data(directory: Path) -> bool:

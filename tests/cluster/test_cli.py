@@ -206,6 +206,7 @@ def test_store_commands_are_about_the_cluster_here(nowhere: Path, monkeypatch: p
     env.lead_to_own_store(["store", "--name=x"])
     env.lead_to_own_store(["store", "status", "--endpoints=https://127.0.0.1:1"])
     assert "ETCDCTL_CACERT" not in os.environ
+    del os.environ["ETCDCTL_ENDPOINTS"]
     env.lead_to_own_store(["store", "status", "-w", "json"])
     assert os.environ["ETCDCTL_CACERT"] == str(home.pki / "store-ca.crt")
 

@@ -8,7 +8,10 @@ from tests.cluster.simulated.cluster import SMALL
 
 FULL = {"errors": ["memberID:1 alarm:NOSPACE "], "dbSize": "99", "dbSizeQuota": "100"}
 CORRUPT = {"errors": ["memberID:2 alarm:CORRUPT "]}
-REMEDY = "`balsa store compact 7` to discard its history, and then `balsa store alarm disarm`"
+REMEDY = (
+    "`BALSA_HOME=HOME balsa store compact 7` to discard its history, "
+    "and then `BALSA_HOME=HOME balsa store alarm disarm`"
+)
 ETCD = StoreAccess("http://127.0.0.1:1")
 
 
@@ -40,7 +43,7 @@ def test_silence_and_an_outdated_alarm_are_no_refusal(statuses):
 @pytest.mark.parametrize(
     ("error", "remedy"),
     [
-        ("memberID:1 alarm:NOSPACE ", "etcdctl defrag"),
+        ("memberID:1 alarm:NOSPACE ", "with `compact REVISION`, `defrag`"),
         ("memberID:1 alarm:CORRUPT ", "restore a backup"),
         ("etcdserver: user name is empty", "--etcd-user"),
         ("etcdserver: authentication failed, invalid user ID or password", "--etcd-password-file"),

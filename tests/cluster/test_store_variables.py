@@ -137,15 +137,6 @@ def test_variables_from_env_belong_to_the_script_that_asked_for_them(sim, capsys
     assert "ETCDCTL_CERT" not in seen_by_etcdctl(f"{exports}unset ETCDCTL_CERT; etcdctl get a", os.environ)
 
 
-@pytest.mark.parametrize("argv", [["./test.sh"], []], ids=["a command", "a function"])
-def test_chaos_adds_no_endpoints_to_the_ca_of_another_store(sim, seen_by_etcdctl, argv):
-    sim.balsa("up --store-only")
-    os.environ |= variables(CACERT="mine")
-    assert seen_by_etcdctl("etcdctl get a", environment.of_checks(sim.home, argv)) == variables(CACERT="mine")
-    os.environ |= variables(CACERT=os.path.relpath(sim.home.pki / "store-ca.crt"))
-    assert seen_by_etcdctl("etcdctl get a", environment.of_checks(sim.home, argv)).keys() == OWN.keys()
-
-
 def test_a_script_in_a_past_state_can_name_a_live_store(tmp_path, seen_by_etcdctl):
     os.environ |= variables(CACERT="mine")
     past = command_runner.environment("kubeconfig", str(tmp_path / "cache"))
@@ -250,21 +241,14 @@ def test_added_variables_do_not_redirect_the_store_command(sim, capsys):
     assert "warning" not in capsys.readouterr().err
 
 
-def test_a_backup_of_another_store_comes_with_a_warning(sim, capsys):
-    sim.balsa("up --store-only")
-    os.environ |= OTHER
-    env.lead_to_own_store(["store", "snapshot", "save", "file"])
-    assert "ETCDCTL_ENDPOINTS names http://127.0.0.1:3" in capsys.readouterr().err
-    assert {name: os.environ[name] for name in os.environ if name.startswith("ETCDCTL_")} == OTHER
-
-
 def test_an_exported_login_applies_unless_it_is_for_another_store(sim):
     sim.balsa("up --store-only")
     args = parser._parse(["store", "get", "a"])
     os.environ |= variables(USER="ann", PASSWORD="secret")
     assert connection.find(args).login.user == "ann"
     os.environ |= OTHER
-    assert connection.find(args).login is None
+    assert connection.find(parser._parse(["store", "get", "a", "--endpoints=:3"])).login.user == "ann"
+    assert connection.find(parser._parse(["store", "get", "a", "--endpoints=:4"])).login is None
 
 
 @pytest.mark.parametrize(

@@ -27,7 +27,6 @@ from cluster.bench import (
     etcd_faults,
     faults,
     gate,
-    objects,
     pairing,
     places,
     plan,
@@ -44,6 +43,8 @@ from cluster.bench.plan import API, STORE, BadUsage, Choices, Step
 from cluster.bench.result import Outcome, Result
 from cluster.bench.run import Run, Settings
 from cluster.bench.targets import Target
+from cluster.choice import stores
+from cluster.commands import selection
 from cluster.commands.bench import terminal
 from cluster.commands.bench.rounds import Rounds
 from cluster.commands.hints import as_typed
@@ -88,7 +89,8 @@ def measure(args: Namespace) -> int:
         raise BadUsage("--max-regression needs a baseline: --compare, --saved, --vary or --with-etcd")
     paths = _Paths(args)
     _allow_connections(max(each.clients + each.watchers for each in settings.steps))
-    target = None if args.vary or etcd else _target(args)
+    uses_store = any(plan.WORKLOADS[step.workload].side != API for step in settings.steps)
+    target = None if args.vary or etcd else _target(args, uses_store)
     outcome = Outcome(
         balsa_bench=result.format_of(settings.steps, args.with_etcd),
         command=_command_line(),
@@ -144,10 +146,7 @@ def _conclude(args: Namespace, runs: dict[str, Outcome], paths: _Paths, measured
     obstacles = [] if args.max_regression is None else list(gate.obstacles(runs, rows))
     warnings = list(gate.mismatches(rows))
     if args.max_regression is not None:
-        warnings += [
-            *comparison.unconfirmed_regressions(rows, args.max_regression),
-            *gate.omissions(runs, rows),
-        ]
+        warnings += comparison.unconfirmed_regressions(rows, args.max_regression)
     decided = verdict.of_comparison(runs, measured, slower, obstacles, warnings)
     out = sys.stderr if args.output in output.FOR_PROGRAMS else sys.stdout
     table = [*comparison_views.table(rows), ""] if rows else []
@@ -300,13 +299,12 @@ def _settings(args: Namespace) -> Settings:
         plan.FAULT_SECONDS if args.fault else plan.SECONDS if args.workloads else plan.TOUR_SECONDS
     )
     warm_up_s = min(seconds * WARM_UP_SHARE, MAX_WARM_UP_S) if args.warm_up is None else args.warm_up
-    image = args.image or objects.PAUSE_IMAGE
     return Settings(
         steps,
         seconds,
         warm_up_s,
         faults.entries(args.fault, seconds),
-        image,
+        args.image or "",
         args.max_write or 0,
         args.processes or 0,
         args.requests or 0,
@@ -347,9 +345,13 @@ def _own_store_size() -> int:
     return len(spec.store_endpoints()) if spec and not spec.etcd_servers else pairing.DEFAULT_MEMBERS
 
 
-def _target(args: Namespace) -> Target:
+def _target(args: Namespace, uses_store: bool = False) -> Target:
+    """Choose what to measure. Raises ClusterError, also if etcdctl's variables name another store."""
     if not args.kubeconfig and not args.endpoints:
-        return targets.own()
+        own = targets.own()
+        if own.own and uses_store:
+            stores.of_cluster(own.own.home, own.own.spec, {}, is_named=bool(selection.typed_name))
+        return own
     api = targets.kubernetes(Path(args.kubeconfig), args.context or "") if args.kubeconfig else None
     store = (
         targets.etcd(args.endpoints, args.cacert or "", args.cert or "", args.key or "")

@@ -1,31 +1,32 @@
-"""Finds the store that a command is meant for, and connects to it.
-
-`--endpoints` comes first, and then the current cluster. `ETCDCTL_ENDPOINTS` counts only if there is no cluster,
-so that a variable which was set for etcdctl never redirects a script. Of the other variables, only the login
-applies to the current cluster, and only if `ETCDCTL_ENDPOINTS` does not name another store.
-"""
+"""Connects to the store that `choice.stores` finds for a command's flags."""
 
 from __future__ import annotations
 
-import os
 import ssl
-import sys
 from argparse import Namespace
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from certs import tls
 from certs.errors import CertsError
-from cluster import health, store_variables
+from cluster import health
+from cluster.choice import stores
+from cluster.cluster_spec import ClusterSpec
 from cluster.commands import selection
 from cluster.errors import NO_OWN_STORE, ClusterError, NotRunning
 from cluster.home import Home
-from cluster.state import spec_file
 from cluster.store_access import StoreAccess
+from cluster.store_variables import ENDPOINTS
 from store.client import StoreClient, etcdctl_flags
 from store.client.login import Login
 
-_CREDENTIALS = ("cacert", "cert", "key_file", "user", "password")
+_FLAGS = {
+    "ETCDCTL_CACERT": "cacert",
+    "ETCDCTL_CERT": "cert",
+    "ETCDCTL_KEY": "key_file",
+    "ETCDCTL_USER": "user",
+    "ETCDCTL_PASSWORD": "password",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,62 +58,43 @@ class Target:
 
 def find(args: Namespace) -> Target:
     """Choose the store by the command's flags. Raises ClusterError."""
-    if args.endpoints:
-        return _elsewhere(args, ",".join(args.endpoints))
+    given = {name: getattr(args, flag) for name, flag in _FLAGS.items()} | {
+        ENDPOINTS: ",".join(args.endpoints or ())
+    }
+    flags = {name: value for name, value in given.items() if value}
     try:
-        home, spec = spec_file.existing()
+        variables, cluster = stores.find(flags, is_named=bool(selection.typed_name))
     except NotRunning as error:
-        if (endpoints := os.environ.get("ETCDCTL_ENDPOINTS")) and not selection.typed_name:
-            return _elsewhere(args, endpoints)
         raise NotRunning(f"{error}. To reach another store, pass --endpoints") from error
-    if not spec.etcd_servers and not home.is_running():
-        health.require(home, api=False)
-    if args.member and spec.etcd_servers:
-        raise ClusterError(f"--member: {NO_OWN_STORE}")
-    access = StoreAccess.of(home, spec)
-    cert, key = (
-        (args.cert, args.key_file) if args.cert or args.key_file else (access.certfile, access.keyfile)
-    )
-    return Target(
-        access.endpoints,
-        _context(args.cacert or access.cafile, cert, key, args.insecure_skip_tls_verify),
-        _login(args.user, args.password) or _exported_login(args, access) or access.login(),
-        _timeout_s(args),
-        home,
-        "" if spec.is_store_only else access.prefix,
-        {} if spec.etcd_servers else spec.store_members(),
-    )
-
-
-def _elsewhere(args: Namespace, endpoints: str) -> Target:
-    variables = store_variables.for_flags(os.environ, ["--endpoints", endpoints])
-    cacert, cert, key, user, password = (
-        getattr(args, name) or variables.get(f"ETCDCTL_{name.removesuffix('_file').upper()}", "")
-        for name in _CREDENTIALS
-    )
+    cacert, cert, key, user, password = (variables.get(name, "") for name in _FLAGS)
     is_tls = bool(cacert or cert or args.insecure_skip_tls_verify or not args.insecure_transport)
-    spellings = {etcdctl_flags.url(word, is_tls): word.strip() for word in endpoints.split(",")}
+    spellings = {etcdctl_flags.url(word, is_tls): word.strip() for word in variables[ENDPOINTS].split(",")}
+    if cluster:
+        _check_cluster(*cluster, args.member)
     try:
         context = _context(cacert, cert, key, args.insecure_skip_tls_verify)
     except CertsError as error:
+        if cluster:  # The caller knows how to create a cluster's certificates again.
+            raise
         raise ClusterError(str(error)) from error
-    return Target(list(spellings), context, _login(user, password), _timeout_s(args), spellings=spellings)
+    timeout_s = float(max(args.command_timeout, args.dial_timeout))
+    target = Target(list(spellings), context, _login(user, password), timeout_s, spellings=spellings)
+    if cluster is None:
+        return target
+    home, spec = cluster
+    return replace(
+        target,
+        home=home,
+        kubernetes_prefix="" if spec.is_store_only else StoreAccess.of(home, spec).prefix,
+        members={} if spec.etcd_servers else spec.store_members(),
+    )
 
 
-def _timeout_s(args: Namespace) -> float:
-    return float(max(args.command_timeout, args.dial_timeout))
-
-
-def _exported_login(args: Namespace, access: StoreAccess) -> Login | None:
-    """Return the login of `ETCDCTL_USER`, unless it belongs to another store or to another client certificate."""
-    user = store_variables.without_foreign(os.environ).get("ETCDCTL_USER", "")
-    if not user or args.cert or store_variables.names_another_store(os.environ, access.servers):
-        return None
-    password = args.password or os.environ.get("ETCDCTL_PASSWORD", "")
-    if not password and ":" not in user:
-        print("warning: ETCDCTL_USER is ignored, because it has no password", file=sys.stderr)
-        return None
-    return _login(user, password)
+def _check_cluster(home: Home, spec: ClusterSpec, member: str) -> None:
+    if not spec.etcd_servers and not home.is_running():
+        health.require(home, api=False)
+    if member and spec.etcd_servers:
+        raise ClusterError(f"--member: {NO_OWN_STORE}")
 
 
 def _context(cacert: str, cert: str, key: str, is_insecure: bool) -> ssl.SSLContext:

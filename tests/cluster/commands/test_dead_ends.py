@@ -168,9 +168,9 @@ def test_a_reset_ends_no_member_whose_data_it_has_not_saved(store, monkeypatch):
     running = set(store.processes.running)
     assert "has not lost its majority" in store.balsa("up --cluster-reset")
     shutil.rmtree(store.home.stores)
-    assert "Do not stop store-1 or store-2 or store-3" in store.balsa("status")
+    assert "first saves the data in the memory of store-1 and store-2 and store-3" in store.balsa("status")
     monkeypatch.setattr("store.api.snapshot_command.main", lambda _: 1)
-    assert "cannot save the data of store-1" in store.balsa("up --cluster-reset")
+    assert "the data of store-1 is only in its memory" in store.balsa("up --cluster-reset")
     store.balsa("pause store-2")
     assert commands_in(store.balsa("up --cluster-reset")) == ["resume store"]
     assert set(store.processes.running) == running
@@ -181,9 +181,26 @@ def test_a_reset_needs_an_answer_only_from_members_that_run_without_their_files(
     for name in ("store-2", "store-3"):
         shutil.rmtree(store.home.stores / name)
     monkeypatch.setattr("store.api.snapshot_command.main", lambda _: 1)
-    assert "cannot save the data of store-3" in store.balsa("up --cluster-reset")
+    assert "the data of store-3 is only in its memory" in store.balsa("up --cluster-reset")
 
 
 def test_a_reset_makes_no_cluster(sim):
     assert "is for an existing cluster" in sim.balsa("up --store-only --cluster-reset")
     assert sim.spec is None
+
+
+def test_down_saves_the_members_that_run_without_their_files(store, monkeypatch):
+    saved = []
+    shutil.rmtree(store.home.stores / "store-2")
+    monkeypatch.setattr("store.api.snapshot_command.main", lambda words: saved.append(words[1]))
+    assert "stopped the cluster" in store.balsa("down")
+    assert saved == [str(store.home.stores / "store-2.rescued")]
+
+
+@pytest.mark.parametrize(("lost", "is_stopped"), [(["store-1"], True), (["store-1", "store-2"], False)])
+def test_down_stops_an_unsaved_member_only_if_the_others_have_its_data(store, monkeypatch, lost, is_stopped):
+    for name in lost:
+        shutil.rmtree(store.home.stores / name)
+    monkeypatch.setattr("store.api.snapshot_command.main", lambda _: 1)
+    assert ("cannot be saved" in store.balsa("down")) != is_stopped
+    assert store.home.is_running() != is_stopped

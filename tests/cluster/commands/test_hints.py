@@ -66,3 +66,23 @@ def test_any_message_is_rewritten_but_no_data(capsys, prints_data, first):
         print("balsa status", file=sys.stderr)
         print("balsa why", file=verbatim(sys.stderr))
     assert capsys.readouterr() == (f"{first}\nbalsa down\n", "balsa --name two status\nbalsa why\n")
+
+
+@pytest.mark.parametrize(
+    ("text", "printed"),
+    [
+        ("`balsa down --delete` removes it", "`BALSA_HOME='/a b' balsa down --delete` removes it"),
+        ("balsa up --cluster-reset", "BALSA_HOME='/a b' balsa up --cluster-reset"),
+        ("balsa store compact 7", "BALSA_HOME='/a b' balsa store compact 7"),
+        ("kubectl -n shop delete pod a", "kubectl --kubeconfig '/a b/kubeconfig' -n shop delete pod a"),
+        ("`balsa down`, kubectl get pods", "`balsa down`, kubectl get pods"),
+        ("BALSA_HOME=/c balsa down --delete", "BALSA_HOME=/c balsa down --delete"),
+        ("  | kubectl delete pod a", "  | kubectl delete pod a"),
+    ],
+)
+def test_a_command_that_changes_data_names_its_cluster(monkeypatch, text, printed):
+    monkeypatch.setenv("BALSA_HOME", "/a b")
+    monkeypatch.setattr(selection, "typed_name", "")
+    assert hints.as_typed(text) == printed
+    assert hints.with_cluster_name(text) == printed
+    assert hints.as_typed(printed) == printed

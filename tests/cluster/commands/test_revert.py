@@ -123,11 +123,12 @@ def test_advice_for_what_the_api_server_refuses(shop):
         reverted("web", f"PUT {WEB}", 500, "it is broken", "namespaces"),
     ] == [
         (
-            "data is immutable; that cannot be changed in place: after `kubectl delete configmaps/web "
-            "-n default`, `balsa revert configmaps/web -n default --to rev:11` creates it"
+            "data is immutable; that cannot be changed in place: after "
+            "`kubectl --kubeconfig HOME/kubeconfig delete configmaps/web -n default`, "
+            "`BALSA_HOME=HOME balsa revert configmaps/web -n default --to rev:11` creates it"
         ),
         "data is immutable",
-        "no namespace; `balsa revert namespace/default --to rev:11` brings that back",
+        "no namespace; `BALSA_HOME=HOME balsa revert namespace/default --to rev:11` brings that back",
         "no path; its kind is not served in v1: revert its definition first",
         "no path; its kind is not served in v1: revert its definition first",
         "it is terminating",
@@ -147,14 +148,14 @@ def test_a_change_of_somebody_else_is_not_overwritten(shop):
     shop.answers[f"GET {WEB}"] = [None, (200, shop.get("configmaps", "web") | {"data": {}})]
     assert shop.balsa("revert cm/web --to rev:11") == (
         "2> balsa: configmaps/web -n default was not changed, since somebody else has just changed "
-        "it; `balsa history configmaps/web -n default --since 1m` shows how, and `balsa revert "
+        "it; `balsa history configmaps/web -n default --since 1m` shows how, and `BALSA_HOME=HOME balsa revert "
         "configmaps/web -n default --to rev:11` replaces that too\n"
         "exit 1\n"
     )
     shop.answers.clear()
     shop.put("configmaps", "web", metadata={"deletionTimestamp": "2027-01-15T08:00:00Z"})
     assert shop.balsa("revert cm/web --to rev:11") == (
-        "2> balsa: configmaps/web -n default is being deleted; once it is gone, `balsa revert "
+        "2> balsa: configmaps/web -n default is being deleted; once it is gone, `BALSA_HOME=HOME balsa revert "
         "configmaps/web -n default --to rev:11` creates it again\n"
         "exit 1\n"
     )

@@ -45,9 +45,9 @@ def test_snapshots_by_name(sim, store):
         2> balsa: there is no snapshot 'default'; `balsa snapshot` makes one
         exit 1
         $ snapshot
-        recorded the state of 1 object; `balsa restore` brings it back
+        recorded the state of 1 object; `BALSA_HOME=HOME balsa restore` brings it back
         $ snapshot clean
-        recorded the state of 1 object; `balsa restore clean` brings it back
+        recorded the state of 1 object; `BALSA_HOME=HOME balsa restore clean` brings it back
         $ snapshot a/b
         2> balsa: 'a/b' cannot be the name of a snapshot; use letters, digits, dots and dashes
         exit 1
@@ -58,7 +58,7 @@ def test_snapshots_by_name(sim, store):
     store.put(config_map("b"))
     assert sim.balsa("restore clean") == text("""
         brought back 1 object; 1 are as they were
-        until the next restore, `balsa restore @before` undoes this one
+        until the next restore, `BALSA_HOME=HOME balsa restore @before` undoes this one
     """)
     assert store.values() == config_map("a")
     assert [each[2] for each in sim.processes.signals] == ["SIGSTOP", "SIGCONT"]
@@ -161,7 +161,7 @@ def test_undoing_a_restore_keeps_the_objects_that_were_created_since(sim, store)
     store.put(config_map("b"))
     sim.balsa("restore")
     store.put(config_map("since"))
-    assert "`balsa restore @before~` undoes this one" in sim.balsa("restore @before")
+    assert "`BALSA_HOME=HOME balsa restore @before~` undoes this one" in sim.balsa("restore @before")
     sim.balsa("restore @before~")
     assert store.values() == config_map("a") | config_map("since")
 

@@ -152,7 +152,7 @@ def test_the_variables_of_etcdctl_count_only_without_a_cluster(sim, monkeypatch)
     monkeypatch.setenv("ETCDCTL_ENDPOINTS", "127.0.0.1:1")
     assert connection.find(parser._parse(["store", "get", "a"])).urls == ["http://127.0.0.1:1"]
     sim.balsa("up --store-only")
-    assert len(connection.find(parser._parse(["store", "get", "a"])).urls) == 3
+    assert "ETCDCTL_ENDPOINTS names the store at 127.0.0.1:1, but" in sim.balsa("store get a")
     assert connection.find(parser._parse(["store", "get", "a", "--endpoints", "127.0.0.1:2"])).urls == [
         "http://127.0.0.1:2"
     ]

@@ -221,7 +221,9 @@ def test_hints_can_be_pasted_and_name_the_likeliest_label(cluster):
     cluster.put("services", "web", "shop", spec={"selector": {"app": "frnt"}, "ports": [{"port": 80}]})
     cluster.put("networking.k8s.io/v1/ingresses", "front", "shop", spec={"ingressClassName": "nginx"})
     assert cluster.balsa("why svc/web -n shop").splitlines()[1].endswith("similar: app=front")
-    assert "kubectl -n shop patch ingress/front" in cluster.balsa("why ingress/front -n shop")
+    assert "kubectl --kubeconfig HOME/kubeconfig -n shop patch ingress/front" in cluster.balsa(
+        "why ingress/front -n shop"
+    )
 
 
 @pytest.mark.slow

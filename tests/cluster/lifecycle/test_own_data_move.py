@@ -245,7 +245,7 @@ async def test_users_keep_their_passwords_if_the_etcd_imports_hashes(etcd, versi
         assert (etcd.accounts.passwords["app"], warnings) == (b"hash", "")
     else:
         assert len(etcd.accounts.passwords["app"]) > 20
-        assert warnings.endswith("`etcdctl user passwd`: app")
+        assert warnings.endswith("127.0.0.1:1 user passwd USER`: app")
 
 
 async def test_users_without_passwords_need_no_warning_in_an_old_etcd(etcd):

@@ -72,7 +72,7 @@ def test_a_member_that_runs_without_its_files_is_saved_before_it_stops(
         )
 
     monkeypatch.setattr(Home, "is_running", lambda _: is_running)
-    monkeypatch.setattr(store_reset, "_rescue", rescue)
+    monkeypatch.setattr(store_reset, "rescue", rescue)
     monkeypatch.setattr(stop, "stop", Mock())
     assert replaced_revision(home) == (500 if is_running else 100)
     assert stop.stop.called == is_running

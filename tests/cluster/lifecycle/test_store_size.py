@@ -137,7 +137,7 @@ def test_data_that_a_recovery_has_left_is_kept(make, count: int) -> None:
     store = make(1)
     (store.home.stores / "store-2/member/wal/only-copy").mkdir(parents=True)
     store.resize(count)
-    assert (store.home.stores / "store-2.former/member/wal/only-copy").exists()
+    assert (store.home.stores / "store-2.former-1/member/wal/only-copy").exists()
     assert "store-2 is kept in" in store.output.getvalue()
 
 
@@ -192,4 +192,4 @@ def test_a_member_that_may_hold_the_only_good_copy_keeps_its_data(make) -> None:
     store = make(3)
     recovery.keep_stopped(store.home.stores / "store-3")
     store.resize(1)
-    assert (store.home.stores / "store-3.former/member/wal/0").exists()
+    assert (store.home.stores / "store-3.former-1/member/wal/0").exists()

@@ -122,10 +122,10 @@ def test_the_user_is_told_how_much_data_is_needed(tmp_path: Path, stores: int, n
     assert needed in store_members.loss(*cluster(tmp_path, stores, set()))
 
 
-def test_only_members_that_run_without_their_files_must_not_be_stopped(tmp_path: Path) -> None:
+def test_only_members_that_run_without_their_files_are_saved(tmp_path: Path) -> None:
     home, spec = cluster(tmp_path, 3, {1})
-    assert "Do not stop store-3 before" in store_members.loss(home, spec, running=["store-1", "store-3"])
-    assert "Do not stop" not in store_members.loss(home, spec, running=["store-1"])
+    assert "in the memory of store-3" in store_members.loss(home, spec, running=["store-1", "store-3"])
+    assert "memory" not in store_members.loss(home, spec, running=["store-1"])
 
 
 def test_a_control_plane_machine_is_advised_to_save_a_snapshot(tmp_path: Path) -> None:
@@ -166,7 +166,7 @@ def test_only_data_that_is_marked_as_spare_is_deleted(
     for each in marks:
         each(home.stores / "store-1")
     kept = store_members.clear(home.stores / "store-1")
-    assert kept == (home.stores / "store-1.former" if is_kept else None)
+    assert kept == (home.stores / "store-1.former-1" if is_kept else None)
     assert list(home.stores.iterdir()) == ([kept] if is_kept else [])
     assert any(home.stores.glob("*/member/wal/*.wal")) == is_kept
 
