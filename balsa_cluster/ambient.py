@@ -6,7 +6,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -25,6 +25,7 @@ _CLIENT_MODULES = tuple(
     for module in ("", ".kube_config")
 )
 _CLIENT_DEFAULT = "KUBE_CONFIG_DEFAULT_LOCATION"
+_NO_STORE = {store_variables.ENDPOINTS: store_variables.NOWHERE}
 # For each open block, oldest first, the values that its variables had before it.
 _blocks: list[dict[str, str | None]] = []
 
@@ -34,13 +35,18 @@ def pointing_to(environment: Mapping[str, str]) -> Iterator[None]:
     """Set a cluster's environment variables in this process while the block runs, and unset those that would point
     clients to another cluster.
     """
-    with ExitStack() as undo:
-        undo.enter_context(_variables({**dict.fromkeys(MISLEADING), **environment}))
-        for module in filter(None, map(sys.modules.get, _CLIENT_MODULES)):
-            if hasattr(module, _CLIENT_DEFAULT):
-                undo.callback(setattr, module, _CLIENT_DEFAULT, getattr(module, _CLIENT_DEFAULT))
-                setattr(module, _CLIENT_DEFAULT, environment["KUBECONFIG"])
-        yield
+    try:
+        with _variables({**dict.fromkeys(MISLEADING), **environment}):
+            _update_clients()
+            yield
+    finally:
+        _update_clients()
+
+
+def _update_clients() -> None:
+    for module in filter(None, map(sys.modules.get, _CLIENT_MODULES)):
+        if hasattr(module, _CLIENT_DEFAULT):
+            setattr(module, _CLIENT_DEFAULT, os.environ.get("KUBECONFIG", "~/.kube/config"))
 
 
 def _record_of(added: Mapping[str, str]) -> dict[str, str]:

@@ -56,6 +56,7 @@ class Cluster(Namespace):
         super().__init__("default", Balsa(Path(place or "").absolute()))
         self._states = States(self._balsa)
         self._restores = restores
+        self._has_created = False
         self._paused: set[tuple[str, ...]] = set()
         self._ambient = ExitStack()
 
@@ -67,13 +68,23 @@ class Cluster(Namespace):
         """
         if self._restores:
             self._states.prepare()
-        self._balsa("up", f"--delete-after={owner or os.getpid()}", *self._flags)
+        owner_pid, home = str(owner or os.getpid()), self._balsa.home
+        was_new = not (home.exists() and (home.is_file() or any(home.iterdir())))
+        try:
+            self._balsa("up", f"--delete-after={owner_pid}", *self._flags)
+        except BaseException:
+            self._has_created |= was_new and _recorded_owner(home) in (owner_pid, "")
+            raise
+        self._has_created = True
 
     def stop(self) -> None:
-        """Stop the cluster and delete all its data."""
+        """Stop the cluster that `start` has created, and delete all its data. A cluster that was in the directory
+        before stays as it is."""
         self.close()
         try:
-            self._balsa.run("down", "--delete", "--now")
+            if self._has_created:
+                self._balsa.run("down", "--delete", "--now")
+                self._has_created = False
         finally:
             if self._own_home:
                 shutil.rmtree(self._balsa.home, ignore_errors=True)
@@ -210,3 +221,11 @@ class Cluster(Namespace):
         """Write the logs, events, objects and journal to a directory, so that a failure can be examined later."""
         with suppress(BalsaError):  # a partial export is still useful
             self._balsa("export", os.fspath(directory))
+
+
+def _recorded_owner(home: Path) -> str:
+    """Return the PID of the process with which the cluster in a directory ends, or "" if there is none."""
+    try:
+        return (home / "owner").read_text()
+    except OSError:
+        return ""

@@ -1,4 +1,5 @@
-"""The pytest plugin: fixtures, markers and options. A project whose tests use none of them loads only this file.
+"""The pytest plugin: fixtures, markers and options. A project whose tests use none of them loads only this file
+and `pytest_isolation`.
 
 def test_it(balsa_cluster): ...            a cluster for the session; what the test changes is undone after it
 def test_it(balsa_namespace): ...          a namespace of it for this test
@@ -17,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from balsa_cluster import IN_A_SWEEP
+from balsa_cluster import IN_A_SWEEP, pytest_isolation
 
 if TYPE_CHECKING:
     from balsa_cluster.cluster import Cluster
@@ -58,6 +59,14 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     artifacts = "directory for logs, objects and the journal of tests that failed (default: one below /tmp)"
     group.addoption("--balsa-artifacts", metavar="DIR", help=artifacts)
     parser.addini("balsa_artifacts", artifacts, default="")
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
+    if not os.environ.get(IN_A_SWEEP) and pytest_isolation.uses_fixtures(early_config):
+        isolation = pytest_isolation.Isolation()
+        early_config.add_cleanup(isolation.end)
+        early_config.pluginmanager.register(isolation, "balsa-isolation")
 
 
 def pytest_configure(config: pytest.Config) -> None:

@@ -386,3 +386,13 @@ def test_a_marked_test_is_handed_to_a_sweep(machine, inner, monkeypatch):
             False,
         ],
     ]
+
+
+@pytest.mark.parametrize("is_running", [True, False])
+def test_a_refused_cluster_object_leaves_the_existing_cluster(machine, is_running):
+    machine.session("up --store-only", *([] if is_running else ["down"]))
+    with pytest.raises(CommandFailed, match="new"), Cluster(home=machine.home.root):
+        pass
+    Cluster(home=machine.home.root).stop()
+    assert machine.home.spec.exists()
+    assert machine.home.is_running() == is_running
