@@ -31,9 +31,9 @@ from store.mvcc.snapshot import Damaged
 from store.raft import origin
 from store.raft.disk import OsDisk
 from store.raft.errors import StorageError
+from store.raft.log import RESTORED_INDEX, RESTORED_TERM
 from store.raft.membership import Membership
 from store.raft.snapshot import SnapshotMeta, SnapshotStore
-from store.raft.storage import RESTORED_INDEX, RESTORED_TERM
 
 TIMEOUT_S = 60.0
 _MAX_BUMP = 2**53  # leaves room below the 63 bits of a revision
@@ -41,7 +41,7 @@ _MAX_BUMP = 2**53  # leaves room below the 63 bits of a revision
 _TEXT = """\
 Save, check and restore snapshots of a store. They have etcd's format: `etcdctl snapshot restore` reads them, and
 `balsa store snapshot restore` reads etcd's snapshots. Run restore once for each member of the new cluster, with the
-same file and the same --initial-cluster."""
+same file and the same --initial-cluster. The cluster begins when all those members have met once."""
 
 
 def main(argv: list[str]) -> int:

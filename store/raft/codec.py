@@ -112,7 +112,8 @@ _TABLE: Sequence[tuple[str, tuple[tuple[str, Any], ...]]] = (
     ("pong", (("number", _Number),)),
     # the answer to a greeting
     ("verdict", (("verdict", _Number),)),
-    # instead of a greeting: a damaged member asks for the entries up to `last`, or for a piece of a snapshot
+    # instead of a greeting: a damaged member asks for the entries up to `last`. Members of 0.8.0 and earlier also
+    # ask for a piece of a snapshot in this way, during a rolling upgrade.
     (
         "repair_request",
         (("cluster_id", _Number), ("last", _Number), ("snapshot", _Number), ("offset", _Number)),
@@ -130,6 +131,9 @@ _TABLE: Sequence[tuple[str, tuple[tuple[str, Any], ...]]] = (
     # instead of a greeting, since earlier releases would close a standing connection for it
     ("hash_request", (("cluster_id", _Number), ("revision", _Number), ("is_suspected", bool))),
     ("hash_reply", (("member_id", _Number), ("hash", _Number))),
+    # instead of a greeting: a damaged member asks for a piece of a snapshot, and for the term of its sender
+    ("download_request", (("cluster_id", _Number), ("snapshot", _Number), ("offset", _Number))),
+    ("download_reply", (("term", _Number), ("snapshot", _Number), ("data", bytes))),
 )
 
 _NUMBERS = {name: number for number, (name, _) in enumerate(_TABLE)}

@@ -7,7 +7,8 @@ one that has lost its votes and acknowledged entries:
 * The cluster's members are replicated with the numbers of their data (`membership`): each publishes its own when it
   starts. An added member counts for nothing before; so whoever counts it knows its data.
 * The first members take part once every other one has noted their data. That takes all of them, once: of three, two
-  that begin alone could not tell a third that is late from one that lost what it promised to one of them.
+  that begin alone could not tell a third that is late from one that lost what it promised to one of them. The same
+  holds after a restore, because a member that is restored a second time looks like one that is late.
 * While a member has promised nothing itself, it may note new data of another; later an empty directory under a
   known id is FORGOTTEN, whoever else is there to ask.
 
@@ -16,13 +17,12 @@ claims to be a member cannot decide, and answers LATER. A leader that gets this 
 hands over to a voter that the member knows.
 
 A member that has data worth keeping does not end on the word of one stranger, that is, of a peer whose data it does
-not know. That may be a member of an earlier cluster with the same ID (see `origin` for when the IDs differ). But it
-asks the stranger for its members, and ends if one of them could still take part on both sides.
+not know. That may be a member of an earlier cluster with the same ID (see `origin` for when the IDs differ).
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from enum import IntEnum
 
 from component_base.program import logs
@@ -32,7 +32,7 @@ from store.raft.codec import Message
 from store.raft.errors import Forgotten, Removed, StorageError
 from store.raft.identity import Identity
 from store.raft.interface import Member
-from store.raft.log import FIRST, RaftLog
+from store.raft.log import RaftLog
 from store.raft.membership import Membership
 
 _log = logs.get("store.raft")
@@ -59,8 +59,6 @@ class Greeter:
         """This is called with the reason when the member no longer belongs to the cluster, perhaps several times.
         """
         self.on_founded: Callable[[], None] = lambda: None
-        self.on_doubt: Callable[[Member], None] = lambda _: None
-        """This is called with a stranger that knows this member by other data. `reconsider` takes its members."""
         self.on_deferred: Callable[[Member], None] = lambda _: None
         """This is called with a member that has answered LATER."""
         self.version: Callable[[], int] = lambda: PROTOCOL_VERSION
@@ -115,6 +113,11 @@ class Greeter:
         return sorted(members[each].name for each in self._other_member_ids - self._confirmed)
 
     @property
+    def refusing(self) -> list[str]:
+        """Return the names of the voters that have refused this member's last greeting."""
+        return sorted(each.name for each in self._membership.members.values() if each.id in self._refusing)
+
+    @property
     def _other_member_ids(self) -> frozenset[int]:
         return frozenset(self._membership.members) - {self._member_id}
 
@@ -147,7 +150,9 @@ class Greeter:
         has_lost_nothing = founded or not member.started
         if not known and has_lost_nothing:
             return Verdict.KNOWN
-        if self._has_promised_nothing and not founded:
+        # Empty members could elect a leader whose first entry has the position of the restored snapshot.
+        lacks_restored_data = self._identity.is_restored and hello["since"] != self._identity.since
+        if self._has_promised_nothing and not founded and not lacks_restored_data:
             self._identity.meet(peer, data_id)
             return Verdict.KNOWN
         if not known and self._identity.joined:
@@ -163,8 +168,6 @@ class Greeter:
         if verdict is Verdict.LATER and peer in self._membership.members:
             self.on_deferred(self._membership.members[peer])
         if data_id is not None and self._doubts(peer, verdict, data_id):
-            if verdict is Verdict.FORGOTTEN and peer in self._membership.members:
-                self.on_doubt(self._membership.members[peer])
             return
         if verdict is Verdict.FORGOTTEN:
             self.on_expelled(self._lost_data_error())
@@ -176,24 +179,11 @@ class Greeter:
         elif not self.takes_part and self._confirmed >= self._other_member_ids:
             self._mark_founded()
 
-    def reconsider(self, peer: int, its_members: Sequence[Member]) -> None:
-        """Believe a stranger's refusal after all, if it does not know the data of a third voter.
-
-        The stranger would accept that voter, and so would this member. The two sides are then one cluster, in which
-        this member was restored a second time and has forgotten what it acknowledged.
-        """
-        theirs = Membership({each.id: each for each in its_members})
-        me = theirs.members.get(self._member_id)
-        has_other_data = me is not None and me.data_id not in (0, self._identity.data_id)
-        others = (theirs.voters & self._membership.voters) - {self._member_id, peer}
-        if has_other_data and not all(theirs.members[each].data_id for each in others):
-            self.on_expelled(self._lost_data_error())
-
     def met_other_cluster(self, hello: Message) -> None:
         """Act on a hello with another cluster ID. If this member waits to begin a cluster, and a restored one runs
         with the same flags, then this member belongs to that one and has lost its data."""
         is_restored = hello["founded"] and origin.have_same_flags(hello["cluster_id"], self._cluster_id)
-        if is_restored and not self.takes_part:
+        if is_restored and not (self.takes_part or self._identity.is_restored):
             self.on_expelled(self._lost_data_error())
 
     def _note(self, peer: int, verdict: Verdict) -> None:
@@ -208,7 +198,7 @@ class Greeter:
         """Tell whether a verdict is a stranger's, and the other voters may still be a quorum with this member."""
         is_stranger = data_id != self._data_id_of(peer)
         is_listed = self._member_id in self._membership.members
-        if not (is_stranger and is_listed and self._identity.founded):
+        if not (is_stranger and is_listed and (self._identity.founded or self._identity.is_restored)):
             return False
         voters = self._membership.voters
         # A member that was removed while it was away may find only members that have joined since.
@@ -236,12 +226,12 @@ class Greeter:
 
     @property
     def _has_promised_nothing(self) -> bool:
-        own, log = self._identity, self._log
+        own = self._identity
         if own.joined:
             return False
         if not own.founded:
             return True  # it has not been heard yet
-        return log.term == 0 and log.last_index == FIRST[1]
+        return self._log.is_pristine
 
     def _mark_founded(self) -> None:
         self._identity.found()

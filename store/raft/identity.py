@@ -6,9 +6,9 @@ and refuse a member that shows another one (`greeting`).
 
     data-dir/member/identity = crc32:u32 msgpack(data_id, joined, since, founded, met)
 
-The file is written before the log, so a log that names no data id, and has neither the file nor its spare copy, was
-written by a program that knew no such numbers. What such a log holds was promised, and is still there: it counts.
-If it holds nothing, it may be an emptied member's.
+The file is written before the log, except in a restored directory. Any other log that names no data id, and has
+neither the file nor its spare copy, was written by a program that knew no such numbers. What such a log holds was
+promised, and is still there: it counts. If it holds nothing, it may be an emptied member's.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ import msgpack
 from store.raft import small_file
 from store.raft.disk import Disk
 from store.raft.errors import Corrupted
+from store.raft.log import RESTORED_INDEX
 
 NAME = "identity"
 
@@ -38,6 +39,11 @@ class Identity:
     """The data ids of the other initial members, as they reported them before the cluster began."""
     disk: Disk
     directory: Path
+
+    @property
+    def is_restored(self) -> bool:
+        """Tell whether the directory began with a restored snapshot instead of empty."""
+        return not self.joined and self.since == RESTORED_INDEX
 
     def found(self) -> None:
         """Record durably that the other members know this member's data."""

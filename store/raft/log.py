@@ -17,6 +17,8 @@ from store.raft.watermark import Position
 
 FIRST = (b"", 1, 0)
 """The placeholder of an empty log; pysyncobj counts from 1."""
+RESTORED_INDEX, RESTORED_TERM = 2, 1
+"""The position of a restored snapshot, which stands for the log's first entry."""
 
 PLAIN_BYTES, BLOCK_BYTES = 2 * 1024 * 1024, 256 * 1024
 
@@ -57,6 +59,11 @@ class RaftLog:
     def has_lost_entries(self) -> bool:
         """Tell whether the disk lost synced entries that no leader has replaced yet."""
         return self.wal.floor > self.end
+
+    @property
+    def is_pristine(self) -> bool:
+        """Tell whether the log is as a first start or a restore has left it, and so holds no promise."""
+        return self.base_index == self.last_index <= RESTORED_INDEX and self.term <= self.entries[0][2]
 
     def term_at(self, index: int) -> int | None:
         """Return the term of an entry, or None if the index is beyond the log's end or compacted."""

@@ -1,7 +1,7 @@
 """The background tasks with which a running member looks after its membership.
 
-It publishes its name and client URLs, asks a peer that refuses it for that peer's members, and warns while it waits
-for other members.
+It publishes its name and client URLs, hands leadership over if a peer does not know it yet, and warns while it
+waits for other members.
 """
 
 from __future__ import annotations
@@ -10,7 +10,6 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 from typing import Any, Protocol
 
 from component_base.program import logs
@@ -54,8 +53,7 @@ class MemberChores:
         self._is_stopped = False
         self._tasks: list[asyncio.Task[None]] = []
         self._inquiries: dict[int, asyncio.Task[None]] = {}  # the latest one for each refusing peer
-        replica.greeter.on_doubt = partial(self._begin_inquiry, self._inquire)
-        replica.greeter.on_deferred = partial(self._begin_inquiry, self._hand_over_if_unknown)
+        replica.greeter.on_deferred = self._begin_inquiry
 
     def start(self) -> None:
         chores = (self._publish(), self._warn_of_missing_members(), self._remind_of_loss())
@@ -68,17 +66,10 @@ class MemberChores:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    def _begin_inquiry(self, inquire: Callable[[Member], Awaitable[None]], peer: Member) -> None:
+    def _begin_inquiry(self, peer: Member) -> None:
         latest = self._inquiries.get(peer.id)
         if not self._is_stopped and (latest is None or latest.done()):
-            self._inquiries[peer.id] = asyncio.ensure_future(inquire(peer))
-
-    async def _inquire(self, peer: Member) -> None:
-        """Ask a peer that has refused this member for its members. Its next refusal repeats a failed attempt."""
-        if (tls := self._config.client_tls) is not None:
-            with suppress(OSError):
-                found = await who_is_there(peer.peer_urls, tls)
-                self._replica.greeter.reconsider(peer.id, found.members)
+            self._inquiries[peer.id] = asyncio.ensure_future(self._hand_over_if_unknown(peer))
 
     async def _hand_over_if_unknown(self, peer: Member) -> None:
         """Hand leadership to a voter that `peer` knows, if the peer has missed this leader's addition.
@@ -108,9 +99,17 @@ class MemberChores:
     async def _warn_of_missing_members(self) -> None:
         while self._replica.greeter.awaited:
             await asyncio.sleep(AWAITED_S)
-            if awaited := self._replica.greeter.awaited:
+            if not (awaited := self._replica.greeter.awaited):
+                return
+            if refusing := self._replica.greeter.refusing:
                 _log.warning(
-                    "a new cluster begins when all its first members have met once",
+                    "other members know this one by other data. If you are restoring the whole store, stop and "
+                    "restore those members too. Otherwise replace this member; see docs/guides/store-recovery.md",
+                    refusing=", ".join(refusing),
+                )
+            else:
+                _log.warning(
+                    "a new or restored cluster begins when all its first members have met once",
                     missing=", ".join(awaited),
                 )
 

@@ -15,7 +15,7 @@ from store.raft.errors import ProtocolError
 from store.raft.interface import Member
 from store.raft.membership import Membership
 
-REQUESTS = frozenset({"members_request", "repair_request", "hash_request"})
+REQUESTS = frozenset({"members_request", "repair_request", "download_request", "hash_request"})
 _RETRY_S = 0.01
 
 AnswerHash = Callable[[int, bool], Awaitable[int | None]]

@@ -32,13 +32,12 @@ from store.raft.disk import Disk
 from store.raft.entry import after_changes
 from store.raft.errors import Corrupted, DataDirLocked, Forgotten, Incomplete, WrongMember
 from store.raft.identity import Identity
-from store.raft.log import FIRST, RaftLog
+from store.raft.log import FIRST, RESTORED_INDEX, RESTORED_TERM, RaftLog
 from store.raft.membership import Membership, member_id
 from store.raft.snapshot import SnapshotMeta, SnapshotStore, StoppedSnapshots
 from store.raft.wal import Wal, WalState
 
 DATA_ID_BITS = 63
-RESTORED_INDEX, RESTORED_TERM = 2, 1  # of the log's first entry, which a restored snapshot stands for
 
 
 @dataclass(slots=True)
@@ -167,11 +166,13 @@ def lock_directory(path: Path) -> int:
 
 
 def is_unused(data_dir: Path, disk: Disk) -> bool:
-    """Tell whether the data directory is empty, or belongs to a member that has never taken part in the cluster, as
-    far as it knows. If so, a member that the others know by another data ID may start over.
+    """Tell whether the data directory is empty, or belongs to a member that began empty and has never taken part in
+    the cluster, as far as it knows. If so, a member that the others know by another data ID may start over.
     """
     copies = identities.copies(disk, data_dir / "member")
-    return not copies[0].founded if copies else not disk.list(data_dir / "member")
+    if not copies:
+        return not disk.list(data_dir / "member")
+    return not (copies[0].founded or copies[0].is_restored)
 
 
 def _new_identity(config: RaftConfig, disk: Disk, directory: Path, data_id: int) -> Identity:
@@ -186,11 +187,10 @@ def _identity_of_older_log(
     disk: Disk, directory: Path, data_id: int, log: RaftLog, is_first: bool
 ) -> Identity:
     """Create and write the identity file for a log that was restored, or written by a release without such files.
-    An empty log may be that of a member which lost its data under such a release, so the others must confirm it
-    first.
+    A log without promises may be that of a member which lost its data or was restored again, so the others must
+    confirm it first.
     """
-    is_empty = log.last_index == FIRST[1]
-    made = Identity(data_id, not is_first, log.last_index, not is_empty, {}, disk, directory)
+    made = Identity(data_id, not is_first, log.last_index, not log.is_pristine, {}, disk, directory)
     made.write()
     return made
 

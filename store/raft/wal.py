@@ -113,8 +113,7 @@ class Wal:
         reads as damaged. `batch` is a write number that has never been used. Raises OSError."""
         wal = cls(disk, directory, state, segment_bytes=0)
         wal.floor, wal._batch = floor, batch
-        wal._open_mark(wal._next_mark(batch)._replace(boot_id=CLOSED))
-        wal._close_mark()
+        watermark.write(disk, directory, wal._next_mark(batch)._replace(boot_id=CLOSED))
         wal._last = state.entries[0][1:]
         pairs = itertools.pairwise(state.entries)
         records = [Record(Kind.ENTRY, _pack_entry(entry, before[2])) for before, entry in pairs]

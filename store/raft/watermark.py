@@ -23,6 +23,7 @@ from __future__ import annotations
 
 import struct
 import zlib
+from contextlib import closing
 from pathlib import Path
 from typing import NamedTuple
 
@@ -74,6 +75,15 @@ def read(disk: Disk, log_directory: Path) -> Mark | None:
         return None
     boot_id, batch, term, vote, last_term, last_index, floor_term, floor_index = _BODY.unpack(body)
     return Mark(boot_id, batch, term, vote or None, (last_term, last_index), (floor_term, floor_index))
+
+
+def write(disk: Disk, log_directory: Path, mark: Mark) -> None:
+    """Replace the watermark of a log that is not open, durably. Raises OSError."""
+    path = path_of(log_directory)
+    with closing(disk.overwrite(path)) as file:
+        file.write(mark.pack())
+        file.sync()
+    disk.sync_dir(path.parent)
 
 
 def check_end(path: Path, found: Scan, mark: Mark | None, boot_id: bytes) -> Mark | None:

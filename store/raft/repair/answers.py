@@ -28,28 +28,39 @@ def of_running(storage: Storage, request: Message) -> Message | None:
     log, snapshots = storage.log, storage.snapshots
     if log.promised:
         return None
+    if request["type"] == "download_request":
+        return download(request, log.term, snapshots, snapshots.latest())
     return reply(request, log.end, _entries_down_from(log, request["last"]), snapshots, snapshots.latest())
 
 
 def reply(
     request: Message, end: Position, pieces: Iterable[Piece], snapshots: SnapshotStore, snapshot: Path | None
 ) -> Message:
-    """Build the reply to a peer's repair request, with this log's end and some of its entries. It includes snapshot
-    data if the request names that snapshot's index.
+    """Build the reply to a peer's repair request, with this log's end, some of its entries and its snapshot's
+    index.
     """
-    index, data = 0, b""
-    with suppress(Corrupted, OSError):  # this member then has no snapshot to offer
-        if snapshot is not None:
-            index = snapshots.read_meta(snapshot).index
-            data = _read(snapshots, snapshot, request["offset"]) if request["snapshot"] == index else b""
     return {
         "type": "repair_reply",
         "end_term": end[0],
         "end_index": end[1],
         "pieces": tuple(_limit_batch(pieces)),
-        "snapshot": index,
-        "data": data,
+        **_offer(request, snapshots, snapshot),
     }
+
+
+def download(request: Message, term: int, snapshots: SnapshotStore, snapshot: Path | None) -> Message:
+    """Build the reply to a peer's download request. The snapshot was committed in `term` or before."""
+    return {"type": "download_reply", "term": term, **_offer(request, snapshots, snapshot)}
+
+
+def _offer(request: Message, snapshots: SnapshotStore, snapshot: Path | None) -> Message:
+    """Return the snapshot's index, with a piece of its data if the request names that index."""
+    index, data = 0, b""
+    with suppress(Corrupted, OSError):  # this member then has no snapshot to offer
+        if snapshot is not None:
+            index = snapshots.read_meta(snapshot).index
+            data = _read(snapshots, snapshot, request["offset"]) if request["snapshot"] == index else b""
+    return {"snapshot": index, "data": data}
 
 
 def _entries_down_from(log: RaftLog, last: int) -> Iterator[Piece]:

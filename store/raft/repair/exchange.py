@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Collection, Sequence
 from contextlib import asynccontextmanager, closing, suppress
 from functools import partial
 from weakref import WeakSet
@@ -31,7 +31,11 @@ HOPELESS_ATTEMPTS = 20  # counted once all members have answered; they may elect
 _REMINDER_ATTEMPTS = 10
 _TIMEOUT_S = 10.0
 _HASH_TIMEOUT_S = 120.0
-_REPLIES = {"repair_request": "repair_reply", "hash_request": "hash_reply"}
+_REPLIES = {
+    "repair_request": "repair_reply",
+    "download_request": "download_reply",
+    "hash_request": "hash_reply",
+}
 _READ_BYTES = 256 * 1024
 _NO_HELP: Message = {
     "type": "repair_reply",
@@ -122,19 +126,21 @@ async def _ask(
                     if repairer is not None:  # a peer that is under repair itself ignores this
                         writer.write(encode({"type": "members_request", "version": PROTOCOL_VERSION}))
                     writer.write(encode(request))
-                    return await _receive(reader, _REPLIES[request["type"]], repairer)
+                    return await _receive(reader, {_REPLIES[request["type"]]}, repairer)
                 finally:
                     writer.transport.abort()
     return None
 
 
-async def _receive(reader: asyncio.StreamReader, kind: str, repairer: Repairer | None = None) -> Message:
-    """Return a peer's first message of this kind, skipping its greeting. A `repairer` gets an empty reply from a
+async def _receive(
+    reader: asyncio.StreamReader, kinds: Collection[str], repairer: Repairer | None = None
+) -> Message:
+    """Return a peer's first message of these kinds, skipping its greeting. A `repairer` gets an empty reply from a
     peer whose members show that it belongs to another cluster. Raises OSError, ProtocolError."""
     frames = FrameReader()
     while data := await reader.read(_READ_BYTES):
         for message in map(decode, frames.feed(data)):
-            if message["type"] == kind:
+            if message["type"] in kinds:
                 return message
             if repairer is not None and message["type"] == "members_reply":
                 membership = Membership.unpack(msgpack.unpackb(message["members"]))
@@ -174,7 +180,7 @@ async def _answer(repairer: Repairer, reader: asyncio.StreamReader, writer: asyn
     try:
         with suppress(OSError, ProtocolError):
             async with asyncio.timeout(stretched(_TIMEOUT_S)):
-                request = await _receive(reader, "repair_request")
+                request = await _receive(reader, {"repair_request", "download_request"})
                 check_member(writer.transport, request, repairer.peers, repairer.cluster_id)
                 writer.write(encode(repairer.answer(request)))
                 await reader.read(1)  # wait until the peer has read everything and hangs up

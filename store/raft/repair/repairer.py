@@ -5,6 +5,9 @@ was. Such a log has every committed entry that the member has acknowledged. Its 
 any member that is no further behind, which helps when the damage has hit an entry that was never committed.
 Another member's log must also be known to have the entries up to this member's commit index.
 
+A member's term is never below the term in which its commit index was reached. Otherwise a deposed leader of its
+term could contradict committed entries. So a member that takes a peer's snapshot also enters that peer's term.
+
 The files change only once the goal is reached, and the damaged ones are kept in `member/damaged` until the next
 repair. A crash at any step leaves a directory that can be repaired again.
 """
@@ -20,7 +23,7 @@ from typing import NamedTuple
 import msgpack
 
 from component_base.program import logs
-from store.raft import identity
+from store.raft import identity, watermark
 from store.raft.codec import Message
 from store.raft.config import RaftConfig
 from store.raft.disk import Disk
@@ -32,7 +35,7 @@ from store.raft.repair import answers, salvage
 from store.raft.repair.pool import Assembled, last_shared
 from store.raft.snapshot import SnapshotStore
 from store.raft.wal import Entry, Wal, WalState, segment_numbers, segment_path
-from store.raft.watermark import Position
+from store.raft.watermark import CLOSED, Mark, Position
 
 KEPT = "damaged"
 
@@ -59,7 +62,9 @@ class Repairer:
         self._data_ids = {each.data_id for each in own}
         self._found = salvage.read(disk, self._directory / "wal")
         assert self._found.end is not None
+        assert self._found.promises is not None
         self._own_end = self._found.end
+        self._promises = self._found.promises  # the term and vote with which the repair ends
         self.cluster_id, self._member_id, _, members = msgpack.unpackb(self._found.metadata)
         self._membership = Membership.unpack(members)
         self._snapshots = SnapshotStore(disk, self._directory / "snap")
@@ -108,6 +113,8 @@ class Repairer:
 
     def answer(self, request: Message) -> Message:
         """Answer another damaged member's repair request with the entries and the snapshot that are intact here."""
+        if request["type"] == "download_request":
+            return answers.download(request, self._promises.term, self._snapshots, self._base.path)
         pieces = self._found.pool.down_from(request["last"])
         return answers.reply(request, self._own_end, pieces, self._snapshots, self._base.path)
 
@@ -134,19 +141,21 @@ class Repairer:
         succeeded. Raises OSError."""
         found, wal = self._found, self._directory / "wal"
         assert self._whole is not None
-        assert found.promises is not None
         (term, index), kept = self._base.position, self._directory / KEPT
         entries = [(b"", index, term), *self._whole.entries]
         commit = max(index, min(found.commit, entries[-1][1]), last_shared(entries, self._head))
-        state = WalState(found.metadata, *found.promises, commit, entries)
+        state = WalState(found.metadata, *self._promises, commit, entries)
         old = [segment_path(wal, number) for number in segment_numbers(self._disk, wal)]
+        floor, batch = max(found.floor, self._own_end), found.last_batch + 1
+        if self._promises != found.promises:  # No crash may leave the fetched snapshot beside the old term.
+            watermark.write(self._disk, wal, Mark(CLOSED, batch, *self._promises, self._own_end, found.floor))
         self._make_empty_directory(kept)
         self._move_durably([each for each in self._snapshots.all() if each != self._base.path], kept)
         self._move_durably(
             [each for each in self._fetched.all() if each == self._base.path], self._directory / "snap"
         )
         self._make_empty_directory(self._directory / "fetched")
-        Wal.rewrite(self._disk, wal, state, max(found.floor, self._own_end), found.last_batch + 1)
+        Wal.rewrite(self._disk, wal, state, floor, batch)
         self._move_durably(old, kept)
         if self._spare_identity is not None:
             self._spare_identity.write()
@@ -203,10 +212,11 @@ class Repairer:
 
     def _download(self, name: str, index: int) -> Asking:
         """Download a member's snapshot at `index`, and rebuild the log on it if it is intact and lists this member.
-        Return whether it was accepted.
+        Return whether it was accepted. A member of 0.8.0 or earlier does not answer.
         """
+        request = {"type": "download_request", "cluster_id": self.cluster_id, "snapshot": index}
         with self._fetched.receive(index, 0) as incoming:
-            while (reply := (yield name, self._repair_request(0, index, incoming.offset))) and reply["data"]:
+            while (reply := (yield name, request | {"offset": incoming.offset})) and reply["data"]:
                 incoming.write(incoming.offset, reply["data"])
             if reply is None or reply["snapshot"] != index:
                 return False
@@ -222,10 +232,15 @@ class Repairer:
             return False
         self._disk.rename(incoming.path, path := self._fetched.path(index, meta.term))
         self._base = _Base((meta.term, index), path)
+        self._enter_term(reply["term"])
         return True
 
-    def _repair_request(self, last: int, snapshot: int = 0, offset: int = 0) -> Message:
-        fields = {"cluster_id": self.cluster_id, "last": last, "snapshot": snapshot, "offset": offset}
+    def _enter_term(self, term: int) -> None:
+        if term > self._promises.term:
+            self._promises = salvage.Promises(term, None)
+
+    def _repair_request(self, last: int) -> Message:
+        fields = {"cluster_id": self.cluster_id, "last": last, "snapshot": 0, "offset": 0}
         return {"type": "repair_request", **fields}
 
     def _move_durably(self, paths: list[Path], directory: Path) -> None:

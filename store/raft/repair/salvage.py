@@ -27,7 +27,7 @@ _PAIR = struct.Struct("<QQ")
 _CHANGING_BYTES = FRAME_BYTES + _PAIR.size  # a smaller gap has no room for a record that changes the log
 
 
-class _Promises(NamedTuple):
+class Promises(NamedTuple):
     term: int
     vote: int | None
 
@@ -38,7 +38,7 @@ class Salvage:
     highest number that any batch has had. `commit_term` is the term of the entry at `commit`, if it is known."""
 
     metadata: bytes = b""
-    promises: _Promises | None = None
+    promises: Promises | None = None
     end: Position | None = None
     floor: Position = NOWHERE
     commit: int = 0
@@ -148,7 +148,7 @@ def _with_mark(items: list[Found | Gap], mark: Mark | None, is_exact: bool) -> l
 
 def _replay_item(found: Salvage, item: Found | Gap | Mark) -> None:
     if isinstance(item, Mark):
-        found.promises, found.end = _Promises(item.term, item.vote), item.last
+        found.promises, found.end = Promises(item.term, item.vote), item.last
     elif isinstance(item, Gap):
         found.promises = None
         found.terms.clear()
@@ -164,7 +164,7 @@ def _replay_record(found: Salvage, kind: Kind, payload: bytes) -> None:
         found.metadata = payload
         found.terms.clear()  # An earlier repair may have written this segment, with another log.
     elif kind is Kind.HARD_STATE:
-        found.promises = _Promises(*msgpack.unpackb(payload))
+        found.promises = Promises(*msgpack.unpackb(payload))
     elif kind is Kind.COMMIT:
         if (commit := int.from_bytes(payload, "little")) > found.commit:
             found.commit, found.commit_term = commit, found.terms.get(commit)

@@ -44,6 +44,7 @@ def main(argv: list[str]) -> int:
         "--scenario",
         choices=[*SCENARIOS, _SERVICES],
         help="client: Raft with the API server's client; raft: without that client; hop: only that client; "
+        "repair: damaged files; restore: members that begin from a backup; "
         "services: whole members under all of etcd's API. The default is client, and for many seeds then services",
     )
     parser.add_argument(

@@ -53,6 +53,9 @@ class Cluster:
         self._first = [chr(ord("A") + number) for number in range(size)]
         for name in self._first:
             self._create(name, None)
+        self.begin()
+
+    def begin(self) -> None:
         for name in self._first:
             self.members[name].boot()
 

@@ -2,7 +2,7 @@
 
 A killed process leaves the kernel's pages behind, so all it wrote is there; lost power leaves what was
 synced, and of each file's rest a part: a beginning, or sectors here and there (nothing orders the pages of
-one write). Apart from that, `damage_end` destroys what was synced.
+one write). Apart from that, `damage_end` and `flip` destroy what was synced.
 """
 
 from __future__ import annotations
@@ -122,6 +122,9 @@ class SimDisk:
             content.data[start:] = bytes(len(content.data) - start) if how == "zeroed" else b""
             content.synced = min(content.synced, len(content.data))
         return how
+
+    def flip(self, path: Path, offset: int) -> None:
+        self._content(path).data[offset] ^= 1 << self._rng.randrange(8)
 
     def _torn(self, tail: bytearray, offset: int) -> bytes:
         how = self._rng.random()

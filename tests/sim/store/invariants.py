@@ -147,6 +147,11 @@ class Invariants:
         synced = (log.term_at(log.synced_index) or 0, log.synced_index)
         self._owed[member.name] = max(synced, self._owed.get(member.name, NOWHERE))
 
+    @property
+    def owes_entries(self) -> bool:
+        """Tell whether a member's log is less up to date than before it was damaged."""
+        return bool(self._owed)
+
     def installed(self, member: SimMember) -> None:
         promises, log = self._promises[member.name], member.storage.log
         if promises.index > log.last_index:

@@ -106,12 +106,15 @@ class MemberFaults:
         if not self._can_be_spared(member):
             return False
         self._lost += 1
-        self._in_place_of, self._newcomer = member, None
         self.cluster.lose_disk(member)
         rng = self.world.rng
         self.world.after(rng.uniform(0.01, 1.0), self.cluster.restart, member)
-        self.world.after(rng.choice([0.5, 5.0]) * rng.random(), self._replace)
+        self.replace(member, rng.choice([0.5, 5.0]) * rng.random())
         return True
+
+    def replace(self, member: SimMember, after_s: float) -> None:
+        self._in_place_of, self._newcomer = member, None
+        self.world.after(after_s, self._replace)
 
     def _can_be_spared(self, member: SimMember) -> bool:
         leader = self.cluster.leader

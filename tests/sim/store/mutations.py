@@ -39,10 +39,11 @@ from store.raft.election import Candidacy
 from store.raft.greeting import Greeter, Verdict
 from store.raft.install import Installer
 from store.raft.interface import RaftError
-from store.raft.log import RaftLog
+from store.raft.log import RESTORED_INDEX, RaftLog
 from store.raft.proposals import Proposals
 from store.raft.read_index import Reads, Rounds
 from store.raft.record import Kind, Record, pack_batch, pack_header
+from store.raft.repair.repairer import Repairer
 from store.raft.replica import Replica
 from store.raft.replication import Replication
 from store.raft.requests import Requests
@@ -132,6 +133,8 @@ def scenario(name: str) -> str:
     """Return the scenario in which this defect can show."""
     if name == "lease-switched-beside-an-old-member":  # it needs both leases and old members
         return "client"
+    if name.startswith(("repair-", "restore-")):
+        return name.partition("-")[0]
     return "hop" if name.startswith("client-") else "raft"
 
 
@@ -141,6 +144,19 @@ def mutation(name: str, where: Any, attribute: str) -> Callable[[Callable[[Any],
         return make
 
     return register
+
+
+# Repair and restore
+
+
+@mutation("repair-keeps-its-term", Repairer, "_enter_term")
+def _term_kept(right: Any) -> Any:
+    return lambda self, term: None
+
+
+@mutation("restore-begins-without-all-members", RaftLog, "is_pristine")
+def _restored_log_counts(right: Any) -> Any:
+    return property(lambda self: right.fget(self) and self.last_index < RESTORED_INDEX)
 
 
 # The stock package's

@@ -51,6 +51,7 @@ class Network:
         self.world = world
         self.weather = weather
         self.cut: set[Pair] = set()
+        self.muted: set[str] = set()  # Their appends are lost, but they can vote and be elected.
         self.lag_s: dict[Pair, float] = {}
         self._held: dict[Pair, list[tuple[int, Message]]] = {}
         self._members = members
@@ -69,6 +70,8 @@ class Network:
         rng = world.rng
         if world.tracing:
             world.trace(source, f"→ {target} {_describe(message)}{' (cut)' if link in self.cut else ''}")
+        if source in self.muted and message["type"] in ("append_entries", "snapshot_chunk"):
+            return True
         if link in self.cut or (weather.loss and rng.random() < weather.loss):
             return True
         if link in self._held:
@@ -192,6 +195,7 @@ class Network:
 
     def heal(self) -> None:
         self.cut.clear()
+        self.muted.clear()
         self.lag_s.clear()
         for link in list(self._held):
             self.let_go(*link)

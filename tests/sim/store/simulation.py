@@ -52,6 +52,8 @@ class Report:
 
 class Simulation:
     SIZES: tuple[int, ...] = (3, 3, 5)
+    CLUSTER = Cluster
+    FAULTS = Faults
     SETTLE_S = 6.0  # for the calls of plain clients to end
 
     def __init__(self, seed: int, trace: Callable[[str], None] | None = None, raising: bool = False) -> None:
@@ -59,7 +61,7 @@ class Simulation:
         logging.getLogger("store").setLevel(logging.CRITICAL)  # what members would log is in the trace
         self.world = World(seed, trace)
         rng = self.world.rng
-        self.cluster = Cluster(self.world, rng.choice(self.SIZES), raising)
+        self.cluster = self.CLUSTER(self.world, rng.choice(self.SIZES), raising)
         if seed % 2:
             self.cluster.old_expiries_s = _OLD_EXPIRIES_S
         self.history: list[Operation] = []
@@ -81,7 +83,7 @@ class Simulation:
         if is_mild:
             weather = self.cluster.network.weather
             weather.loss = weather.duplication = weather.reordering = 0.0
-        self.faults = Faults(self.cluster, 3.0 if is_mild else rng.choice([0.4, 0.8, 1.5]), is_mild)
+        self.faults = self.FAULTS(self.cluster, 3.0 if is_mild else rng.choice([0.4, 0.8, 1.5]), is_mild)
 
     def run(self) -> Report:
         report = Report(self.seed)

@@ -24,6 +24,12 @@ def test_seed_with_the_api_servers_client(seed: int) -> None:
     assert_holds(seed, "client")
 
 
+@pytest.mark.parametrize("scenario", ["repair", "restore"])
+@pytest.mark.parametrize("seed", later_cases_slow(range(SEEDS), 1))
+def test_seed_of_a_recovery(seed: int, scenario: str) -> None:
+    assert_holds(seed, scenario)
+
+
 def test_seed_that_removes_the_leader_of_two() -> None:
     assert not SCENARIOS["hop"](9245).run().violation
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import shutil
 from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 
 import pytest
 
@@ -44,9 +45,26 @@ def restore(cluster: Cluster, *members: Member) -> None:
         assert snapshot_command.main(["restore", str(member.data_dir.parent / "backup"), *flags]) == 0
 
 
+@asynccontextmanager
+async def old_data_aside(member: Member) -> AsyncIterator[None]:
+    """Give a member its present data back after the block, and leave it stopped."""
+    aside = shutil.copytree(member.data_dir, member.data_dir.with_suffix(".aside"))
+    yield
+    await member.kill()
+    shutil.rmtree(member.data_dir)
+    aside.rename(member.data_dir)
+
+
+async def restore_and_write(cluster: Cluster, first: Member, keeps_id: bool = False) -> None:
+    restore(cluster, *cluster.members)
+    for member in cluster.members if keeps_id else ():
+        (member.data_dir / "member" / "origin").unlink()  # 0.6.0 did not write it
+    await start_and_write(cluster, first, *(each for each in cluster.members if each is not first))
+    await wait_until_published(*cluster.members)
+
+
 async def start_and_write(cluster: Cluster, *members: Member) -> None:
-    for member in members:
-        await member.start()
+    await asyncio.gather(*(member.start() for member in members))
     async with cluster.client(members[0].url) as client:
         await ready(client)
         await client.put(b"key", b"new")
@@ -54,9 +72,9 @@ async def start_and_write(cluster: Cluster, *members: Member) -> None:
 
 async def test_neither_cluster_ends_a_member_of_the_other(stopped: Cluster) -> None:
     m1, m2, old = stopped.members
-    restore(stopped, m1, m2)
+    async with old_data_aside(old):
+        await restore_and_write(stopped, m1)
     await old.start()
-    await start_and_write(stopped, m1, m2)
     await asyncio.sleep(OBSERVED_S)
     assert [each.is_running for each in stopped.members] == [True, True, True]
     assert m1.engine.status().cluster_id == m2.engine.status().cluster_id != old.engine.status().cluster_id
@@ -65,11 +83,9 @@ async def test_neither_cluster_ends_a_member_of_the_other(stopped: Cluster) -> N
 
 async def test_one_old_member_ends_nobody_after_a_restore_that_kept_the_id(stopped: Cluster) -> None:
     m1, m2, old = stopped.members
-    restore(stopped, m1, m2)
-    for member in (m1, m2):
-        (member.data_dir / "member" / "origin").unlink()  # 0.6.0 did not write it
+    async with old_data_aside(old):
+        await restore_and_write(stopped, m1, keeps_id=True)
     await old.start()
-    await start_and_write(stopped, m1, m2)
     await asyncio.sleep(OBSERVED_S)
     assert m1.engine.status().cluster_id == old.engine.status().cluster_id
     assert [m1.is_running, m2.is_running] == [True, True]
@@ -92,38 +108,54 @@ async def test_one_old_member_ends_nobody_after_a_second_restore_of_the_same_fil
     await m1.kill()
     await m2.kill()
     restore(stopped, m1, m2)
-    await start_and_write(stopped, m1, m2)
+    await m1.start()
+    await m2.start()
     await asyncio.sleep(OBSERVED_S)
     assert m1.engine.status().cluster_id == old.engine.status().cluster_id
     assert [m1.is_running, m2.is_running] == [True, True]
+    await old.kill()
+    restore(stopped, old)
+    await start_and_write(stopped, old)
 
 
-async def test_a_member_that_is_restored_again_does_not_wait_for_a_late_one(stopped: Cluster) -> None:
-    """Together they would be a quorum without the acknowledged write."""
-    m1, again, late = stopped.members
-    restore(stopped, m1, again, late)
-    await start_and_write(stopped, m1, again)
-    await wait_until_published(m1, again)
+async def test_a_restored_cluster_waits_for_all_its_members(stopped: Cluster) -> None:
+    """Otherwise a member that is restored again and a late one would be a quorum without an acknowledged write."""
+    m1, m2, late = stopped.members
+    restore(stopped, m1, m2, late)
+    await m1.start()
+    await m2.start()
+    await asyncio.sleep(OBSERVED_S)
+    assert m1.engine.status().leader_id == 0
+    await m2.kill()
+    restore(stopped, m2)  # It has promised nothing yet.
+    await m2.start()
+    await asyncio.sleep(OBSERVED_S)
+    await start_and_write(stopped, late)
+    await m2.engine.read_index()
+
+
+async def test_a_member_that_is_restored_again_is_refused_and_keeps_its_files(stopped: Cluster) -> None:
+    m1, again, _ = stopped.members
+    await restore_and_write(stopped, m1)
     await again.kill()
     restore(stopped, again)
+    again.flags = ["--rejoin"]
     await again.start()
     assert (await again.ended())[0] == EXIT_FORGOTTEN
-    await late.start()
-    async with stopped.client(late.url) as client:
-        await ready(client)
-        assert [each.value for each in (await client.range(b"key")).kvs] == [b"new"]
+    assert list(again.data_dir.glob("member/snap/*.snap"))
 
 
 async def test_a_member_that_loses_its_data_afterwards_is_told_so_and_can_rejoin(stopped: Cluster) -> None:
-    m1, m2, emptied = stopped.members
-    restore(stopped, m1, m2)
-    await start_and_write(stopped, m1, m2)
+    m1, _, emptied = stopped.members
+    await restore_and_write(stopped, m1)
+    known = {0, *(each.data_id for each in m1.engine.status().members)}
+    await emptied.kill()
     shutil.rmtree(emptied.data_dir)
     await emptied.start()
     assert (await emptied.ended())[0] == EXIT_FORGOTTEN
     emptied.flags = ["--rejoin"]
     await emptied.start()
-    await eventually(lambda: sum(bool(each.data_id) for each in m1.engine.status().members) == 3)
+    await eventually(lambda: any(each.data_id not in known for each in m1.engine.status().members))
     assert emptied.engine.status().cluster_id == m1.engine.status().cluster_id
 
 
@@ -132,19 +164,16 @@ async def test_the_restore_decides_on_the_cluster_and_not_the_first_start(
     stopped: Cluster, flag: str
 ) -> None:
     m1, m2, _ = stopped.members
-    restore(stopped, m1, m2)
     m1.flags = [flag]
-    await start_and_write(stopped, m1, m2)
+    await restore_and_write(stopped, m1)
     assert m1.engine.status().cluster_id == m2.engine.status().cluster_id
 
 
 async def test_a_repair_takes_nothing_from_an_old_member_with_the_same_cluster_id(stopped: Cluster) -> None:
     """The old log begins with an entry that has the term and the index of the restored snapshot."""
-    old, damaged, intact = stopped.members
-    restore(stopped, damaged, intact)
-    for member in (damaged, intact):
-        (member.data_dir / "member" / "origin").unlink()  # 0.6.0 did not write it
-    await start_and_write(stopped, damaged, intact)
+    old, damaged, _ = stopped.members
+    async with old_data_aside(old):
+        await restore_and_write(stopped, damaged, keeps_id=True)
     await damaged.kill()
     (snapshot,) = damaged.data_dir.glob("member/snap/*.snap")
     snapshot.write_bytes(snapshot.read_bytes()[:-20])
@@ -175,9 +204,8 @@ async def test_a_repair_takes_nothing_from_an_earlier_restore_that_has_replaced_
     for member in stopped.members:
         await member.kill()
 
-    restore(stopped, damaged, intact)
-    await start_and_write(stopped, damaged, intact)
-    await wait_until_published(damaged, intact)
+    async with old_data_aside(old):
+        await restore_and_write(stopped, damaged)
     async with stopped.client(damaged.url) as client:
         await client.put(b"hit", b"by damage")
         await client.put(b"last", b"")

@@ -23,10 +23,10 @@ def members(*ids, own=0, theirs=0, name="b"):
 class Own:
     """Member 1, which has applied entry 5."""
 
-    def __init__(self, membership, joined=False, founded=True, met=0, term=1, last_index=5):
+    def __init__(self, membership, joined=False, founded=True, met=0, is_pristine=False, since=1):
         self.disk, self.expelled = MemoryDisk(), []
-        own = Identity(OWN, joined, 1, founded, {2: met} if met else {}, self.disk, Path("/member"))
-        self.greeter = Greeter("a", 7, 1, own, SimpleNamespace(term=term, last_index=last_index), lambda: 5)
+        own = Identity(OWN, joined, since, founded, {2: met} if met else {}, self.disk, Path("/member"))
+        self.greeter = Greeter("a", 7, 1, own, SimpleNamespace(is_pristine=is_pristine), lambda: 5)
         self.greeter.on_expelled = self.expelled.append
         self.greeter.adopt(membership)
 
@@ -40,7 +40,7 @@ class Own:
         return identity.read(self.disk, Path("/member"))
 
 
-BLANK = {"term": 0, "last_index": 1}
+BLANK = {"is_pristine": True}
 GREETINGS = {
     "the published data": ({"theirs": THEIRS}, {}, False, KNOWN),
     "other data than the published": ({"theirs": OTHER}, {"met": THEIRS}, True, FORGOTTEN),
@@ -54,8 +54,7 @@ GREETINGS = {
     "new data, before anything was promised": ({}, {"met": OTHER, **BLANK}, False, KNOWN),
     "new data, before it takes part": ({}, {"met": OTHER, "founded": False}, False, KNOWN),
     "other data that has counted, before a promise": ({}, {"met": OTHER, **BLANK}, True, FORGOTTEN),
-    "new data, after a term has begun": ({}, {"met": OTHER, "last_index": 1}, False, FORGOTTEN),
-    "new data, after an entry": ({}, {"met": OTHER, "term": 0}, False, FORGOTTEN),
+    "new data, after a promise": ({}, {"met": OTHER}, False, FORGOTTEN),
 }
 
 
@@ -173,29 +172,30 @@ def test_only_a_joiner_has_an_index_at_which_it_joined(joined, index):
     assert Own(members(1, 2), joined=joined).greeter.joined_at == index
 
 
-@pytest.mark.parametrize(("callback", "cause"), [("on_deferred", LATER), ("on_doubt", FORGOTTEN)])
 @pytest.mark.parametrize("verdict", Verdict)
-def test_only_members_are_reported_and_only_for_the_matching_verdict(callback, cause, verdict):
+def test_only_members_that_cannot_decide_yet_are_reported(verdict):
     own, reported = Own(members(1, 2, 3)), []
-    setattr(own.greeter, callback, reported.append)
+    own.greeter.on_deferred = reported.append
     for peer in (2, 4):
         own.greeter.told(peer, verdict, STRANGE)
-    assert [member.id for member in reported] == ([2] if verdict is cause else [])
+    assert [member.id for member in reported] == ([2] if verdict is LATER else [])
 
 
-@pytest.mark.parametrize(
-    ("theirs", "ends"),
-    [
-        pytest.param(members(1, 2, 3, own=OTHER), True, id="other data"),
-        pytest.param(members(1, 2, 3, own=OWN), False, id="the same data"),
-        pytest.param(members(1, 2, 3), False, id="no data"),
-        pytest.param(members(2, 3), False, id="not listed"),
-    ],
-)
-def test_a_strangers_members_end_this_one_only_if_they_list_it_with_other_data(theirs, ends):
-    own = Own(members(1, 2, 3))
-    own.greeter.reconsider(2, theirs.sorted())
-    assert bool(own.expelled) is ends
+RESTORED = {"founded": False, "since": 2, **BLANK}
+
+
+@pytest.mark.parametrize(("since", "verdict"), [(2, KNOWN), (1, FORGOTTEN)])
+def test_a_restored_member_begins_only_with_restored_ones(since, verdict):
+    assert Own(members(1, 2), **RESTORED).verdict(since=since) is verdict
+
+
+def test_one_member_of_an_earlier_cluster_does_not_end_a_restored_one():
+    own = Own(members(1, 2, 3), **RESTORED)
+    own.greeter.met_other_cluster({"cluster_id": 8, "founded": True})
+    own.greeter.told(2, FORGOTTEN, STRANGE)
+    own.greeter.told(3, KNOWN, STRANGE)
+    assert not own.expelled
+    assert (own.greeter.awaited, own.greeter.refusing) == (["b"], ["b"])
 
 
 def test_an_acceptance_from_before_the_peer_was_a_member_does_not_count():

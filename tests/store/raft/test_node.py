@@ -361,26 +361,24 @@ def who_is_there(monkeypatch):
     return request
 
 
-async def test_a_refusing_peer_is_asked_for_its_members_once_at_a_time(directory, who_is_there):
-    greeter = (await directory.start("ABC", client_tls=CLIENT_TLS)).transport.receiver.greeter
-    for count in (1, 2):
-        greeter.on_doubt(C)
-        greeter.on_doubt(C)
-        await asyncio.sleep(0.1)
-        assert who_is_there.await_count == count
+async def test_a_peer_that_cannot_decide_is_asked_for_its_members_once_at_a_time(directory, who_is_there):
+    greeter = (await directory.lead(client_tls=CLIENT_TLS)).transport.receiver.greeter
+    greeter.on_deferred(C)
+    greeter.on_deferred(C)
+    await asyncio.sleep(6)
+    assert who_is_there.await_count == 1
 
 
 async def test_a_stopped_member_asks_no_peer_for_its_members(directory, who_is_there):
-    node = await directory.start("ABC", client_tls=CLIENT_TLS)
+    node = await directory.lead(client_tls=CLIENT_TLS)
     await node.stop()
-    node.transport.receiver.greeter.on_doubt(C)
-    await asyncio.sleep(0.1)
+    node.transport.receiver.greeter.on_deferred(C)
+    await asyncio.sleep(6)
     who_is_there.assert_not_called()
 
 
 async def test_no_peer_is_asked_for_its_members_without_tls(directory, who_is_there):
     greeter = (await directory.lead()).transport.receiver.greeter
-    greeter.on_doubt(B)
     greeter.on_deferred(C)
     await asyncio.sleep(6)
     who_is_there.assert_not_called()

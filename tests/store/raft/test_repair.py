@@ -387,7 +387,7 @@ def test_without_a_known_end_what_precedes_the_damage_is_saved(store: Store, lac
 
 def test_an_answer_is_bounded(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(answers, "BYTES_AT_ONCE", 1)
-    request = {"last": 20, "snapshot": 0, "offset": 0}
+    request = {"type": "repair_request", "last": 20, "snapshot": 0, "offset": 0}
     assert len(answers.of_running(store.cluster.leader.storage, request)["pieces"]) == 1
 
 

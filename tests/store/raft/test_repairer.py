@@ -13,12 +13,14 @@ from store.raft.repair import answers, scrub
 from store.raft.repair.repairer import Repairer
 from store.raft.snapshot import SnapshotMeta, SnapshotStore
 from store.raft.storage import open_storage
+from store.raft.wal import Wal
 from tests.store.raft.memory_disk import MemoryDisk
 from tests.store.raft.scripted import Scripted, commands
 from tests.store.raft.simulated import ident
 
 SEGMENT = Path(f"/A/member/wal/{0:016x}.wal")
 DATA = {index: commands(b"<%d>" % index) for index in range(2, 9)}
+REQUEST = {"type": "repair_request", "last": 6, "snapshot": 0, "offset": 0}
 
 
 class Damaged:
@@ -45,15 +47,17 @@ class Damaged:
         writer.finish()
         return disk.read(writer.path)
 
-    def attempt(self, end=(1, 6), pieces=(), offer=0, data=b"", later=()):
+    def attempt(self, end=(1, 6), pieces=(), offer=0, data=b"", later=(), term=1):
         """Let B answer; `later` changes its answers during a download. Return whether the log is whole."""
         steps, reply, self.downloads = self.repairer.attempt(), None, 0
         try:
             while True:
                 _, request = steps.send(reply)
                 reply = {"end_term": end[0], "end_index": end[1], "snapshot": offer, "data": b""}
-                reply["pieces"] = [each for each in pieces if each[1] <= request["last"]][-1:]
-                if request["snapshot"]:
+                if request["type"] == "repair_request":
+                    reply["pieces"] = [each for each in pieces if each[1] <= request["last"]][-1:]
+                else:
+                    reply = {"term": term, "snapshot": offer}
                     self.downloads += not request["offset"]
                     reply = (
                         None if later is None else reply | {"data": data[request["offset"] :]} | dict(later)
@@ -134,14 +138,50 @@ def test_only_the_last_snapshot_that_was_fetched_is_kept(member):
 @pytest.mark.parametrize(("asked", "has_data"), [(2, True), (1, False)])
 def test_a_member_sends_data_only_of_the_snapshot_that_is_asked_for(asked, has_data):
     storage = Damaged().running.member.storage
-    reply = answers.of_running(storage, {"last": 3, "snapshot": asked, "offset": 5})
-    assert (reply["snapshot"], reply["data"][:3]) == (2, b"SNP" if has_data else b"")
+    reply = answers.of_running(storage, {"type": "download_request", "snapshot": asked, "offset": 5})
+    assert (reply["term"], reply["snapshot"], reply["data"][:3]) == (1, 2, b"SNP" if has_data else b"")
+
+
+def test_a_member_of_the_previous_release_gets_entries_and_the_snapshot_by_one_request():
+    storage = Damaged().running.member.storage
+    reply = answers.of_running(storage, REQUEST | {"last": 3, "snapshot": 2, "offset": 5})
+    assert (reply["snapshot"], reply["data"][:3]) == (2, b"SNP")
     assert reply["pieces"] == ((DATA[3], 3, 1, 1), (DATA[2], 2, 1, 0))
+
+
+@pytest.mark.parametrize(("term", "promises"), [(1, (2, ident("B"))), (2, (2, ident("B"))), (3, (3, None))])
+def test_a_member_enters_the_later_term_of_the_peer_whose_snapshot_it_takes(term, promises):
+    member = Damaged()
+    member.running.log.set_hard_state(2, ident("B"))
+    member.running.log.sync()
+    assert member.damage().attempt(offer=5, data=member.snapshot(5), term=term)
+    passed_on = member.repairer.answer({"type": "download_request", "snapshot": 5, "offset": 0})
+    assert (passed_on["term"], passed_on["snapshot"]) == (promises[0], 5)
+    member.repairer.finish()
+    log = open_storage(member.config, member.disk).log
+    assert (log.term, log.vote) == promises
+
+
+def test_a_crash_does_not_leave_a_fetched_snapshot_beside_the_old_term(member, monkeypatch):
+    def crash(*_):
+        raise OSError("killed")
+
+    assert member.attempt(offer=5, data=member.snapshot(5), term=3)
+    monkeypatch.setattr(Wal, "rewrite", crash)
+    with pytest.raises(OSError, match="killed"):
+        member.repairer.finish()
+    monkeypatch.undo()
+    member.disk.crash()
+    member.repairer = Repairer(member.config, member.disk)
+    assert member.attempt()
+    member.repairer.finish()
+    storage = open_storage(member.config, member.disk)
+    assert (storage.snapshot_index, storage.log.term) == (5, 3)
 
 
 def test_a_member_gives_no_entries_until_its_term_is_synced():
     """After a crash, it could lead the same term again and write other entries at the same indexes."""
-    storage, request = Damaged().running.member.storage, {"last": 6, "snapshot": 0, "offset": 0}
+    storage, request = Damaged().running.member.storage, REQUEST
     storage.log.set_hard_state(storage.log.term + 1, storage.member_id)
     assert answers.of_running(storage, request) is None
     storage.log.sync()
@@ -151,7 +191,7 @@ def test_a_member_gives_no_entries_until_its_term_is_synced():
 def test_an_answer_ends_with_the_entry_that_fills_it(monkeypatch):
     monkeypatch.setattr(answers, "BYTES_AT_ONCE", 2 * len(DATA[2]))
     storage = Damaged().running.member.storage
-    assert len(answers.of_running(storage, {"last": 6, "snapshot": 0, "offset": 0})["pieces"]) == 2
+    assert len(answers.of_running(storage, REQUEST)["pieces"]) == 2
 
 
 @pytest.mark.parametrize("text", [b"<5>", b"<6>", b"BALSAWAL", b"BALSASNP"])

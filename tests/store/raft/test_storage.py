@@ -11,10 +11,11 @@ import pytest
 from store.raft import Join, Member, RaftConfig, WrongMember, offline, small_file, watermark
 from store.raft.disk import OsDisk
 from store.raft.errors import Corrupted, Forgotten, StorageError
+from store.raft.log import RESTORED_INDEX, RESTORED_TERM
 from store.raft.membership import Membership
 from store.raft.repair import scrub
 from store.raft.snapshot import SnapshotMeta, SnapshotStore
-from store.raft.storage import RESTORED_INDEX, RESTORED_TERM, is_newly_restored, is_unused, open_storage
+from store.raft.storage import is_newly_restored, is_unused, open_storage
 from tests.store.raft.memory_disk import MemoryDisk
 from tests.store.raft.simulated import SimulatedCluster, small, url
 
@@ -172,9 +173,11 @@ def test_a_torn_tail_is_no_damage_to_salvage_from():
     assert offline.read(disk, CONFIG.data_dir, up_to_damage=True).tail.size_bytes == 4
 
 
-def test_a_restored_directory_takes_part_at_once_and_a_new_one_does_not():
+def test_neither_a_restored_directory_nor_a_new_one_takes_part_at_once():
     add_snapshot(restored := MemoryDisk(), 2, 1)
-    assert [open_storage(CONFIG, each).identity.founded for each in (restored, MemoryDisk())] == [True, False]
+    identities = [open_storage(CONFIG, each).identity for each in (restored, MemoryDisk())]
+    assert [(each.founded, each.is_restored) for each in identities] == [(False, True), (False, False)]
+    assert not is_unused(CONFIG.data_dir, restored)
 
 
 @pytest.mark.parametrize(("name", "is_empty"), [("identity", True), ("snap", False)])

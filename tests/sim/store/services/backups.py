@@ -69,17 +69,16 @@ def _values(store) -> dict[bytes, bytes]:
 
 
 async def restore(client: Client, backup: Path) -> None:
-    """Restore a backup at the members' own URLs, but for a minority that comes back with its old data."""
+    """Restore a backup at the members' own URLs, after which a minority comes back with its old data."""
     world, members, rng = client.world, client.world.members, client.rng
     names = sorted(members.serving)
     old = rng.sample(names, rng.randint(0, (len(names) - 1) // 2))
     world.ledger.is_closed = True
     expected = _values(snapshot_file.load(backup).store)
     for name in list(members.member_names):
-        if name not in old:
-            members.retire(name)
+        members.retire(name)
+    old_disks = {name: members.disks[name] for name in old}
     members.found(names)
-    members.serving = [name for name in names if name not in old]
     cluster = ",".join(f"{name}={programs.peer_url_of(name)}" for name in names)
     bump = rng.choice(([], ["--bump-revision=1000", "--mark-compacted"]))
     for name in members.serving:
@@ -89,10 +88,6 @@ async def restore(client: Client, backup: Path) -> None:
             if snapshot_command.main(["restore", str(backup), *flags]):
                 world.violate("a backup can be restored", f"the command fails for {name}")
         members.replace_disk(name).take_over(directory)
-    for name in old:
-        world.journal.reach("an old member meets the restored cluster")
-        members.leaving.add(name)
-        members.kill(name, rng.choice((0.0, 2.0)))
     for name in members.serving:
         members.start(name)
     client.move_on()
@@ -100,6 +95,14 @@ async def restore(client: Client, backup: Path) -> None:
     if {each.key: each.value for each in answer.kvs} != expected:
         world.violate("a backup can be restored", "the restored cluster has other keys")
     await client.insist("Put", key=b"restored")
+    await asyncio.sleep(_BESIDE_OLD_MEMBERS_S if old else 0)  # A restored cluster needs all its members once.
+    for name, disk in old_disks.items():
+        world.journal.reach("an old member meets the restored cluster")
+        members.serving.remove(name)
+        members.kill(name, rng.choice((0.0, 2.0)))
+        members.disks[name] = disk
+        members.leaving.add(name)
+    client.move_on()
     await asyncio.sleep(_BESIDE_OLD_MEMBERS_S if old else 0)
     await client.insist("Put", key=b"restored")
 
