@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import partial
 
-from cluster.envtest.flags import ANYWAY, FALSE, TRUE, Lacking, Table, Translation
+from cluster.envtest.flags import ANYWAY, Table, Translation
+from component_base.program.upstream_flags import FALSE, TRUE, Lacking
 from control_plane.api import feature_gates, resources
 from control_plane.apiserver.admission import chain
 

@@ -10,9 +10,9 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple
 
-TRUE, FALSE = ("true", "t", "1"), ("false", "f", "0")
+from component_base.program.upstream_flags import Lacking
+
 ANYWAY = "Balsa behaves so anyway"
 _FLAG = re.compile(r"--?[A-Za-z]")
 
@@ -22,14 +22,6 @@ class Translation:
     flags: list[str] = field(default_factory=list)  # for Balsa's component
     ignored: dict[str, str] = field(default_factory=dict)  # the reason for each flag, or part of a flag
     refused: dict[str, str] = field(default_factory=dict)
-
-
-class Lacking(NamedTuple):
-    """Flags of a feature that Balsa lacks. With one of the `harmless` values, they do not ask for it."""
-
-    names: str
-    reason: str
-    harmless: Collection[str] = ("",)
 
 
 # A rule gets the items of a list, and records in the translation what becomes of them.

@@ -22,7 +22,6 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeVar
 
-from component_base.program import logs
 from store.api.machine import StoreMachine
 from store.auth import errors as e
 from store.auth import messages as m
@@ -32,11 +31,8 @@ from store.auth.table import ROOT, AuthTable
 from store.auth.tokens import TOKEN_TTL_S, TokenTable, digest, new_token
 
 MAX_PASSWORD_CHECKS = 2  # this many run at a time, since each takes 16 MiB and 50 ms of a core
-MAX_PASSWORD_BYTES = 1024
 MAX_ATTEMPTS = 3  # for a command that changes of users or roles keep overtaking
 _UNMATCHABLE_HASH = b"*"  # an empty hash would mean a user who was created without a password
-
-_log = logs.get("auth")
 
 T = TypeVar("T")
 
@@ -94,7 +90,7 @@ class Proposer(Protocol):
     @property
     def has_leader(self) -> bool: ...
 
-    async def propose(self, command: Any) -> Any: ...
+    async def propose(self, command: Any, *, check: Callable[[], None] | None = None) -> Any: ...
 
     async def linearize(self) -> None: ...
 
@@ -178,7 +174,7 @@ class AuthService:
 
     async def change_password(self, name: str, password: str, hashed_password: str = "") -> m.AuthResult:
         """Set a user's password, or else its hash, which is given in base64. As in etcd, no password is accepted
-        afterwards if both are empty.
+        afterwards if both are empty. Raises NoPassword for a user who was added without a password.
         """
         if password:
             password_hash = await self._hashing(passwords.hash_password, password)
@@ -187,11 +183,18 @@ class AuthService:
                 password_hash = b64decode(hashed_password, validate=True) or _UNMATCHABLE_HASH
             except ValueError:
                 raise e.NoPassword from None
-        table = self._service.machine.auth
-        had_no_password = name in table.user_names() and not table.user(name).password_hash
-        result = await self.change(m.UserChangePassword(name, password_hash))
-        if had_no_password:
-            _log.warning("a user who was added without a password got one; etcd would ignore it", user=name)
+
+        def check() -> None:
+            self.require_admin()
+            if not self._table.user(name).password_hash:
+                raise e.NoPassword
+
+        # The state machine cannot refuse this, because logs may hold such changes that have taken effect.
+        await self._service.linearize()
+        check()
+        result: m.AuthResult = await self._service.propose(
+            m.UserChangePassword(name, password_hash), check=check
+        )
         return result
 
     async def user_roles(self, name: str) -> list[str]:
@@ -225,7 +228,5 @@ class AuthService:
 
     async def _hashing(self, work: Callable[..., T], password: str, *more: bytes) -> T:
         """Run a password's hash or check in a thread, since it would block the loop. Only a few run at once."""
-        if len(password.encode()) > MAX_PASSWORD_BYTES:
-            raise e.AuthFailed
         async with self._service.password_checks:
             return await asyncio.to_thread(work, password, *more)

@@ -1,7 +1,7 @@
 """etcd's configuration file, `--config-file`, as flags. As in etcd, it replaces all other flags and variables.
 
-Most keys are named as flags. Of the others, those that only tune etcd are passed over with a warning, and those
-that decide where data lie or who gets in are refused unless they are empty.
+Most keys are named as flags. Those that `etcd_flags` refuses are refused unless they are empty, and the others are
+passed over with a warning.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import yaml
 
 from component_base.encodings import yaml_text
 from component_base.program import input_files
-from store.api import flags
+from store.api import etcd_flags, flags
 
 _FLAG = "--config-file"
 _AS_FLOAT = re.compile(r"[-+]?[\d.]+(?:[eE][-+]?\d+)?")
@@ -27,12 +27,15 @@ _DURATIONS = (  # the file gives these in nanoseconds
 )
 # With a trusted CA, which Balsa needs for TLS, etcd too asks for certificates whatever these say.
 _IMPLIED = ("client-cert-auth", "peer-client-cert-auth")
-_OF_TLS = ("auto-tls", "allowed-cn", "allowed-hostname", "client-cert-file", "client-key-file")
-_REFUSED = (
-    *("wal-dir", "discovery", "discovery-srv", "discovery-config", "listen-client-http-urls"),
-    *(prefix + each for prefix in _SECTIONS.values() for each in _OF_TLS),
-    *("config", "config-file", "help"),
-)
+_ONLY_FLAGS = ("config", "config-file", "help")
+_FLAG_OF_KEY = {
+    "allowed-cn": "peer-cert-allowed-cn",
+    "allowed-hostname": "client-cert-allowed-hostname",
+    "crl-file": "client-crl-file",
+    "discovery-config": "discovery",
+    "peer-allowed-cn": "peer-cert-allowed-cn",
+    "peer-allowed-hostname": "peer-cert-allowed-hostname",
+}
 
 
 def expanded(argv: Sequence[str]) -> list[str]:
@@ -65,13 +68,22 @@ def _translated(document: Any) -> tuple[list[str], list[str]]:
         if key in _IMPLIED:
             if key == "client-cert-auth" and meant is False:  # A certificate then names no user.
                 words.append("--client-cert-auth=false")
-        elif f"--{key}" in known and key not in _REFUSED:
+        elif key in _ONLY_FLAGS:
+            raise ValueError(f"{key} cannot be set in this file; remove that key")
+        elif f"--{key}" in known:
             words.append(f"--{key}={_spelled(key, value, meant)}")
-        elif meant and key in _REFUSED:
-            raise ValueError(f"Balsa's store has no {key}; remove that key")
-        elif meant:
+        elif reason := _refusal(key, meant):
+            raise ValueError(f"{key} is refused: {reason}; remove that key")
+        elif meant and not etcd_flags.is_lacking(_FLAG_OF_KEY.get(key, key)):
             passed_over.append(key)
     return words, passed_over
+
+
+def _refusal(key: str, meant: Any) -> str | None:
+    name = _FLAG_OF_KEY.get(key, key)
+    if not meant and etcd_flags.refusal(name, "") is None:
+        return None  # False means empty here.
+    return etcd_flags.refusal(name, str(meant))
 
 
 def _settings(document: Any, prefix: str = "") -> Iterator[tuple[str, Any]]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
@@ -13,7 +14,7 @@ from urllib.parse import urlsplit
 from component_base.program import durability
 from component_base.program.flags import Parser, parse_duration
 from component_base.program.process import FatalError
-from store.api import hash_check
+from store.api import etcd_flags, hash_check
 from store.api.grpc.keepalive import MIN_TIME_S
 from store.api.service_parts import MAX_REQUEST_BYTES, QUOTA_BYTES
 from store.auth.tokens import TOKEN_TTL_S
@@ -25,10 +26,13 @@ from store.raft.storage import has_log, is_newly_restored
 _LOG_LEVELS = {"debug": 4, "info": 2, "warn": -1, "error": -2, "panic": -2, "fatal": -2}
 _LARGEST_REQUEST_BYTES = 10 * 1024 * 1024  # what etcd recommends at most
 _CLIENT_URL = "https://127.0.0.1:2379"
+# Kubernetes sets these for each Service whose name begins with etcd.
+_OF_A_SERVICE = re.compile(r".*_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_\w+)?)")
 _TEXT = """\
 Run one member of a key-value store that has etcd's v3 API and is replicated by Raft. All members of a cluster need
 the same --initial-cluster and --initial-cluster-token. The --name is the common name of the peer certificate.
 As with etcd, a flag can also be set by its variable, such as ETCD_DATA_DIR; the command line takes precedence.
+The member refuses a setting of etcd that asks for a restriction that Balsa lacks, such as ETCD_CLIENT_CRL_FILE.
 
 `balsa store --help` lists the commands for keys, leases, members and backups."""
 
@@ -49,6 +53,20 @@ def of_environment(environment: Mapping[str, str]) -> list[str]:
     flags = (each for each in parser()._option_string_actions if each.startswith("--") and each != "--help")
     variables = {flag: f"ETCD_{flag[2:].upper().replace('-', '_')}" for flag in flags}
     return [f"{flag}={environment[name]}" for flag, name in variables.items() if environment.get(name)]
+
+
+def unknown_variables(environment: Mapping[str, str]) -> list[str]:
+    """Return the ETCD_ variables that have no effect. Raises FatalError for one that a member must not ignore."""
+    unknown, own = [], parser().flag_names()
+    for variable, value in sorted(environment.items()):
+        name = variable.removeprefix("ETCD_").lower().replace("_", "-")
+        if not variable.startswith("ETCD_") or not value or f"--{name}" in own:
+            continue
+        if reason := etcd_flags.refusal(name, value):
+            raise FatalError(f"{variable} is refused: {reason}")
+        if not (etcd_flags.is_lacking(name) or _OF_A_SERVICE.fullmatch(variable)):
+            unknown.append(variable)
+    return unknown
 
 
 def overridden(variable_flags: Sequence[str], argv: Sequence[str]) -> list[str]:

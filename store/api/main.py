@@ -27,6 +27,7 @@ from component_base.program.process import FatalError, Lifecycle
 from component_base.program.scratch import ScratchSpace
 from store.api import (
     config_file,
+    etcd_directory,
     flags,
     housekeeping,
     lone_member,
@@ -78,10 +79,13 @@ def main(argv: list[str]) -> int:
     if argv[:1] == ["serve"]:
         argv = argv[1:]
     # A cluster's members do not follow the shell that started it.
-    variable_flags = [] if watchdog.VARIABLE in os.environ else flags.of_environment(os.environ)
+    environment = {} if watchdog.VARIABLE in os.environ else dict(os.environ)
+    variable_flags = flags.of_environment(environment)
 
     async def warn_and_serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         if not args.config_file:
+            if unknown := flags.unknown_variables(environment):
+                log.warning("these variables have no effect", variables=",".join(unknown))
             for flag in flags.overridden(variable_flags, argv):
                 log.warning("a flag overrides its ETCD_ variable; etcd would refuse to start", flag=flag)
         await serve(args, lifecycle)
@@ -92,6 +96,7 @@ def main(argv: list[str]) -> int:
 
 async def serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     flags.check(args)
+    _refuse_data_of_etcd(args)
     flags.choose_durability(args)
     new_cluster.prepare(flags.data_dir(args), args.name, args.force_new_cluster)
     if flags.is_alone(args) or flags.has_plain_peers(args):
@@ -104,6 +109,17 @@ async def serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
             recovery.keep_stopped(flags.data_dir(args))
         if not isinstance(error, Forgotten) and not recovery.advice_after(error, flags.data_dir(args)):
             raise FatalError(str(error)) from error
+        raise fatal(error, flags.data_dir(args)) from error
+
+
+def _refuse_data_of_etcd(args: argparse.Namespace) -> None:
+    try:
+        etcd_directory.check(flags.data_dir(args))
+        if not args.data_dir:
+            etcd_directory.check_default(args.name, flags.data_dir(args))
+    except StorageError as error:
+        raise FatalError(str(error)) from error
+    except OSError as error:
         raise fatal(error, flags.data_dir(args)) from error
 
 

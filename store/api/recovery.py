@@ -13,6 +13,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from store.api import etcd_directory
 from store.api.leases import LeaseKeeper
 from store.api.machine import StoreMachine
 from store.raft import identity, offline, watermark
@@ -69,6 +70,7 @@ def verify(data_dir: Path) -> tuple[StoreMachine, RaftStatus, offline.Tail | Non
 def _locked(data_dir: Path) -> Iterator[None]:
     if not (data_dir / "member").is_dir():
         raise Corrupted(data_dir, 0, "not the data directory of a member")
+    etcd_directory.check(data_dir)
     lock = lock_directory(data_dir)
     try:
         yield

@@ -4,7 +4,7 @@ AuthError (RequestError)
 ├── UserEmpty, UserNotFound, UserExists, RoleEmpty, RoleNotFound, RoleExists
 ├── RoleNotGranted, PermissionNotGranted, PermissionNotGiven
 ├── RootUserMissing, RootRoleMissing, InvalidManagement      what would lock everybody out
-├── NotEnabled, AuthFailed, NoPassword, InvalidToken, OldRevision
+├── NotEnabled, AuthFailed, NoPassword, PasswordTooLong, InvalidToken, OldRevision
 └── PermissionDenied
 """
 
@@ -90,6 +90,11 @@ class AuthFailed(AuthError):
 class NoPassword(AuthError):
     code = Code.UNKNOWN
     message = "auth: authentication failed, password was given for no password user"
+
+
+class PasswordTooLong(AuthError):
+    code = Code.UNKNOWN
+    message = "bcrypt: password length exceeds 72 bytes"
 
 
 class InvalidToken(AuthError):

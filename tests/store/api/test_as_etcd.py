@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from component_base.program.process import FatalError
-from store.api import config_file, flags, new_cluster
+from component_base.program.process import FatalError, Lifecycle
+from store.api import config_file, flags, main, new_cluster, recovery
 from store.client import StoreClient
+from store.raft import StorageError
 from tests.store.members import Cluster, client_context_of, running_cluster
 from tests.support.ports import free_port
 from tests.support.tables import outcome
@@ -80,9 +81,16 @@ def test_the_file_replaces_all_flags(tmp_path: Path, capsys) -> None:
 @pytest.mark.parametrize(
     ("text", "complaint"),
     [
-        ("wal-dir: /fast", "has no wal-dir"),
-        ("peer-transport-security: {allowed-cn: [a]}", "has no peer-allowed-cn"),
-        ("client-transport-security: {auto-tls: true}", "has no auto-tls"),
+        ("wal-dir: /fast", "wal-dir is refused"),
+        ("peer-transport-security: {allowed-cn: [a]}", "peer-allowed-cn is refused"),
+        ("client-transport-security: {auto-tls: true}", "auto-tls is refused"),
+        ("client-transport-security: {crl-file: revoked}", "crl-file is refused"),
+        ("host-whitelist: a.example", "host-whitelist is refused"),
+        ("cors: https://a.example", "cors is refused"),
+        ("auth-token: jwt,priv-key=k", "auth-token is refused"),
+        ("enable-grpc-gateway: false", "enable-grpc-gateway is refused"),
+        ("bcrypt-cost: 14", "bcrypt-cost is refused"),
+        ("config-file: other", "cannot be set in this file"),
         ("listen-client-urls: [a, b]", "takes one value"),
         ("peer-transport-security: yes", "expected a mapping"),
         ("name: [", "etcd.yml: "),
@@ -166,3 +174,47 @@ def test_a_number_in_the_file_may_have_an_exponent(tmp_path) -> None:
     (path := tmp_path / "etcd.yaml").write_text("quota-backend-bytes: 8.589934592e+09\nname: 1e3\n")
     args = flags.parser().parse(config_file.expanded(["--config-file", str(path)]))
     assert (args.quota_backend_bytes, args.name) == (8589934592, "1e3")
+
+
+def test_a_file_may_ask_for_what_the_store_does_anyway(tmp_path, capsys) -> None:
+    text = "{cors: '*', proxy: 'off', auth-token: simple, tls-min-version: TLS1.2, enable-grpc-gateway: true}"
+    (path := tmp_path / "etcd.yaml").write_text(text)
+    assert config_file.expanded([f"--config-file={path}"]) == [f"--config-file={path}"]
+    assert capsys.readouterr().err == ""
+
+
+ETCD_FILES = ["member/snap/db", "member/wal/0000000000000000-0000000000000000.wal"]
+
+
+def touch(path: Path) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.touch()
+
+
+@pytest.mark.parametrize("file", ETCD_FILES)
+@pytest.mark.parametrize(
+    "words", ["", "--data-dir=m1.etcd", "--data-dir=m1.etcd --rejoin --force-new-cluster"]
+)
+async def test_a_member_refuses_the_data_of_etcd_and_changes_nothing(
+    tmp_path, monkeypatch, file, words
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    touch(tmp_path / "m1.etcd" / file)
+    before = sorted(tmp_path.rglob("*"))
+    with pytest.raises(FatalError, match=r"m1\.etcd is a data directory of etcd.*snapshot restore"):
+        await main.serve(flags.parser().parse(["--name=m1", *words.split()]), Lifecycle())
+    with pytest.raises(StorageError, match="data directory of etcd"):
+        recovery.read(tmp_path / "m1.etcd")
+    assert sorted(tmp_path.rglob("*")) == before
+
+
+@in_process
+async def test_a_member_that_has_its_own_log_among_the_files_of_etcd_still_starts(tmp_path, tls) -> None:
+    async with running_cluster(tmp_path, tls, 1) as cluster, cluster.client() as client:
+        (member,) = cluster.members
+        await client.put(b"k", b"v")
+        await member.terminate()
+        for file in ETCD_FILES:
+            touch(member.data_dir / file)
+        await member.start()
+        assert (await client.range(b"k")).kvs[0].value == b"v"

@@ -132,3 +132,34 @@ def test_only_flags_that_override_a_variable_are_reported():
     variable_flags = flags.of_environment({"ETCD_DATA_DIR": "/d", "ETCD_NAME": "a", "ETCD_METRICS": "basic"})
     argv = ["--name", "b", "--metrics=basic", "--snapshot-count=5"]
     assert flags.overridden(variable_flags, argv) == ["--name", "--metrics"]
+
+
+@pytest.mark.parametrize(
+    "setting",
+    [
+        "ETCD_CLIENT_CRL_FILE=revoked",
+        "ETCD_CLIENT_CERT_ALLOWED_HOSTNAME=a",
+        "ETCD_PEER_CERT_ALLOWED_CN=a",
+        "ETCD_HOST_WHITELIST=a",
+        "ETCD_AUTO_TLS=true",
+        "ETCD_ENABLE_GRPC_GATEWAY=false",
+        "ETCD_WAL_DIR=/fast",
+        "ETCD_DISCOVERY_SRV=example",
+    ],
+)
+def test_a_variable_that_cannot_be_honoured_is_refused(setting):
+    variable, value = setting.split("=")
+    with pytest.raises(FatalError, match=f"{variable} is refused"):
+        flags.unknown_variables({variable: value})
+
+
+def test_only_variables_without_effect_are_reported():
+    of_services = [
+        "ETCD_PORT",
+        "ETCD_SERVICE_HOST",
+        "ETCD_SERVICE_PORT_PEER",
+        "ETCD_DISCOVERY_PORT_2379_TCP_ADDR",
+    ]
+    quiet = {"ETCD_NAME": "a", "ETCD_CORS": "*", "ETCD_WAL_DIR": "", "ETCDCTL_API": "3", "CORS": "a"}
+    reported = {"ETCD_MAX_WALS": "5", "ETCD_ROOT_PASSWORD": "p", "ETCD_VERSION": "3.6"}
+    assert flags.unknown_variables(dict.fromkeys(of_services, "1") | quiet | reported) == list(reported)

@@ -10,7 +10,7 @@ import pytest
 from component_base.program.process import FatalError
 from store.api import commands as c
 from store.api import credentials
-from store.api.auth import MAX_PASSWORD_BYTES, TokenKeeper
+from store.api.auth import TokenKeeper
 from store.api.auth_messages import AUTH
 from store.api.leases import LeaseKeeper
 from store.api.machine import StoreMachine
@@ -44,11 +44,13 @@ async def test_a_user_without_a_name_costs_no_entry_of_the_log(service):
     assert service.engine.index == 0
 
 
-async def test_the_length_of_a_password_is_bounded(service):
-    await service.auth.add_user("ann", "x" * MAX_PASSWORD_BYTES, no_password=False)
-    with pytest.raises(e.AuthFailed):
-        await service.auth.add_user("bob", "x" * (MAX_PASSWORD_BYTES - 1) + "é", no_password=False)
-    assert service.machine.auth.user_names() == ["ann"]
+async def test_a_password_whose_end_would_be_ignored_is_refused(service):
+    await service.auth.add_user("ann", "x" * 72, no_password=False)
+    with pytest.raises(e.PasswordTooLong):
+        await service.auth.add_user("bob", "x" * 71 + "é", no_password=False)
+    with pytest.raises(e.PasswordTooLong):
+        await service.auth.change_password("ann", "x" * 73)
+    assert service.engine.index == 1
 
 
 async def test_a_certificate_of_no_user_reads_roles_only_while_authentication_is_off(service):
@@ -128,11 +130,20 @@ async def test_users_can_be_changed_under_the_corrupt_alarm_once_no_member_is_ol
         await root.lease_grant(1, 60)
 
 
-@pytest.mark.parametrize("no_password", [False, True])
-async def test_a_password_that_etcd_would_ignore_is_logged(service, caplog, no_password):
-    await service.auth.add_user("eve", "old", no_password)
-    await service.auth.change_password("eve", "new")
-    assert ("etcd would ignore it" in caplog.text) is no_password
+@pytest.mark.parametrize(
+    "fields", [{"password": "new"}, {"password": "", "hashed_password": "bmV3"}, {"password": ""}]
+)
+async def test_a_user_who_was_added_without_a_password_gets_none(service, fields):
+    await service.auth.add_user("eve", "", no_password=True)
+    with pytest.raises(e.NoPassword):
+        await service.auth.change_password("eve", **fields)
+    assert service.machine.auth.user("eve").password_hash == b""
+
+
+async def test_a_logged_password_for_such_a_user_still_takes_effect(service, root):
+    await root.auth.add_user("eve", "", no_password=True)
+    await root.propose(m.UserChangePassword("eve", hash_password("new")))
+    assert await service.auth.authenticate("eve", "new")
 
 
 @pytest.mark.parametrize("attempt", ["", "old"])
