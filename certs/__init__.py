@@ -5,6 +5,7 @@ serviceaccount       the keys that sign and verify service-account tokens; `toke
 tls                  TLS contexts; `key_exchange` limits them to elliptic curves, and `openssl` calls OpenSSL
                      directly
 verification         verifies certificate chains by Go's rules, with `name_constraints`
+client_ca            follows a file of client CAs, which may be replaced while a server runs
 client_certificates  lets a server request a client certificate and verify it after the handshake
 server_certificates  lets a client verify servers by Go's rules
 kubeconfig           reads and writes kubeconfig files; `kubeconfig_merge` edits one that has other entries too

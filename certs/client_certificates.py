@@ -36,6 +36,8 @@ def request_client_certificates(context: ssl.SSLContext, ca_files: Sequence[str 
     library, address = found
     library.SSL_CTX_set_cert_verify_callback(address, _let_through, None)
     names = library.SSL_load_client_CA_file(os.fsencode(ca_files[0]))
+    if not names:  # The file is being replaced.
+        return True
     for path in ca_files[1:]:
         library.SSL_add_file_cert_subjects_to_stack(names, os.fsencode(path))
     library.SSL_CTX_set_client_CA_list(address, names)  # a client picks its certificate by this list

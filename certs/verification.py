@@ -43,10 +43,10 @@ T = TypeVar("T", bound=x509.ExtensionType)
 
 
 class ClientAuthorities:
-    """The CAs whose certificates identify users or front proxies."""
+    """The CAs whose certificates identify users or front proxies. The sequence `anchors` may change later."""
 
     def __init__(self, anchors: Sequence[x509.Certificate]) -> None:
-        self._anchors = tuple(anchors)
+        self._anchors = anchors
 
     def verify(self, shown: Sequence[x509.Certificate], now_s: float) -> float:
         """Verify a client's certificate, and return when its chain expires, in seconds since the epoch.

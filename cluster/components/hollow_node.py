@@ -18,6 +18,7 @@ def _command_line_flags(place: Place) -> tuple[str, ...]:
         f"--secure-port={place.port}",
         f"--tls-cert-file={pki / PROCESS}.crt",
         f"--tls-private-key-file={pki / PROCESS}.key",
+        f"--client-ca-file={pki}/ca.crt",
         *place.spec.version_flags(),
     )
 

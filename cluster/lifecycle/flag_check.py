@@ -5,7 +5,8 @@ from __future__ import annotations
 import contextlib
 import importlib
 import io
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from pathlib import Path
 
 from cluster.cluster_spec import ClusterSpec
 from cluster.components import COMPONENTS
@@ -21,6 +22,8 @@ def check(processes: Iterable[Process], components: Iterable[str]) -> None:
     for component in components:
         if component in first and (complaint := _flag_parse_error(first[component])):
             raise ClusterError(f"{component} does not accept these flags: {complaint}; nothing was changed")
+    if "apiserver" in first:
+        check_encryption(first["apiserver"].argv)
 
 
 def check_store(home: Home, spec: ClusterSpec) -> None:
@@ -29,6 +32,24 @@ def check_store(home: Home, spec: ClusterSpec) -> None:
         from cluster.lifecycle import store_flag_check  # this imports the member's code
 
         store_flag_check.check(home, spec)
+
+
+def check_encryption(flags: Sequence[str]) -> None:
+    """Validate the API servers' encryption configuration, which may have changed while they ran. Raises
+    ClusterError."""
+    path = dict(each.partition("=")[::2] for each in flags).get("--encryption-provider-config")
+    if not path:
+        return
+    # Few clusters need these, and they take long to import.
+    from control_plane.apiserver.storage.encryption.configuration import load
+    from control_plane.apiserver.storage.encryption.errors import BadConfiguration
+
+    try:
+        load(Path(path).read_bytes())
+    except OSError:
+        return  # A joined machine gets the file later, and otherwise the API server reports this.
+    except BadConfiguration as error:
+        raise ClusterError(f"nothing was changed, because the API server refuses {path}: {error}") from error
 
 
 def _flag_parse_error(process: Process) -> str:

@@ -34,6 +34,7 @@ def wanted(home: Home, spec: ClusterSpec, wish: ChangeRequest) -> ClusterSpec:
         raise ClusterError(f"{why}; nothing was changed")
     if changed.ip_family != spec.ip_family:
         _check_no_machines(home, spec)
+    flag_check.check_encryption(changed.flags.get("apiserver", ()))
     others = [name for name, flags in changed.flags.items() if flags != spec.flags.get(name)]
     if others:
         flag_check.check(plan.preview(changed, home), others)

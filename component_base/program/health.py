@@ -62,8 +62,8 @@ def metrics(request: web.BaseRequest, registry: CollectorRegistry = REGISTRY) ->
 
 
 class HealthServer:
-    """Serves health and metrics on `sock`, which is bound and may be listening. The TLS context decides whether a
-    client certificate is requested."""
+    """Serves health and metrics on `sock`, which is bound and may be listening. Anybody can ask for health, but
+    only callers that `has_logged_in` accepts get metrics."""
 
     def __init__(
         self,
@@ -90,7 +90,12 @@ class HealthServer:
         if self._runner is not None:
             await self._runner.cleanup()
 
+    def has_logged_in(self, request: web.BaseRequest) -> bool:
+        return False
+
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        if request.path in ("/metrics", "/metrics/slis") and not self.has_logged_in(request):
+            return web.Response(status=401, text="Unauthorized\n")
         if request.path == "/metrics":
             return metrics(request, self._registry)
         if request.path == "/metrics/slis":

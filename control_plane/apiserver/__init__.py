@@ -1,7 +1,7 @@
 """The API server: it serves the Kubernetes API, which `control_plane.api` defines.
 
 the process        main, config and config_access (flags), wiring, bootstrap, founding, reloading,
-                   serving_certificate
+                   authentication_info, serving_certificate
 several servers    siblings, acceptor, balancer with balancing (pure), retirement, store_leader
 HTTP               server, http1/, channel, messages, negotiation, codecs, compression, indenting, warning_headers,
                    websocket

@@ -148,17 +148,3 @@ async def token_tracking(core: Core) -> None:
     metadata = {"name": legacy_tokens.TRACKING, "namespace": "kube-system"}
     data = {"since": legacy_tokens.day(core.clock())}
     await ensure_all(core, [{"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}])
-
-
-def authentication_config(client_ca_pem: str, request_header: Mapping[str, str]) -> Hook:
-    """Return a post-start hook that creates the ConfigMap `extension-apiserver-authentication`, from which
-    aggregated servers learn which CAs and headers to trust."""
-
-    async def hook(core: Core) -> None:
-        data = {**({"client-ca-file": client_ca_pem} if client_ca_pem else {}), **request_header}
-        metadata = {"name": "extension-apiserver-authentication", "namespace": "kube-system"}
-        await ensure_all(
-            core, [{"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}]
-        )
-
-    return hook

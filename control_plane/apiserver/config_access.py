@@ -22,9 +22,12 @@ def add_flags(flags: Parser) -> None:
 
 def _add_authentication(flags: Parser) -> None:
     add = flags.add_argument
-    add("--client-ca-file", type=Path, help="CA of client certificates")
+    add("--client-ca-file", type=Path, help="CA of client certificates; reloaded when it changes")
     flags.add_bool(
-        "--anonymous-auth", True, "accept requests without credentials, as the user system:anonymous"
+        "--anonymous-auth",
+        True,
+        "accept requests without credentials, as the user system:anonymous; always false with the authorization "
+        "mode AlwaysAllow",
     )
     flags.add_bool("--enable-bootstrap-token-auth", False, "accept bootstrap tokens")
     add("--token-auth-file", type=Path, help="CSV file of static tokens")
@@ -54,7 +57,7 @@ def _add_authentication(flags: Parser) -> None:
         "give the tokens of pods a longer lifetime than requested, and record late uses",
     )
     add("--api-audiences", default="", help="audiences of this API; default: the issuers")
-    add("--requestheader-client-ca-file", type=Path, help="CA of front proxies")
+    add("--requestheader-client-ca-file", type=Path, help="CA of front proxies; reloaded when it changes")
     add("--requestheader-allowed-names", default="", help="names of front proxies; default: any")
     add(
         "--requestheader-username-headers",
@@ -157,7 +160,7 @@ def authentication(args: argparse.Namespace) -> AuthenticationOptions:
         api_audiences=words(args.api_audiences),
         token_auth_file=args.token_auth_file,
         enable_bootstrap_token_auth=args.enable_bootstrap_token_auth,
-        anonymous_auth=args.anonymous_auth,
+        anonymous_auth=args.anonymous_auth and "AlwaysAllow" not in words(args.authorization_mode),
         oidc=_oidc_options(args),
         authentication_config_file=_authentication_config(args),
         token_webhook_config_file=args.authentication_token_webhook_config_file,
@@ -224,8 +227,7 @@ def requestheader(args: argparse.Namespace) -> dict[str, str]:
         "requestheader-group-headers": args.requestheader_group_headers,
         "requestheader-extra-headers-prefix": args.requestheader_extra_headers_prefix,
     }
-    quoted = {name: "[" + ",".join(f'"{word}"' for word in words(text)) + "]" for name, text in lists.items()}
-    return {"requestheader-client-ca-file": args.requestheader_client_ca_file.read_text(), **quoted}
+    return {name: "[" + ",".join(f'"{word}"' for word in words(text)) + "]" for name, text in lists.items()}
 
 
 def words(text: str) -> list[str]:

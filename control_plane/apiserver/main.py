@@ -76,6 +76,7 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         asyncio.create_task(server.aggregation.run()),
         *(asyncio.create_task(reloader.run()) for reloader in server.reloaders),
         *(asyncio.create_task(reloading.run()) for reloading in server.reloading),
+        asyncio.create_task(server.authentication_info.follow_files(server.tls_context)),
     ]
     if siblings is not None:
         tasks.append(asyncio.create_task(_stand_back_without_store(server, http, siblings)))
@@ -130,7 +131,10 @@ async def _run_hooks_then_loops(server: Server) -> None:
     await server.hooks.run(server.core)
     log.info("ready")
     gc.freeze()
-    background = [server.kubernetes_service.run(server.core)]
+    background = [
+        server.kubernetes_service.run(server.core),
+        server.authentication_info.publish_changes(server.core),
+    ]
     if server.flow is not None:
         background.append(server.flow.controller.run())
     await asyncio.gather(*background)

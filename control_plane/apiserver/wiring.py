@@ -31,6 +31,7 @@ from control_plane.apiserver.aggregator.parts import Aggregator, aggregator
 from control_plane.apiserver.audit.errors import AuditError
 from control_plane.apiserver.audit.options import Audit
 from control_plane.apiserver.audit.options import build as build_audit
+from control_plane.apiserver.authentication_info import AuthenticationInfo
 from control_plane.apiserver.authn import oidc_discovery
 from control_plane.apiserver.authn.build import Authentication, build_authenticator
 from control_plane.apiserver.authz.build import Authorization, build_authorizer, build_structured
@@ -107,6 +108,7 @@ class Server:
     recording: Recording | None
     authorizer: StructuredAuthorizer | None
     reloading: list[Reloading]
+    authentication_info: AuthenticationInfo
 
 
 def build(config: Config) -> Server:
@@ -176,8 +178,9 @@ def build(config: Config) -> Server:
     if config.priority_and_fairness:
         flow = flow_control(core, config.max_reads + config.max_writes, in_flight)
         limits = flow.fairness
+    info = AuthenticationInfo(authentication.ca_files, config.requestheader)
     hooks = PostStartHooks(
-        {**_hooks(config, kubernetes_service, aggregation, custom), **(flow.hooks if flow else {})}
+        {**_hooks(config, kubernetes_service, aggregation, custom, info), **(flow.hooks if flow else {})}
     )
     live, ready = checks(core, hooks)
     if encryption is not None:
@@ -232,6 +235,7 @@ def build(config: Config) -> Server:
         recording,
         authorization.structured,
         [each.reloading for each in (authentication.structured, authorization.structured) if each],
+        info,
     )
 
 
@@ -327,11 +331,13 @@ def _kubelet_context(config: Config) -> ssl.SSLContext | None:
 
 
 def _hooks(
-    config: Config, kubernetes_service: KubernetesService, aggregation: Aggregator, custom: CustomResources
+    config: Config,
+    kubernetes_service: KubernetesService,
+    aggregation: Aggregator,
+    custom: CustomResources,
+    info: AuthenticationInfo,
 ) -> Mapping[str, bootstrap.Hook]:
     """Return the server's post-start hooks by name."""
-    client_ca = config.authentication.client_ca_file
-    client_ca_pem = client_ca.read_text() if client_ca is not None else ""
     hooks: dict[str, bootstrap.Hook] = {
         "start-system-namespaces-controller": bootstrap.system_namespaces,
         "crd-informer-synced": lambda _: custom.follower.sync(),
@@ -341,9 +347,7 @@ def _hooks(
         "apiservice-registration-controller": aggregation.controller.register,
         **(ADD_ONS if config.has_add_ons else {}),
         "start-legacy-token-tracking-controller": bootstrap.token_tracking,
-        "start-cluster-authentication-info-controller": bootstrap.authentication_config(
-            client_ca_pem, config.requestheader
-        ),
+        "start-cluster-authentication-info-controller": info.hook,
     }
     if not config.creates_defaults:  # what a user has deleted or changed stays so
         hooks |= dict.fromkeys(hooks.keys() & {"rbac/bootstrap-roles", *ADD_ONS}, bootstrap.nothing)

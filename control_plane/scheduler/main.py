@@ -9,14 +9,12 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-import socket
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import cache
 
 from prometheus_client import REGISTRY
 
-from certs import tls
 from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
 from component_base.program import health, process
@@ -29,6 +27,7 @@ from control_plane.client.errors import LeadershipLost
 from control_plane.client.leader_election import LeaderElector
 from control_plane.client.leader_flags import add_leader_flags, elector_from
 from control_plane.client.renewal import keep_renewed
+from control_plane.client.serving import add_serving_flags, health_server
 from control_plane.scheduler import config as configuration
 from control_plane.scheduler.config import ConfigError, SchedulerConfig
 from control_plane.scheduler.extenders import Extenders
@@ -59,16 +58,7 @@ def parser() -> Parser:
     flags = _Parser("balsa scheduler", "Assign pods to nodes.", config_flag="--flags-file")
     flags.add_argument("--config", metavar="FILE", help="KubeSchedulerConfiguration file (v1)")
     flags.add_argument("--kubeconfig", metavar="FILE", help="kubeconfig file for the API server")
-    flags.add_argument("--bind-address", default="127.0.0.1", help="address that serves health and metrics")
-    flags.add_argument(
-        "--secure-port",
-        type=int,
-        default=DEFAULT_PORT,
-        help="port that serves health and metrics; 0 turns it off",
-    )
-    flags.add_argument("--tls-cert-file", metavar="FILE", help="certificate of this port")
-    flags.add_argument("--tls-private-key-file", metavar="FILE", help="private key of that certificate")
-    flags.add_argument("--client-ca-file", metavar="FILE", help="CA whose client certificates give access")
+    add_serving_flags(flags, DEFAULT_PORT)
     flags.add_argument(
         "--kube-api-qps",
         type=float,
@@ -169,17 +159,6 @@ def _make_elector(args: argparse.Namespace, client: Client) -> LeaderElector | N
 
 def _health(args: argparse.Namespace, scheduler: Scheduler, metrics: Metrics) -> health.HealthServer | None:
     """Create the health server, if one is configured. It reports ready unless the cache is still being filled."""
-    if not args.secure_port or not args.tls_cert_file:
-        return None
-    context = tls.server_context(
-        args.tls_cert_file, args.tls_private_key_file, args.client_ca_file, require_client_cert=False
-    )
-    try:
-        sock = socket.create_server((args.bind_address, args.secure_port))
-    except OSError as error:
-        raise FatalError(
-            f"cannot listen on {args.bind_address}:{args.secure_port}: {error.strerror}"
-        ) from error
     checks = {"informer-sync": lambda: "informers are not synced" if scheduler.is_syncing else None}
     metrics.registry.register(REGISTRY)  # adds the process's and the client's metrics
-    return health.HealthServer(sock, context, ready=checks, registry=metrics.registry)
+    return health_server(args, ready=checks, registry=metrics.registry)

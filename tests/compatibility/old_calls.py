@@ -18,6 +18,7 @@ from types import SimpleNamespace as Double
 from urllib.parse import urlsplit
 
 from cryptography.hazmat.primitives.serialization import Encoding
+from cryptography.x509 import load_pem_x509_certificates
 
 from certs import tls
 from certs.ca import CertificateAuthority
@@ -171,8 +172,8 @@ def of_the_api_server(directory):
     target = Double(prefix="/proxy", backend=Double(authority="pod:80", host="pod"))
     yield proxy.rewritten(location="http://pod:80/a?b", target=target)
     authorities = [CertificateAuthority.create(name) for name in ("other", "ours")]
-    (client,) = x509.load_authorities(authorities[1].issue_client("ann", ["dev"]).cert_pem)
-    trusted = x509.load_authorities(b"".join(each.cert_pem for each in authorities))
+    (client,) = load_pem_x509_certificates(authorities[1].issue_client("ann", ["dev"]).cert_pem)
+    trusted = load_pem_x509_certificates(b"".join(each.cert_pem for each in authorities))
     read = x509.read_certificate(client.public_bytes(Encoding.DER), trusted)
     yield pick(read, "common_name organizations issuer_index"), x509.issuer_index(client, trusted[:1])
 

@@ -62,10 +62,3 @@ CONTROLLER_NAMED_TWICE = Difference(
     text="this controller is off; Kubernetes would follow its first mention",
     notice=Notice.LOG,
 )
-MASKED_ENCRYPTION_RULE = Difference(
-    "masked-encryption-rule",
-    kubernetes="refuses an encryption rule for a resource that an earlier wildcard rule already covers",
-    balsa="uses the wildcard rule, even if its provider is `identity`, which does not encrypt",
-    text="an encryption rule is masked by an earlier one and has no effect; Kubernetes refuses this",
-    notice=Notice.LOG,
-)

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from certs.client_ca import ClientCaFile
 from certs.serviceaccount import PublicKey, load_private_key, load_public_keys
 from component_base.program.process import FatalError
 from control_plane.api import feature_gates
@@ -28,13 +29,14 @@ from control_plane.apiserver.authn.token_signatures import TokenSignatures
 from control_plane.apiserver.authn.token_usage import TokenUsage
 from control_plane.apiserver.authn.union import UnionAuthenticator
 from control_plane.apiserver.authn.webhook import DEFAULT_TTL_S, WebhookAuthenticator
-from control_plane.apiserver.authn.x509 import X509Authenticator, load_authorities
+from control_plane.apiserver.authn.x509 import X509Authenticator
 from control_plane.apiserver.review_client import ReviewClient
 
 if TYPE_CHECKING:
     from control_plane.apiserver.authn.structured import StructuredAuthentication
 
 DEFAULT_ISSUER = "https://kubernetes.default.svc"
+_CLIENT_CA, _PROXY_CA = "client-ca-file", "requestheader-client-ca-file"
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +78,7 @@ class Authentication:
     token_webhook: ReviewClient | None  # the caller closes it
     issuer: str
     structured: StructuredAuthentication | None = None
+    ca_files: Mapping[str, ClientCaFile] = field(default_factory=dict)  # by the names of their flags
 
 
 def build_authenticator(
@@ -89,7 +92,9 @@ def build_authenticator(
     The order is kube-apiserver's: front proxy, certificate, tokens, anonymous. `writer` is used to record which
     tokens in Secrets are in use.
     """
-    _check_front_proxy(options)
+    paths = {_CLIENT_CA: options.client_ca_file, _PROXY_CA: options.requestheader_client_ca_file}
+    ca_files = {flag: ClientCaFile(path) for flag, path in paths.items() if path is not None}
+    _check_front_proxy(options, ca_files)
     keys = _public_keys(options)
     config_file = options.token_webhook_config_file
     webhook = ReviewClient.load(config_file) if config_file is not None else None
@@ -98,12 +103,12 @@ def build_authenticator(
     found = _token_authenticators(options, keys, reader, webhook, structured, clock, usage)
     bearer = BearerAuthenticator(found)
     authenticators: list[Authenticator] = []
-    if options.requestheader_client_ca_file is not None:
-        authorities = load_authorities(options.requestheader_client_ca_file.read_bytes())
+    if _PROXY_CA in ca_files:
+        authorities = ca_files[_PROXY_CA].authorities
         names, headers = options.requestheader_allowed_names, options.requestheader_headers
         authenticators.append(FrontProxyAuthenticator(authorities, names, headers, clock))
-    if options.client_ca_file is not None:
-        authenticators.append(X509Authenticator(load_authorities(options.client_ca_file.read_bytes()), clock))
+    if _CLIENT_CA in ca_files:
+        authenticators.append(X509Authenticator(ca_files[_CLIENT_CA].authorities, clock))
     authenticators.append(bearer)
     anonymous = AnonymousAuthenticator(AnonymousConfig(options.anonymous_auth))
     if structured is not None:
@@ -116,6 +121,7 @@ def build_authenticator(
         webhook,
         options.service_account_issuers[0],
         structured,
+        ca_files,
     )
 
 
@@ -161,14 +167,14 @@ def _token_authenticators(
     return found
 
 
-def _check_front_proxy(options: AuthenticationOptions) -> None:
+def _check_front_proxy(options: AuthenticationOptions, ca_files: Mapping[str, ClientCaFile]) -> None:
     """Raise FatalError if any client certificate would pass as a front proxy's, which can name any user."""
-    proxy_file, client_file = options.requestheader_client_ca_file, options.client_ca_file
+    proxy_file, client_file = ca_files.get(_PROXY_CA), ca_files.get(_CLIENT_CA)
     if proxy_file is None or client_file is None:
         return
     if options.requestheader_allowed_names or not feature_gates.is_at_least(35):
         return
-    if set(load_authorities(proxy_file.read_bytes())) & set(load_authorities(client_file.read_bytes())):
+    if set(proxy_file.authorities) & set(client_file.authorities):
         raise FatalError(
             "--requestheader-client-ca-file and --client-ca-file share a CA, so any client could act as any user; "
             "name the front proxies with --requestheader-allowed-names"

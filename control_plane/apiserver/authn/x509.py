@@ -3,7 +3,7 @@
 TLS proves no more than that the client has the certificate's key. The issuing CA decides what the certificate may
 be used for, so each authenticator verifies it against its own CAs: those that sign users, or that of the front
 proxy, which never names a user. The result is cached with the connection for as long as the certificate is valid,
-and for a while for the next connection that shows the same certificates.
+and for a while for the next connection that shows the same certificates. A change of the CAs ends both.
 """
 
 from __future__ import annotations
@@ -47,6 +47,8 @@ class PeerVerifier:
 
     def __init__(self, name: str, authorities: Sequence[x509.Certificate]) -> None:
         self._name = name
+        self._current = authorities  # It changes when its file is reloaded.
+        self._trusted = authorities[:]  # The cached results are for these.
         self._authorities = ClientAuthorities(authorities)
         self._verified: Memory[Peer] = Memory(_MAX_REMEMBERED, time.monotonic)
 
@@ -56,9 +58,12 @@ class PeerVerifier:
 
         Raises Untrusted.
         """
-        known: Peer | None = connection.memo.get(self._name)
-        if known is not None and now_s <= known.not_after_s:
-            return known
+        if self._trusted != self._current:
+            self._trusted = self._current[:]
+            self._verified = Memory(_MAX_REMEMBERED, time.monotonic)
+        known: tuple[object, Peer] | None = connection.memo.get(self._name)
+        if known is not None and known[0] is self._trusted and now_s <= known[1].not_after_s:
+            return known[1]
         if not (certificates := _certificates(connection)):
             return None
         peer = self._verified.get(certificates)
@@ -66,7 +71,7 @@ class PeerVerifier:
             shown = _read(certificates)
             peer = _peer(shown[0], self._authorities.verify(shown, now_s))
             self._verified.put(certificates, peer, _REMEMBERED_S)
-        connection.memo[self._name] = peer
+        connection.memo[self._name] = self._trusted, peer
         return peer
 
 
@@ -95,10 +100,6 @@ class X509Authenticator:
                 peer.common_name, peer.uid, peer.organizations, extra
             )
         return user
-
-
-def load_authorities(pem: bytes) -> list[x509.Certificate]:
-    return x509.load_pem_x509_certificates(pem)
 
 
 def _certificates(connection: Connection) -> tuple[bytes, ...]:

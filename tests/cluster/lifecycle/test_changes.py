@@ -116,6 +116,21 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Home:
     return made
 
 
+def test_a_stored_encryption_configuration_is_checked_even_if_nothing_changes(
+    home: Home, tmp_path: Path
+) -> None:
+    rules = [{"resources": [name], "providers": [{"identity": {}}]} for name in ("*.*", "secrets")]
+    document = {
+        "apiVersion": "apiserver.config.k8s.io/v1",
+        "kind": "EncryptionConfiguration",
+        "resources": rules,
+    }
+    (path := tmp_path / "encryption.yaml").write_text(json.dumps(document))
+    spec = stored(flags={"apiserver": [f"--encryption-provider-config={path}"]})
+    with pytest.raises(ClusterError, match=r"(?s)nothing was changed.*masked.*- secrets.*- '\*\.\*'"):
+        reconfigure.wanted(home, spec, ChangeRequest({}))
+
+
 @pytest.mark.costly
 @pytest.mark.parametrize(
     ("flag", "expected"),

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
+import shutil
 import socket
 
 import aiohttp
 import pytest
 
+from certs import client_ca
+from certs.ca import CertificateAuthority
+from certs.tls import client_context
 from component_base.program.flags import Parser
 from component_base.program.process import FatalError
 from control_plane.client import serving
@@ -56,3 +61,34 @@ async def test_health_and_its_metrics(tls) -> None:
         server_of(*words)
     await server.stop()
     socket.create_server(("127.0.0.1", port)).close()
+
+
+@pytest.mark.usefixtures("virtual_time")
+@pytest.mark.parametrize("has_ca", [True, False])
+async def test_metrics_need_a_certificate_of_the_current_client_ca(tls, tmp_path, has_ca) -> None:
+    port, ca, other = (
+        free_port(),
+        shutil.copy(tls.ca, tmp_path / "clients.crt"),
+        CertificateAuthority.create("other"),
+    )
+    other.issue_client("ann").write(*(files := (tmp_path / "ann.crt", tmp_path / "ann.key")))
+    callers = client_context(tls.ca), tls.client_context(), client_context(tls.ca, *files)
+    words = (f"--secure-port={port}", f"--tls-cert-file={tls.cert}", f"--tls-private-key-file={tls.key}")
+    server = server_of(*words, f"--client-ca-file={ca if has_ca else ''}")
+    await server.start()
+    async with aiohttp.ClientSession() as session:
+
+        async def admitted(path: str) -> list[bool]:
+            statuses = []
+            for context in callers:
+                async with session.get(f"https://127.0.0.1:{port}{path}", ssl=context) as answer:
+                    statuses.append(answer.status)
+            assert set(statuses) <= {200, 401}
+            return [status == 200 for status in statuses]
+
+        assert await admitted("/healthz") == [True, True, True]
+        assert await admitted("/metrics") == await admitted("/metrics/slis") == [False, has_ca, False]
+        ca.write_bytes(other.cert_pem)
+        await asyncio.sleep(2 * client_ca.CHECK_INTERVAL_S)
+        assert await admitted("/metrics") == [False, False, has_ca]
+    await server.stop()

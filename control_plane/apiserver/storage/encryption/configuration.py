@@ -6,16 +6,15 @@ import argparse
 import binascii
 from base64 import b64decode
 from collections.abc import Callable, Iterator, Sequence
-from itertools import combinations, pairwise, permutations
+from itertools import pairwise, permutations
 from typing import Any
 
 import yaml
 
 from component_base.encodings import yaml_text
-from component_base.program import logs
 from component_base.program.flags import parse_duration
 from control_plane.api.meta import Object
-from control_plane.api.register.components import MASKED_ENCRYPTION_RULE
+from control_plane.apiserver.storage.encryption import masked_rules
 from control_plane.apiserver.storage.encryption.errors import BadConfiguration
 from control_plane.apiserver.storage.encryption.kms import KmsProvider
 from control_plane.apiserver.storage.encryption.providers import (
@@ -39,8 +38,6 @@ _KINDS: dict[str, tuple[Callable[[str, bytes], Provider], tuple[int, ...]]] = {
 _NO_OBJECTS = ("apiserveripinfo", "serviceipallocations", "servicenodeportallocations")
 _PROVIDERS = "KMS, AESGCM, AESCBC, Secretbox, Identity"
 
-_log = logs.get("apiserver.encryption")
-
 
 def load(raw: bytes, known: Sequence[KmsProvider] = ()) -> Transformers:
     """Parse an EncryptionConfiguration.
@@ -59,6 +56,8 @@ def load(raw: bytes, known: Sequence[KmsProvider] = ()) -> Transformers:
     problems = list(_validate_config(document))
     if problems:
         raise BadConfiguration("the encryption configuration is invalid: " + "; ".join(problems))
+    if refusal := masked_rules.refusal(document["resources"]):
+        raise BadConfiguration(refusal)
     return _build_transformers(document, known)
 
 
@@ -70,13 +69,6 @@ def _build_transformers(document: Object, known: Sequence[KmsProvider]) -> Trans
         services += [each for each in made if isinstance(each, KmsProvider)]
         for name in entry["resources"]:
             providers.setdefault(name, []).extend(made)
-    for earlier, later in combinations(providers, 2):
-        if _wildcard_covers(Scope.parse(earlier), Scope.parse(later)):
-            _log.warning(
-                MASKED_ENCRYPTION_RULE.text,
-                rule=later,
-                earlier=earlier,
-            )
     scopes = [(Scope.parse(name), Transformer(each)) for name, each in providers.items()]
     return Transformers(scopes, services)
 
@@ -154,7 +146,7 @@ def _bad_names(names: Any, path: str) -> Iterator[str]:
     if any(one == other for one, other in pairwise(sorted(names))):
         yield f"{path}: Invalid value: the same resource cannot be specified multiple times"
     scopes = [Scope.parse(name) for name in names]
-    if any(_wildcard_covers(one, other) for one, other in permutations(scopes, 2) if one != other):
+    if any(masked_rules.covers(one, other) for one, other in permutations(scopes, 2) if one != other):
         yield (
             f"{path}: Invalid value: using overlapping resources such as 'secrets' and '*.' in the same resource "
             "list is not allowed as they will be masked"

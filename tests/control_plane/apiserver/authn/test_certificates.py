@@ -17,7 +17,7 @@ from component_base.program.process import FatalError
 from control_plane.apiserver.authn.build import AuthenticationOptions, build_authenticator
 from control_plane.apiserver.authn.front_proxy import FrontProxyAuthenticator, FrontProxyHeaders
 from control_plane.apiserver.authn.interface import Unauthenticated
-from control_plane.apiserver.authn.x509 import X509Authenticator, load_authorities
+from control_plane.apiserver.authn.x509 import X509Authenticator
 from tests.certs.hierarchy import SERVER, Issued, issue, needs_openssl
 from tests.control_plane.apiserver.authn.fakes import FakeReader, request
 from tests.control_plane.apiserver.harness import Harness
@@ -37,7 +37,7 @@ def issued(authority: CertificateAuthority, name: str, *groups: str) -> bytes:
 
 
 def authorities(authority: CertificateAuthority) -> list:
-    return load_authorities(authority.cert_pem)
+    return x509.load_pem_x509_certificates(authority.cert_pem)
 
 
 async def test_the_common_name_is_the_user_and_organizations_are_groups() -> None:

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from control_plane.api.meta import Object
 from control_plane.apiserver.reloading import RELOAD_INTERVAL_S
-from control_plane.apiserver.storage.encryption import client
+from control_plane.apiserver.storage.encryption import client, masked_rules
 from control_plane.apiserver.storage.encryption.client import Values
 from control_plane.apiserver.storage.encryption.configuration import load
 from control_plane.apiserver.storage.encryption.errors import BadConfiguration, CannotDecrypt
@@ -135,7 +135,7 @@ def test_resources(names: list[str], path: str, encrypted: bool) -> None:
 
 
 def test_the_first_entry_counts() -> None:
-    entries = (["secrets"], [aesgcm("own")]), (["*.*"], [aesgcm("others")]), (["configmaps"], [IDENTITY])
+    entries = (["secrets"], [aesgcm("own")]), (["*.*"], [aesgcm("others")])
     transformers = load(yaml.safe_dump(configuration(*entries)).encode())
     for path, name in ((PATH, b"own"), (b"/registry/configmaps/x/a", b"others")):
         found = transformers.of(path)
@@ -314,10 +314,46 @@ def test_a_service_that_has_not_answered_makes_the_server_unhealthy(tmp_path: Pa
     assert Encryption(path).healthy() == "kmsv2 provider k: it has not been asked yet"
 
 
-@pytest.mark.parametrize(("earlier", "is_masked"), [("*.*", True), ("*.", True), ("*.apps", False)])
-def test_a_rule_behind_a_wildcard_is_warned_of(earlier: str, is_masked: bool, caplog) -> None:
-    load(yaml.safe_dump(configuration(([earlier], [IDENTITY]), (["secrets"], [aesgcm()]))).encode())
-    assert ("masked" in caplog.text) is is_masked
+def rules_file(*rules) -> bytes:
+    return yaml.safe_dump(configuration(*rules)).encode()
+
+
+@pytest.mark.parametrize("earlier", ["*.*", "*."])
+def test_a_masked_rule_is_refused_with_rules_that_encrypt_and_still_read(earlier: str) -> None:
+    secret = aesgcm()["aesgcm"]["keys"][0]["secret"]
+    with pytest.raises(BadConfiguration, match='"secrets" is masked by earlier rule') as refused:
+        load(rules_file(([earlier], [IDENTITY]), (["secrets"], [aesgcm()])))
+    assert secret not in str(refused.value)
+    printed = yaml.safe_load(str(refused.value).partition("\n")[2].replace("UNCHANGED", secret))
+    expected = configuration((["secrets"], [aesgcm(), IDENTITY]), ([earlier], [IDENTITY]))
+    assert printed["resources"] == expected["resources"]
+
+
+def test_a_rule_behind_the_wildcard_of_another_group_is_accepted() -> None:
+    assert load(rules_file((["*.apps"], [IDENTITY]), (["secrets"], [aesgcm()]))).of(b"/registry/secrets/a/b")
+
+
+BY_SERVICE = {"kms": {"apiVersion": "v2", "name": "k", "endpoint": "unix:///k"}}
+
+
+@pytest.mark.parametrize(
+    ("rules", "expected"),
+    [
+        pytest.param(
+            [(["*.*"], [aesgcm()]), (["*.apps", "events"], [IDENTITY])],
+            [(["events"], [IDENTITY, aesgcm()]), (["*.apps"], [IDENTITY, aesgcm()]), (["*.*"], [aesgcm()])],
+            id="the wildcard has encrypted them",
+        ),
+        pytest.param(
+            [(["*.*"], [BY_SERVICE]), (["secrets"], [aesgcm()])],
+            [(["*.*"], [BY_SERVICE])],
+            id="with a service",
+        ),
+    ],
+)
+def test_corrected_rules_keep_the_providers_of_stored_objects(rules, expected) -> None:
+    assert masked_rules.corrected(configuration(*rules)["resources"]) == configuration(*expected)["resources"]
+    load(rules_file(*expected))
 
 
 @pytest.mark.parametrize(("value", "is_noted"), [(VALUE, False), (b"k8s:enc:aesgcm:v1:k:", True)])

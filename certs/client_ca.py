@@ -1,0 +1,66 @@
+"""A file of the CAs that sign clients' certificates. Replacing it locks out the previous CAs."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from cryptography import x509
+
+from certs import tls
+from certs.errors import Unreadable
+from component_base.program import logs
+
+CHECK_INTERVAL_S = 5.0
+
+_log = logs.get("certs")
+
+
+class ClientCaFile:
+    """`authorities` is always the same list, so whoever holds it sees the current CAs. Raises Unreadable."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.authorities: list[x509.Certificate] = []
+        self.pem = ""
+        try:
+            self._seen = path.read_bytes()
+            self._load()
+        except (OSError, ValueError) as error:
+            raise Unreadable(f"cannot read the CA {path}: {error}") from error
+
+    def check(self) -> bool:
+        """Reload the file if it has changed, and return whether it was. An unusable file keeps the previous CAs."""
+        try:
+            if (raw := self.path.read_bytes()) == self._seen:
+                return False
+            self._seen = raw
+            self._load()
+        except OSError:
+            return False  # The file is being replaced.
+        except ValueError as error:
+            _log.error(
+                "the client CA cannot be reloaded; the previous one stays", file=self.path, reason=error
+            )
+            return False
+        _log.info("the client CA was reloaded", file=self.path)
+        return True
+
+    def _load(self) -> None:
+        self.authorities[:] = x509.load_pem_x509_certificates(self._seen)
+        self.pem = self._seen.decode(errors="replace")
+
+
+async def follow(
+    files: Sequence[ClientCaFile], context: ssl.SSLContext, changed: Callable[[], None] = lambda: None
+) -> None:
+    """Reload the files until cancelled, and have the server's `context` ask clients for their CAs."""
+    while True:
+        await asyncio.sleep(CHECK_INTERVAL_S)
+        if [each for each in files if each.check()]:
+            with suppress(Unreadable):  # That file's own change is logged, and its next one leads here again.
+                tls.ask_clients(context, [each.path for each in files])
+            changed()
