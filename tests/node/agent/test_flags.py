@@ -185,7 +185,7 @@ def runtimes(monkeypatch: pytest.MonkeyPatch) -> Any:
         monkeypatch.setattr(
             owner,
             name,
-            lambda _, network, *__, which=which: (
+            lambda _, network, *__, which=which, **___: (
                 made.networks.update({which: network}) or getattr(made, which)
             ),
         )
