@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.e2e.conftest import Cluster, shared_cluster
 from tests.support.kubectl import Kubectl
 from tests.support.waiting import until
 
@@ -101,6 +102,11 @@ Run = Callable[[str], None]
 @pytest.fixture
 def node(newest: Kubectl) -> str:
     return sorted(each["metadata"]["name"] for each in newest.json("get", "nodes")["items"])[0]
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    yield from shared_cluster(tmp_path_factory, f"--mounts={ROOT}:{ROOT}:ro")
 
 
 @pytest.fixture

@@ -27,7 +27,7 @@ def play(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Play]:
     kubectl.newest()
     cluster, running = Cluster(tmp_path_factory.mktemp("kills") / "home"), AsyncExitStack()
     try:
-        cluster.balsa("up", "--apiservers=2")
+        cluster.balsa("up", "--apiservers=2", "--loopback-ports=1024-65535")  # for the egress client
         if cluster.status()["network"] != "netns":
             pytest.skip("network namespaces are not available")
         stage = Stage(cluster)

@@ -201,7 +201,8 @@ def test_down_stops_containers_gracefully_unless_it_is_now(tmp_path: Path) -> No
     job = pod(
         "job", [container], restartPolicy="OnFailure", terminationGracePeriodSeconds=30, volumes=volumes
     )
-    one.balsa("up", "--nodes=1", "--stores=1", "--apiservers=1", "--schedulers=1", "--controller-managers=1")
+    small = ("--nodes=1", "--stores=1", "--apiservers=1", "--schedulers=1", "--controller-managers=1")
+    one.balsa("up", *small, f"--mounts={output}:{output}")
     try:
         Kubectl(kubectls.found()[-1], one.kubeconfig, one.home / "cache")("apply", "-f", "-", input=job)
         until(lambda: output.read_text() == "up\n", "it runs")

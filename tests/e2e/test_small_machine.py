@@ -67,7 +67,8 @@ def nodes(request):
         pytest.skip("kubectl is not installed")
     with own_machine.booted(request.param == "rootless") as machine:
         machine.run("sh", "-c", "echo mine >diary")
-        machine.balsa("up", *SMALL[:-1], "--nodes=2", f"--mounts={machine.home}:/project")
+        shared = ",".join(f"{machine.home}/{each}:{machine.home}/{each}" for each in ("media", "shared"))
+        machine.balsa("up", *SMALL[:-1], "--nodes=2", f"--mounts={machine.home}:/project,{shared}")
         made = Nodes(machine)
         made.pod("plain", ("", "/data"), command=("sleep", "12345"))
         made.pod(

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from pathlib import Path
 from typing import Any
 
 from tests.conformance.client import Client, Resource
 from tests.conformance.workload import SLEEP, condition, is_ready, pods_of, settled, template
+from tests.e2e.conftest import Cluster
 from tests.support.waiting import until
 
 Object = dict[str, Any]
@@ -86,7 +86,7 @@ def test_failure_policy(client: Client, namespace: str) -> None:
     assert condition(found, "Failed")["reason"] == "PodFailurePolicy"
 
 
-def test_disruption_is_ignored(client: Client, namespace: str, tmp_path: Path) -> None:
+def test_disruption_is_ignored(client: Client, namespace: str, cluster: Cluster) -> None:
     """[sig-apps] Job should allow to use a pod failure policy to ignore failure matching on DisruptionTarget
     condition
     """
@@ -99,10 +99,11 @@ def test_disruption_is_ignored(client: Client, namespace: str, tmp_path: Path) -
     pod = made["spec"]["template"]["spec"]
     pod["nodeName"] = client.of("v1", "nodes", "Node").list()[0]["metadata"]["name"]
     pod["containers"][0]["volumeMounts"] = [{"name": "host", "mountPath": "/host"}]
-    pod["volumes"] = [{"name": "host", "hostPath": {"path": str(tmp_path)}}]
+    pod["volumes"] = [{"name": "host", "hostPath": {"path": f"/tmp/{namespace}"}}]
     of.create(made)
     pods = client.of("v1", "pods", "Pod", namespace)
-    until(lambda: {each.name for each in tmp_path.iterdir()} == {"0", "1"}, "the marks")
+    marks = cluster.home / "nodes" / pod["nodeName"] / "host/tmp" / namespace
+    until(lambda: {each.name for each in marks.glob("*")} == {"0", "1"}, "the marks")
     found = until(
         lambda: found if len(found := [p for p in pods.list() if is_ready(p)]) == 2 else None,
         "two running pods",

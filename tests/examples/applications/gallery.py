@@ -187,7 +187,9 @@ def chosen_trials(args: argparse.Namespace) -> list[Trial]:
     return [Trial(name, is_twin) for is_twin in twins for name in args.names]
 
 
-def run_all(args: argparse.Namespace, trials: list[Trial], verify: Callable[..., bool]) -> int:
+def run_all(
+    args: argparse.Namespace, trials: list[Trial], verify: Callable[..., bool], **settings: str
+) -> int:
     """Verify the trials, each in a namespace of its own, and return the exit status."""
     trials, idle = trials * args.times, SimpleQueue[Cluster]()
 
@@ -202,7 +204,9 @@ def run_all(args: argparse.Namespace, trials: list[Trial], verify: Callable[...,
         for _ in range(min(args.jobs, len(trials))):
             idle.put(
                 opened.enter_context(
-                    nullcontext(Cluster(home=args.home)) if args.home else Cluster(small=True, nodes=3)
+                    nullcontext(Cluster(home=args.home))
+                    if args.home
+                    else Cluster(small=True, nodes=3, **settings)
                 )
             )
         pool = ThreadPoolExecutor(args.jobs)

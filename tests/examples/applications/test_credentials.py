@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 
 @pytest.fixture(scope="module")
 def site():
-    with Cluster(small=True, nodes=1) as cluster:
+    with Cluster(small=True, nodes=1, mounts=f"{sys.prefix}:{sys.prefix}:ro") as cluster:
         cluster.apply(credentials.permissions(), *credentials.tls_secrets())
         yield cluster
 

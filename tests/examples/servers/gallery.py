@@ -59,7 +59,7 @@ GALLERY = {
     "spring-boot": Case(
         manifests.spring_boot, "deployment/web", "Add a readinessProbe", "java", max_s=3 * MAX_RUN_S
     ),
-    "worker": Case(manifests.worker, "deployment/worker", "Reconnect after an error", "python"),
+    "worker": Case(manifests.worker, "namespace/{}", "Reconnect after an error", "python"),
     "etcd": Case(manifests.etcd, "statefulset/etcd", "Add a preStop hook", max_s=2 * MAX_RUN_S),
     "redis": Case(manifests.redis, "deployment/cache", "Do not just scale it", has_twin=False),
     "postgresql": Case(manifests.postgresql, "statefulset/db", "Do not just scale it", has_twin=False),
@@ -90,7 +90,7 @@ def main() -> int:
     for language in sorted({GALLERY[each].language for each in args.names} - {""}):
         programs.build(language)
     trials = [each for each in gallery.chosen_trials(args) if GALLERY[each.name].has_twin or not each.is_twin]
-    return gallery.run_all(args, trials, verify)
+    return gallery.run_all(args, trials, verify, mounts=f"{programs.BUILT}:{programs.BUILT}")
 
 
 if __name__ == "__main__":

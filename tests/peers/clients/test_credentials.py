@@ -20,7 +20,7 @@ def site():
         cwd=Path(__file__).with_name("go"),
         check=True,
     )
-    with Cluster(small=True, nodes=3) as cluster:
+    with Cluster(small=True, nodes=3, mounts=f"{BUILT}:{BUILT}:ro") as cluster:
         cluster.apply(credentials.permissions())
         yield cluster
 

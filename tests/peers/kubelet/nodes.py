@@ -72,7 +72,8 @@ def running(directory: Path, count: int) -> Iterator[list[Pair]]:
     with _own_network(), ExitStack() as stack:
         cluster.balsa("image", "load", str(archive))
         stack.callback(cluster.balsa, "down")
-        cluster.balsa("up", *_SMALL, f"--nodes={count}", "--pull=always")
+        journals = directory / "journals"
+        cluster.balsa("up", *_SMALL, f"--nodes={count}", "--pull=always", f"--mounts={journals}:{journals}")
         client = stack.enter_context(cluster.client())
         pairs = [Pair(cluster, Kubelet(directory, each), f"node-{each}") for each in range(1, count + 1)]
         for pair in pairs:

@@ -33,7 +33,7 @@ OBJECTS = (
 def run(runtime: str, cases: Sequence[Case], machine: Path) -> dict[str, Obj]:
     """Return what became of each case, by id. Their images are loaded already."""
     _furnish(machine)
-    with Cluster(small=True, runtime=runtime) as cluster:
+    with Cluster(small=True, runtime=runtime, mounts=f"{machine}/folder:{machine}/folder") as cluster:
         return {name: _without_why(each) for name, each in run_in(cluster, cases, machine).items()}
 
 
