@@ -1,7 +1,7 @@
 """The etcd v3 API of one member.
 
 the process     main, flags, etcd_flags, config_file, etcd_directory, join, rejoin, lone_member, new_cluster,
-                housekeeping, endings
+                rescue, housekeeping, endings
 the listener    frontends, http1 and http1_parser; behind them grpc/, channel (for our own clients), probes (health
                 and version), and json_gateway with json_auth, json_encode, json_messages, json_names,
                 json_streams and packed_watch

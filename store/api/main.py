@@ -36,6 +36,7 @@ from store.api import (
     new_cluster,
     recovery,
     rejoin,
+    rescue,
 )
 from store.api.auth import TokenKeeper
 from store.api.calls import Calls
@@ -210,6 +211,7 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         await asyncio.gather(*tasks, return_exceptions=True)
         # Hand over leadership first, so that requests in flight end well, and the others have a leader at once.
         await asyncio.gather(engine.stop(), *(each.stop(STOP_GRACE_S) for each in frontends.servers))
+        rescue.save_if_homeless(flags.data_dir(args), service)
 
 
 async def _start(engine: RaftNode, sockets: list[socket.socket]) -> None:

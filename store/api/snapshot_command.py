@@ -12,7 +12,7 @@ import errno
 import http.client
 import shutil
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import closing
 from pathlib import Path
 
@@ -135,23 +135,29 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def _save(args: argparse.Namespace) -> None:
-    aside = args.file.with_name(args.file.name + ".part")
+    is_running = args.data_dir is None
+    write_file(args.file, _download(args) if is_running else _salvage(args), is_committed=is_running)
+    print(f"Snapshot saved at {args.file}")
+
+
+def write_file(path: Path, blobs: Iterable[bytes], *, is_committed: bool) -> None:
+    """Write a snapshot file whole and durably. A previous file that may hold more is kept. Raises OSError,
+    BadSnapshot."""
+    aside = path.with_name(path.name + ".part")
     try:
         aside.unlink(missing_ok=True)
         aside.touch(mode=PRIVATE_MODE)  # the file will hold every Secret
         with aside.open("wb") as file:
-            for blob in _salvage(args) if args.data_dir is not None else _download(args):
-                file.write(blob)
+            file.writelines(blobs)
             file.flush()
             durability.sync(file.fileno())
         snapshot_file.check(aside)
-        if _may_be_better(args.file, aside, is_new_committed=args.data_dir is None):
-            print(f"The previous file may hold more than this one, and is now {keep_as_previous(args.file)}")
-        aside.replace(args.file)
-        _sync_if_possible(args.file.parent)
+        if _may_be_better(path, aside, is_new_committed=is_committed):
+            print(f"The previous file may hold more than this one, and is now {keep_as_previous(path)}")
+        aside.replace(path)
+        _sync_if_possible(path.parent)
     finally:
         aside.unlink(missing_ok=True)
-    print(f"Snapshot saved at {args.file}")
 
 
 def _sync_if_possible(directory: Path) -> None:
