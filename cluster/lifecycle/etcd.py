@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+import shlex
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from pathlib import PurePosixPath
@@ -142,7 +143,10 @@ def release(home: Home, spec: ClusterSpec) -> None:
 
 def removal(spec: ClusterSpec) -> str:
     """Return the etcdctl commands that delete a cluster's keys from an external etcd."""
-    return f"etcdctl del --prefix {spec.etcd_prefix}/; etcdctl del --prefix {spec.etcd_prefix}.balsa_"
+    etcdctl = StoreAccess.of_etcd(spec).etcdctl()
+    return "; ".join(
+        f"{etcdctl} del --prefix {shlex.quote(spec.etcd_prefix + end)}" for end in ("/", ".balsa_")
+    )
 
 
 def members(access: StoreAccess) -> list[dict[str, object]]:

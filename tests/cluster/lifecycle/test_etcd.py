@@ -54,7 +54,10 @@ def test_a_new_cluster_marks_a_free_prefix_and_finds_it_again(store: MemoryStore
         ({"/team/shop/": ""}, "has keys of somebody else"),
         ({MARK: ""}, "has keys of somebody else"),
         ({MARK: "aa /home/a b"}, "belongs to another cluster, made in /home/a b; choose"),
-        ({MARK: "zz /home/z"}, "etcdctl del --prefix /team/shop/; etcdctl del --prefix /team/shop.balsa_$"),
+        (
+            {MARK: "zz /home/z"},
+            r"--endpoints=\S+ del --prefix /team/shop/; .* del --prefix /team/shop.balsa_$",
+        ),
         ({MARK: "mm /home/m", MOVING: ""}, "a move to the prefix /team/shop .* has not finished"),
         ({"/team.balsa_owner": "aa /home/a"}, "/team/shop lies inside /team"),
     ],

@@ -21,6 +21,7 @@ pytestmark = pytest.mark.costly
 
 ETCD = "--etcd-servers http://127.0.0.1:1,http://127.0.0.1:2"
 OBJECTS = {f"/registry/pods/default/{each}": str(each) for each in range(5)}
+ETCDCTL = 'env -i PATH="$PATH" etcdctl --endpoints=http://127.0.0.1:1,http://127.0.0.1:2'
 
 
 @pytest.fixture
@@ -103,7 +104,7 @@ def test_a_cluster_on_an_etcd(sim, stores):
         "stopped the cluster in HOME\n"
         "deleted the cluster in HOME\n"
         "its objects stay in the etcd at http://127.0.0.1:1,http://127.0.0.1:2; this deletes them: "
-        "etcdctl del --prefix /registry/; etcdctl del --prefix /registry.balsa_\n"
+        f"{ETCDCTL} del --prefix /registry/; {ETCDCTL} del --prefix /registry.balsa_\n"
     )
 
 
@@ -138,18 +139,18 @@ def test_a_move_there_and_back(sim, stores, monkeypatch):
     stores.own.put({"/registry/pods/default/stale": ""})
     monkeypatch.setattr(store_move, "MAX_RAISE", 0)
     assert sim.balsa("up --move-data --reset etcd-servers").partition("starting")[0] == (
-        "the store's earlier data are kept until the next move: HOME/store/store-1.former\n"
+        "the store's earlier data are kept in HOME/store/store-1.former-1\n"
         "  ✓ 5 keys moved to the store in HOME/store   0.3 s\n"
         "also moved 1 own key; their clients must now use the store that `balsa env` names\n"
         "  ! the etcd's revision is 5 below the previous one, so resourceVersions have fallen; "
         "clients list again when they reconnect, but restart any that is suspended or cut off for "
         "long\n"
         "  ! fencing tokens have fallen with the revision; reset whatever remembers the highest one\n"
-        "the previous data stay in the etcd; this deletes them: etcdctl del --prefix /registry/; "
-        "etcdctl del --prefix /registry.balsa_\n"
+        f"the previous data stay in the etcd; this deletes them: {ETCDCTL} del --prefix /registry/; "
+        f"{ETCDCTL} del --prefix /registry.balsa_\n"
     )
     assert stores.own.values() == OBJECTS | {"/registry/pods/default/0": "changed", "/other": ""}
-    assert names_in(sim.home.stores) == ["store-1", "store-1.former"]
+    assert names_in(sim.home.stores) == ["store-1", "store-1.former-1"]
     assert names_in(sim.home.stores / "store-1") == ["member"]
     assert "5 keys moved to http" in sim.balsa(f"up --move-data {ETCD}")
 
@@ -189,7 +190,7 @@ def test_a_move_that_is_repeated_keeps_the_stores_earlier_data(sim, stores):
     stores.etcd.refusals[b"balsa_format"] = StoreError("no leader")
     for _ in range(2):
         assert "the move failed" in sim.balsa("up --move-data --reset etcd-servers")
-    assert names_in(sim.home.stores / "store-1.former/member/wal") == ["earlier"]
+    assert names_in(sim.home.stores / "store-1.former-1/member/wal") == ["earlier"]
 
 
 def test_a_move_that_fails_leaves_the_cluster_where_it_was(sim, stores):
