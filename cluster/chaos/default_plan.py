@@ -9,7 +9,17 @@ from copy import deepcopy
 from functools import partial
 
 from cluster import control
-from cluster.chaos import aim, catalog, dependencies, empty_dirs, leaders, liveness, remedies, strikes
+from cluster.chaos import (
+    aim,
+    catalog,
+    databases,
+    dependencies,
+    empty_dirs,
+    leaders,
+    liveness,
+    remedies,
+    strikes,
+)
 from cluster.chaos import plan as plans
 from cluster.chaos.calls import directory
 from cluster.chaos.calls.directory import Callee
@@ -25,7 +35,7 @@ from cluster.chaos.schedule import Schedule
 from cluster.chaos.verdicts import UNPROVEN, Verdict
 from cluster.client import ClusterClient
 from cluster.cluster_spec import NetworkMode
-from cluster.faults.kinds import LINK_CUT, POD_PAUSE, SECRET_RENEW
+from cluster.faults.kinds import LINK_CUT, POD_PAUSE, POD_RESTART, SECRET_RENEW
 from cluster.wording import some
 from control_plane.api import meta, selectors
 from control_plane.client.gvr import CRON_JOBS, PODS, SERVICES
@@ -51,6 +61,7 @@ class Target:
         self.namespace = meta.namespace_of(next(iter(workloads.values())))
         self.is_default = not given.repeated.get("faults")
         self.stores: list[str] = []  # the workloads that get no fault of their availability
+        self._spared: dict[Callee, meta.Object] = {}  # the databases that are not restarted, each with a pod
         self._services = aim.listed(client, SERVICES, self.namespace)
         self._named = {
             name: self._guess_callees(each, True) for name, each in workloads.items() if self.is_default
@@ -77,8 +88,12 @@ class Target:
         return plan, Schedule(plan, strikes.all_victims(self._client))
 
     def unseen(self, scene: Scene) -> list[Verdict]:
-        """Give a verdict on each dependency that a workload names, and that it has not called."""
-        return [
+        """Give a verdict on each dependency that is not restarted, or that a workload names and has not called."""
+        spared = [
+            Verdict(POD_RESTART, UNPROVEN, databases.reason(pod), f"{callee.name} not restarted")
+            for callee, pod in self._spared.items()
+        ]
+        return spared + [
             Verdict(
                 LINK_CUT,
                 UNPROVEN,
@@ -132,6 +147,7 @@ class Target:
         return settings
 
     def _add_faults(self, settings: Settings, scene: Scene | None) -> None:
+        self._spared.clear()
         pods = {name: strikes.running(self._client, name, self.namespace) for name in self.workloads}
         callees = {name: self._callees_of(name, scene) for name in self.workloads}
         called = {each.key for own in callees.values() for each in own}
@@ -158,13 +174,19 @@ class Target:
             for each in callees[:_MAX_DEPENDENCIES]
             if each.target and each.namespace != "kube-system"
         }
+        for callee, own in behind.items():
+            unnamed = (pod for pod in own if not self._is_named(pod))
+            if endangered := databases.lost_by_restart(self._client, unnamed):
+                self._spared[callee] = endangered[0]
         secrets = served.to_read_again(self._client, pods)
         return aim.Traits(
             _leader_pause_s(self._client, pods),
             tuple(_cuts(self._client, workload, behind)),
             has_invariant,
             restarts=tuple(
-                f"{each.target} namespace={each.namespace}" for each, own in behind.items() if own
+                f"{callee.target} namespace={callee.namespace}"
+                for callee, own in behind.items()
+                if own and callee not in self._spared
             ),
             has_service=bool(aim.for_users(workload, self._services)),
             is_store=name in self.stores,
@@ -173,6 +195,9 @@ class Target:
             serves_certificate=any(each.certificate for each in secrets),
             mounts_secret=any(each.use.way == mounts.FILE for each in secrets),
         )
+
+    def _is_named(self, pod: meta.Object) -> bool:
+        return meta.namespace_of(pod) == self.namespace and directory.workload_of(pod) in self.workloads
 
     def _is_store(self, name: str, pods: list[meta.Object], called: set[str], scene: Scene | None) -> bool:
         """Tell whether a workload is the single replica of something that keeps state for the other workloads. Its

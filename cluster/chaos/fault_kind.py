@@ -158,7 +158,7 @@ class FaultKind:
         return await self._inject_in_thread(self.strike)
 
     def ruled_out(self) -> str:
-        """Say why this fault would only break again what an earlier one has, or return ""."""
+        """Say why this fault is left out, as when it would only repeat an earlier failure, or return ""."""
         target = self.entry.hosting or self.entry.target
         if self.scene.observer is None or not self.scene.fragile or not aim.is_workload(target):
             return ""

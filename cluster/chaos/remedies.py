@@ -6,10 +6,10 @@ Without both, the verdict says only what failed. Nor is a remedy given that coul
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
+from cluster.chaos import databases
 from cluster.chaos.empty_dirs import Filled
 from cluster.chaos.leaders import Leadership
 from cluster.chaos.routing import Traffic
@@ -19,11 +19,6 @@ STEP_DOWN = (
     "Make a leader step down unless it has renewed its Lease in time, by an update with its resourceVersion."
 )
 _HOOK_S = 5
-# The images and the usual names of servers whose replicas do not share their data.
-_STORES = re.compile(
-    r"db|database|cache|queue|broker|redis|valkey|memcached|postgres(ql)?|mysql|mariadb|mongo(db)?|rabbitmq"
-    r"|nats|kafka|etcd|(elastic|open)search|minio|couchdb|influxdb|clickhouse|vault|consul|prometheus"
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,12 +84,8 @@ def is_stateful(before: Placement, traffic: Traffic) -> bool:
     """Tell whether a second replica of a workload would probably have other data than the first."""
     if keeps_data(before) or traffic.speaks_http is False:
         return True
-    images = [
-        each.get("image", "").rpartition("/")[2]
-        for each in before.workload["spec"]["template"]["spec"]["containers"]
-    ]
-    names = [meta.nested(before.workload, "metadata", "name", default="").rpartition("-")[2]]
-    return any(_STORES.fullmatch(each) for each in (*names, *(re.split("[:@]", one)[0] for one in images)))
+    name = meta.nested(before.workload, "metadata", "name", default="")
+    return databases.has_name_of_one(name, before.workload["spec"]["template"]["spec"])
 
 
 def has_claim(spec: meta.Object) -> bool:

@@ -8,7 +8,7 @@ import random
 from collections.abc import Collection, Iterator, Mapping
 
 from cluster import control
-from cluster.chaos import aim, dependencies, steady, strikes
+from cluster.chaos import aim, databases, dependencies, steady, strikes
 from cluster.chaos.catalog import skip
 from cluster.chaos.fault_kind import FaultKind, Finding, Landing, Syntax
 from cluster.chaos.planned import EXPECTED_OUTAGE_S, ON_PROCESSES, Entry, Strike
@@ -80,6 +80,15 @@ class ProcessFault(FaultKind):
             lease = other_servers.call(client, machine, request)["id"]
         return lease, names
 
+    def ruled_out(self) -> str:
+        """Also leave out a fault of Balsa's own choice that would cost a database its data."""
+        is_own_choice = self.entry.spares_dependencies or not self.plan.entries
+        if is_own_choice and KINDS[self.entry.kind].ends_pods:
+            endangered = _endangered(self.cluster, self.entry, self.scene)
+            if nodes := endangered.keys() & steady.nodes_of(self.cluster, [self.strike]):
+                return databases.reason(endangered[min(nodes)])
+        return super().ruled_out()
+
     async def begin(self) -> list[str]:
         """Inject the fault, and note which pods it stops or silences."""
         strike = self.strike
@@ -139,6 +148,9 @@ def _sparing_dependencies(
     cannot help an outage, so the fault that is returned tolerates it.
     """
     entry = strike.entry
+    if KINDS[entry.kind].ends_pods:
+        endangered = strikes.hosting(client, list(_endangered(client, entry, scene).values()))
+        nodes = [node for node in nodes if node not in endangered] or nodes
     needed = strikes.hosting(client, _pods_of_dependencies(client, entry, scene))
     own = {meta.uid_of(each) for each in strikes.running(client, entry.hosting, entry.namespace)}
     shared = strikes.hosting(
@@ -155,6 +167,14 @@ def _sparing_dependencies(
             ),
         )
     return nodes, strike
+
+
+def _endangered(client: ClusterClient, entry: Entry, scene: Scene | None) -> dict[str, meta.Object]:
+    if client.spec.is_store_only:
+        return {}
+    return databases.lost_with_nodes(
+        client, entry.namespace, [entry.hosting, *(scene.workloads if scene else ())]
+    )
 
 
 def _pods_of_dependencies(client: ClusterClient, entry: Entry, scene: Scene | None) -> list[meta.Object]:
