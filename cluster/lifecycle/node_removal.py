@@ -6,6 +6,7 @@ Whoever interrupts this can repeat it: each step looks at what is still there.
 from __future__ import annotations
 
 import contextlib
+import itertools
 import dataclasses
 import http.client
 import os
@@ -164,7 +165,7 @@ def _forget(home: Home, client: ClusterClient, name: str, delete_volumes: bool, 
         path = f"/api/v1/namespaces/{pod['metadata']['namespace']}/pods/{pod['metadata']['name']}"
         client.change("DELETE", f"{path}?gracePeriodSeconds=0")
     if kept := _keep_data(home, name, (_HOST,) if delete_volumes else (_HOST, local_path.DIRECTORY)):
-        progress.warn(f"what pods wrote on {name} is kept in {kept}, until another {name} leaves data there")
+        progress.warn(f"what pods wrote on {name} is kept in {kept}")
     cleanup.remove(home.nodes / name)
     for ending in ("crt", "key", "kubeconfig"):
         with contextlib.suppress(FileNotFoundError):
@@ -175,9 +176,11 @@ def _keep_data(home: Home, name: str, folders: tuple[str, ...]) -> Path | None:
     """Move those `folders` of a removed node that contain data to a backup directory, and return that
     directory, or None if they have none. The node may have got volumes since the command checked for them."""
     found = [each for folder in folders if _has_files(each := home.nodes / name / folder)]
-    kept = home.nodes / _REMOVED / name
+    places = (
+        home.nodes / _REMOVED / (name if number == 1 else f"{name}.{number}") for number in itertools.count(1)
+    )
+    kept = next(place for place in places if not any((place / each.name).exists() for each in found))
     for each in found:
-        cleanup.remove(kept / each.name)
         kept.mkdir(mode=0o700, parents=True, exist_ok=True)
         each.rename(kept / each.name)
     return kept if found else None
