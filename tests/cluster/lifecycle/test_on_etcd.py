@@ -175,7 +175,10 @@ def test_own_keys_that_conflict_with_the_etcd_stay_behind_and_the_cluster_moves(
     sim.up(f"{SMALL} --nodes 0")
     stores.own.put({"app/same": "1", "app/different": "ours", "/shop/pods/default/web": ""})
     stores.etcd.put(theirs := {"app/same": "1", "app/different": "theirs", "/shop.balsa_owner": "token /x"})
-    output = sim.balsa(f"up --move-data {ETCD}")
+    assert "Choose who compacts" in sim.balsa(f"up --move-data {ETCD}")
+    assert not sim.spec.etcd_servers
+    output = sim.balsa(f"up --move-data {ETCD} --flag apiserver=--etcd-compaction-interval=0")
+    assert "the API servers do not compact the store" in output
     assert "different value or lease: app/different\n" in output
     assert "which Kubernetes uses in the etcd: /shop/pods/default/web\n" in output
     assert "what was not moved is still in the previous store" in output

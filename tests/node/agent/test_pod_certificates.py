@@ -42,7 +42,7 @@ class Node:
 
     def set_up(self, **source: Any) -> Volume:
         sources = [{"podCertificate": SOURCE | {"keyPath": "key", "certificateChainPath": "chain"} | source}]
-        services: Any = SimpleNamespace(certificate=self.certificates.get)
+        services: Any = SimpleNamespace(certificate=self.certificates.get, keep_in_memory=lambda *_: None)
         volume = {"name": "v", "projected": {"sources": sources}}
         return self.api.run(projected.PLUGIN.set_up(Request(self.pod, volume, self.directory, services)))
 

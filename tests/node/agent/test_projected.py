@@ -25,7 +25,9 @@ async def set_up(directory: Path, sources: list[dict[str, Any]], **security: int
     async def issue(_pod: object, audience: str, life_s: int) -> Any:
         return SimpleNamespace(value=audience, renew_at_s=1000 + life_s)
 
-    services = SimpleNamespace(token=issue, find=AsyncMock(return_value=None), now_s=lambda: 1000)
+    services = SimpleNamespace(
+        token=issue, find=AsyncMock(return_value=None), now_s=lambda: 1000, keep_in_memory=lambda *_: None
+    )
     pod = {"spec": {"containers": [{"name": "a"}], "securityContext": security}}
     volume = {"name": "v", "projected": {"sources": sources, "defaultMode": 0o444}}
     return await projected.PLUGIN.set_up(Request(pod, volume, directory, services))
