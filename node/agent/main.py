@@ -16,9 +16,7 @@ from ipaddress import IPv4Network, ip_network
 from pathlib import Path
 from typing import Any
 
-from cryptography import x509
-
-from certs import tls
+from certs import client_ca, tls
 from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
 from component_base.program import logs, process
@@ -72,7 +70,7 @@ async def _run(args: argparse.Namespace, lifecycle: Lifecycle, argv: Sequence[st
         context = tls.server_context(
             args.tls_cert_file, args.tls_private_key_file, args.client_ca_file, require_client_cert=False
         )
-        authorities = x509.load_pem_x509_certificates(Path(args.client_ca_file).read_bytes())
+        ca_file = client_ca.ClientCaFile(Path(args.client_ca_file))
     except (CertsError, OSError, ValueError) as error:
         raise FatalError(str(error)) from error
     network = network_of(args, root)
@@ -81,7 +79,9 @@ async def _run(args: argparse.Namespace, lifecycle: Lifecycle, argv: Sequence[st
     client = Client(config, "kubelet", transport=transport, has_pings=True)
     certificates = partial(_certificates, config, Path(args.tls_cert_file))
     options = replace(
-        _options(args, root, network, runtime), client_authorities=authorities, certificates=certificates
+        _options(args, root, network, runtime),
+        client_authorities=ca_file.authorities,
+        certificates=certificates,
     )
     if args.network_directory:
         credentials = hashlib.sha256(config.server.encode() + config.cert_data).hexdigest()
@@ -89,6 +89,7 @@ async def _run(args: argparse.Namespace, lifecycle: Lifecycle, argv: Sequence[st
         options = replace(options, dns_standby=(Path(args.network_directory), described))
     agent = Agent(options, client, runtime, network)
     reloader = asyncio.create_task(tls.Reloader(context, args.tls_cert_file, args.tls_private_key_file).run())
+    ca_reloader = asyncio.create_task(client_ca.follow([ca_file], context))
     node_stops = _listen_for_shutdown(lifecycle)
     try:
         starting = asyncio.create_task(agent.start(_listening(args), context))
@@ -97,6 +98,7 @@ async def _run(args: argparse.Namespace, lifecycle: Lifecycle, argv: Sequence[st
         await lifecycle.until_stopped(*agent.tasks)
     finally:
         reloader.cancel()
+        ca_reloader.cancel()
         await agent.stop(with_containers=node_stops.is_set())
         await client.close()
 

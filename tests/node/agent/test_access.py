@@ -156,6 +156,16 @@ async def test_the_last_of_several_common_names_is_the_caller(guarded: Guarded) 
         assert await guarded.ask("/pods", shown=(shown.der,)) == status
 
 
+async def test_a_replaced_authority_admits_nobody_any_more(guarded: Guarded) -> None:
+    old, new = issue("old", ca=True), issue("new", ca=True)
+    authorities = [old.certificate]
+    guarded.access = Access("node-1", authorities, guarded.reviewer, guarded.clock)
+    callers = [(issue(access.API_CLIENT, root).der,) for root in (old, new)]
+    assert [await guarded.ask("/pods", shown=each) for each in callers] == [200, 401]
+    authorities[:] = [new.certificate]
+    assert [await guarded.ask("/pods", shown=each) for each in callers] == [401, 200]
+
+
 async def test_a_certificate_of_another_authority_says_nothing(guarded: Guarded) -> None:
     """Least of all that its owner is an administrator; but a token may come with it."""
     forged = guarded.certificate("admin", access.ADMIN_GROUP, ca=CertificateAuthority.create("ca"))
