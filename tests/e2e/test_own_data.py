@@ -22,7 +22,6 @@ from tests.e2e.conftest import Cluster
 from tests.support import leftovers
 from tests.support.etcd import Etcd
 
-BALSA_COMPACTS = "--flag=apiserver=--etcd-compaction-interval=5m"
 SMALL = ("--apiservers=1", "--schedulers=0", "--controller-managers=1", "--nodes=0", "--stores=1")
 VALUES = {b"app/key": b"value", b"\xff\x00": b"\x00\xfe", b"/registry-mirror": b"similar"}
 LEASE, WAITERS = 42, [b"app/lock/z", b"app/lock/a", b"app/lock/m"]
@@ -113,9 +112,10 @@ def test_own_data_moves_to_an_etcd_and_back_and_overwrites_nothing(clusters, tmp
         move = ("up", *etcd.flags(), "--etcd-prefix=/shop", "--move-data")
         etcd.ctl("put", "app/key", "theirs")
         access_of(cluster).run(lambda client: client.put(b"/shop/cart", b""), TIMEOUT_S)
-        assert "such as app/key" in cluster.balsa(*move, check=False)
+        undecided = ("up", *etcd.flags(lets_balsa_compact=False), "--etcd-prefix=/shop", "--move-data")
+        assert "such as app/key" in cluster.balsa(*undecided, check=False)
         assert cluster.status()["processes"], "a refused move stops nothing"
-        output = cluster.balsa(*move, BALSA_COMPACTS)
+        output = cluster.balsa(*move)
         assert "different value or lease: app/key" in output
         assert "which Kubernetes uses in the etcd: /shop/cart" in output
         assert "authentication was on, but is off in the etcd" in output
@@ -158,7 +158,7 @@ def test_a_user_without_permission_moves_the_objects_and_is_told_of_the_rest(
         cluster.balsa("up", *SMALL)
         access_of(cluster).run(fill, TIMEOUT_S)
         login = ("--etcd-prefix=/shop", "--etcd-user=shop", f"--etcd-password-file={password}")
-        output = cluster.balsa("up", *etcd.flags(), *login, "--move-data", BALSA_COMPACTS)
+        output = cluster.balsa("up", *etcd.flags(), *login, "--move-data")
         assert r"is not allowed to write: /registry-mirror, \xff\x00" in output
         assert "not moved: the users and roles" in output
         assert "not in the file: the etcd's users and roles" in cluster.balsa("save", str(tmp_path / "saved"))

@@ -51,11 +51,12 @@ class Etcd:
             flags.append(f"--trusted-ca-file={here}/ca.crt")
         return subprocess.Popen([self._program, *flags], stderr=subprocess.DEVNULL)
 
-    def flags(self) -> list[str]:
-        """Return those of `balsa up`."""
+    def flags(self, *, lets_balsa_compact: bool = True) -> list[str]:
+        """Return those of `balsa up`. This etcd has another program's key, so a cluster needs that choice."""
         files = {"cafile": "ca.crt", "certfile": "etcd.crt", "keyfile": "etcd.key"} if self._tls else {}
         given = [f"--etcd-{flag}={self._directory / name}" for flag, name in files.items()]
-        return [f"--etcd-servers={','.join(self.urls)}", *given]
+        choice = ["--flag=apiserver=--etcd-compaction-interval=5m"] if lets_balsa_compact else []
+        return [f"--etcd-servers={','.join(self.urls)}", *given, *choice]
 
     def ctl(self, *words: str, check: bool = True) -> str:
         here = self._directory
