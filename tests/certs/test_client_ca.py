@@ -1,7 +1,11 @@
 """A file of client CAs that is replaced while it is in use."""
 
+import asyncio
+import ssl
+
 import pytest
 
+from certs import client_ca
 from certs.ca import CertificateAuthority
 from certs.client_ca import ClientCaFile
 from certs.errors import Unreadable
@@ -28,3 +32,19 @@ def test_an_unusable_file_is_refused_at_the_start(tmp_path, name):
     (tmp_path / "empty").touch()
     with pytest.raises(Unreadable, match=f"cannot read the CA .*{name}"):
         ClientCaFile(tmp_path / name)
+
+
+@pytest.mark.usefixtures("virtual_time")
+async def test_a_server_asks_for_the_new_authorities_and_hears_of_each_change_once(tmp_path):
+    paths = [tmp_path / "users.crt", tmp_path / "proxies.crt"]
+    context, changes = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), []
+    for path in paths:
+        path.write_bytes(CertificateAuthority.create("old").cert_pem)
+    files = [ClientCaFile(path) for path in paths]
+    following = asyncio.create_task(client_ca.follow(files, context, lambda: changes.append(True)))
+    for path in paths:
+        path.write_bytes(CertificateAuthority.create(path.stem).cert_pem)
+    await asyncio.sleep(3.5 * client_ca.CHECK_INTERVAL_S)
+    following.cancel()
+    assert changes == [True]
+    assert sorted(each["subject"][0][0][1] for each in context.get_ca_certs()) == ["proxies", "users"]
