@@ -4,6 +4,7 @@ import asyncio
 import ssl
 
 import pytest
+from cryptography import x509
 
 from certs import client_ca
 from certs.ca import CertificateAuthority
@@ -21,10 +22,10 @@ def test_only_a_usable_file_replaces_the_authorities(tmp_path):
     assert not file.check()
     path.unlink()
     assert not file.check()
-    assert (held, file.pem) == ([old.certificate], old.cert_pem.decode())
+    assert (held, file.pem) == (x509.load_pem_x509_certificates(old.cert_pem), old.cert_pem.decode())
     path.write_bytes(new.cert_pem)
     assert file.check()
-    assert (held, file.pem) == ([new.certificate], new.cert_pem.decode())
+    assert (held, file.pem) == (x509.load_pem_x509_certificates(new.cert_pem), new.cert_pem.decode())
 
 
 @pytest.mark.parametrize("name", ["missing", "empty"])
@@ -34,8 +35,8 @@ def test_an_unusable_file_is_refused_at_the_start(tmp_path, name):
         ClientCaFile(tmp_path / name)
 
 
-@pytest.mark.usefixtures("virtual_time")
-async def test_a_server_asks_for_the_new_authorities_and_hears_of_each_change_once(tmp_path):
+async def test_a_server_asks_for_the_new_authorities_and_hears_of_each_change_once(tmp_path, monkeypatch):
+    monkeypatch.setattr(client_ca, "CHECK_INTERVAL_S", 0)
     paths = [tmp_path / "users.crt", tmp_path / "proxies.crt"]
     context, changes = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), []
     for path in paths:
@@ -44,7 +45,8 @@ async def test_a_server_asks_for_the_new_authorities_and_hears_of_each_change_on
     following = asyncio.create_task(client_ca.follow(files, context, lambda: changes.append(True)))
     for path in paths:
         path.write_bytes(CertificateAuthority.create(path.stem).cert_pem)
-    await asyncio.sleep(3.5 * client_ca.CHECK_INTERVAL_S)
+    for _ in range(5):  # Each turn of the loop checks the files once.
+        await asyncio.sleep(0)
     following.cancel()
     assert changes == [True]
     assert sorted(each["subject"][0][0][1] for each in context.get_ca_certs()) == ["proxies", "users"]
