@@ -22,7 +22,7 @@ from node.images.interface import PullMode
 from node.images.reference import HOST_IMAGE
 
 _WITHOUT_NAMESPACES = (
-    f"Until then images cannot run. Pods of the image {HOST_IMAGE} run this machine's programs.",
+    f"Until then pods can run only this machine's programs, for example with the image {HOST_IMAGE}.",
     "They are not isolated: they can change your files, mount no volumes, and resolve no Service names.",
 )
 _MADE_WITHOUT = (

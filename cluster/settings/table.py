@@ -380,8 +380,8 @@ SETTINGS: list[Setting] = [
         components=("node",),
         choices=PullMode,
         default=PullMode.AUTO,
-        help="auto: pull images, and run this machine's programs when no registry can be reached; "
-        "always: pull images, and fail otherwise; off: pull nothing, and run this machine's programs",
+        help="auto: follow each container's pull policy; always: follow it even with BALSA_OFFLINE; "
+        "off: pull nothing, and run this machine's programs in place of images that were not loaded",
     ),
     EGRESS,
     LOOPBACK_PORTS,

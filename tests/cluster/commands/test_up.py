@@ -80,15 +80,15 @@ def test_what_a_start_adds_to_its_advice(sim, monkeypatch):
         "  kubectl get nodes\n"
         "other machines reach it at 192.0.2.1:6443; `balsa --name shop token` lets them join\n"
         "BALSA_OFFLINE is set: only registries on this machine are asked. A container whose image is missing "
-        "runs this machine's programs instead; see `balsa --name shop image --help`\n"
+        "waits until you load the image with `balsa --name shop image load`\n"
     )
 
 
 @pytest.mark.slow
-def test_an_offline_cluster_that_must_pull_promises_no_fallback(sim, monkeypatch):
+def test_a_cluster_that_pulls_nothing_says_what_runs(sim, monkeypatch):
     monkeypatch.setattr(images, "is_offline", lambda: True)
-    for command in (f"up {SMALL} --nodes 1 --pull always", "status"):
-        assert "A container whose image is missing does not start;" in sim.balsa(command)
+    for command in (f"up {SMALL} --nodes 1 --pull off", "status"):
+        assert "whose image was not loaded runs this machine's programs" in sim.balsa(command)
 
 
 @pytest.mark.slow
