@@ -6,9 +6,9 @@ Whoever interrupts this can repeat it: each step looks at what is still there.
 from __future__ import annotations
 
 import contextlib
-import itertools
 import dataclasses
 import http.client
+import itertools
 import os
 import time
 from collections.abc import Iterator
