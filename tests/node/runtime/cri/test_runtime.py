@@ -243,9 +243,11 @@ async def test_what_a_container_has_written(node: Node) -> None:
     assert [(each.bytes, each.inodes) for each in found] == [(9, 2), (0, 0), (0, 0)]
 
 
-async def test_hidden_paths_in_a_volume_are_covered(node: Node) -> None:
+async def test_hidden_paths_in_a_volume_are_covered(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     (node.root / "state/cri/secret").touch()
-    (node.root / ".netrc").touch()
+    (node.root / "etc").mkdir()
+    (node.root / "etc/shadow").touch(mode=0o600)
+    monkeypatch.setattr("node.runtime.process.visible.CONFIGURATION", str(node.root / "etc"))
     await node.start()
     container = await node.container(mounts=[Mount("/host/", str(node.root))])
     *mounts, hosts = node.containerd.containers[container]["mounts"]
@@ -254,7 +256,7 @@ async def test_hidden_paths_in_a_volume_are_covered(node: Node) -> None:
     ] == [
         ("/host/", node.root, False),
         ("/host/state/cri", node.root / "state/cri/empty/directory", True),
-        ("/host/.netrc", node.root / "state/cri/empty/file", True),
+        ("/host/etc/shadow", node.root / "state/cri/empty/file", True),
     ]
     file = Path(hosts["host_path"])
     assert ("127.1.0.2\tweb" in file.read_text(), file.stat().st_mode & 0o777) == (True, 0o644)
