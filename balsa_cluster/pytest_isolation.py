@@ -7,7 +7,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterable, Iterator
-from contextlib import ExitStack, suppress
+from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
 from fnmatch import fnmatch
 from pathlib import Path
 
@@ -19,28 +19,59 @@ _FIXTURE_PARAMETER = re.compile(
     rb"""(?:\bdef \w+\([^)]*\b|fixture\w*\([^)]*["'])balsa_(?:cluster|namespace|store|store_cluster)\b"""
 )
 _CLUSTER = "balsa_cluster"
+_STORE = "balsa_store_cluster"
 
 
 class Isolation:
-    """A pytest plugin. The isolation lasts until `balsa_cluster` starts, or else until the tests are collected."""
+    """A pytest plugin. The isolation lasts until `balsa_cluster` starts, or else until the tests are collected.
+    The store is also out of reach for the fixtures that a test of the store sets up before its store."""
 
     def __init__(self) -> None:
         from balsa_cluster import ambient
 
+        self._ambient = ambient
         self._block = ExitStack()
-        self._block.enter_context(ambient.pointing_to({"KUBECONFIG": _NOWHERE, "BALSA_HOME": _NOWHERE}))
-        self._block.enter_context(ambient._variables(ambient._leading_to_store(ambient._NO_STORE)))
+        self._own: dict[str, str] = {}  # the environment as the isolation has made it
+        self._has_store = False
+        self._lasts_for_cluster = False
+        self._begin(ambient.pointing_to({"KUBECONFIG": _NOWHERE, "BALSA_HOME": _NOWHERE}))
+
+    def _begin(self, block: AbstractContextManager[None]) -> None:
+        self._block.enter_context(block)
+        no_store = self._ambient._leading_to_store(self._ambient._NO_STORE)
+        self._block.enter_context(self._ambient._variables(no_store))
+        self._own = dict(os.environ)
 
     def end(self) -> None:
+        """Restore the variables, except those that the suite has set meanwhile, as a conftest.py may."""
+        of_suite = {name: value for name, value in os.environ.items() if value != self._own.get(name)}
         self._block.close()
+        os.environ.update(of_suite)
+        self._ambient._update_clients()
+
+    @pytest.hookimpl(optionalhook=True)
+    def pytest_xdist_setupnodes(self) -> None:
+        """Let the workers of pytest-xdist inherit the user's variables. Each worker isolates itself."""
+        self.end()
 
     def pytest_collection_finish(self, session: pytest.Session) -> None:
-        if not any(_CLUSTER in getattr(item, "fixturenames", ()) for item in session.items):
+        self._lasts_for_cluster = any(_CLUSTER in getattr(item, "fixturenames", ()) for item in session.items)
+        if not self._lasts_for_cluster:
+            self.end()
+
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_runtest_setup(self, item: pytest.Item) -> Iterator[None]:
+        is_first_of_store = not self._has_store and _STORE in getattr(item, "fixturenames", ())
+        if is_early := is_first_of_store and not self._lasts_for_cluster:
+            self._begin(nullcontext())
+        yield
+        if is_early:  # A fixture may have failed before the store's turn came.
             self.end()
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_fixture_setup(self, fixturedef: pytest.FixtureDef[object]) -> None:
-        if fixturedef.argname == _CLUSTER:
+        self._has_store |= fixturedef.argname == _STORE
+        if fixturedef.argname == _CLUSTER or (fixturedef.argname == _STORE and not self._lasts_for_cluster):
             self.end()
 
 

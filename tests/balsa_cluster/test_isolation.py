@@ -41,3 +41,37 @@ def test_code_at_import_is_led_nowhere_if_any_file_asks_for_a_fixture(tmp_path, 
 def test_the_environment_returns_if_no_selected_test_needs_the_cluster(tmp_path):
     files = {"test_a.py": AT_IMPORT, "test_b.py": "def test_it(balsa_cluster): ..."}
     assert "in a test: mine" in output_of(tmp_path, files, "-k", "other")
+
+
+def test_the_environment_returns_in_a_worker_of_xdist(tmp_path):
+    test = "import os\nat_import = os.environ['KUBECONFIG']\ndef test_other():\n"
+    test += "    assert at_import != os.environ['KUBECONFIG'] == 'mine'"
+    files = {"test_a.py": test, "test_b.py": "def test_it(balsa_cluster): ..."}
+    assert "1 passed" in output_of(tmp_path, files, "-k", "other", "-n", "1")
+
+
+def test_a_kubeconfig_that_the_suite_chooses_is_not_replaced_by_the_users_own(tmp_path):
+    conftest = "import os\nos.environ['KUBECONFIG'] = 'of-the-suite'"
+    files = {"conftest.py": conftest, "test_a.py": AT_IMPORT, "test_b.py": "def test_it(balsa_store): ..."}
+    assert "in a test: of-the-suite" in output_of(tmp_path, files, "-k", "other")
+
+
+BEFORE_THE_STORE = """
+import os, pytest
+
+@pytest.fixture(scope="session")
+def early():
+    print("in a fixture:", os.environ["ETCDCTL_ENDPOINTS"])
+    pytest.skip()
+
+def test_it(early, balsa_store): ...
+
+def test_other():
+    print("in a test:", os.environ["ETCDCTL_ENDPOINTS"])
+"""
+
+
+def test_a_fixture_that_is_set_up_before_the_store_is_led_nowhere(tmp_path):
+    output = output_of(tmp_path, {"test_a.py": BEFORE_THE_STORE})
+    assert "in a fixture: unix:" in output
+    assert "in a test: my-store" in output
