@@ -13,7 +13,7 @@ import re
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cached_property
-from itertools import chain, islice
+from itertools import chain, compress, count, islice
 
 from component_base.program.redaction import redacted
 from control_plane.api.meta import Object
@@ -24,6 +24,9 @@ _MIN_BYTES = 4  # a shorter value would be found in every other word
 _MAX_LAYERS = 2  # of escaping, as in JSON within JSON
 _PIECE_BYTES = 16  # so much of a token is recognised, if a program has cut or wrapped it
 _MAX_PIECES = 200_000  # beyond that, the longest tokens are recognised only whole
+# Every piece contains one of the samples that this pattern takes of a text, so only those need to be looked up.
+_SAMPLE_BYTES, _SAMPLE_STEP_BYTES = 8, 9
+_SAMPLE = re.compile(rb"(?s)(.{%d}).?" % _SAMPLE_BYTES)
 _TOKEN = re.compile(rb"[\w+/-]{%d,}" % _PIECE_BYTES)
 _WORDS = re.compile(rb"[a-z_/-]+|[A-Z_-]+")
 _NAME = re.compile(rb"[a-z0-9.:/-]{1,63}")
@@ -32,6 +35,12 @@ _CREDENTIALS = (
     re.compile(rb"(?i)authorization\W{1,6}(?:basic|bearer|token) +([\w.~+/=-]+)"),
     re.compile(_KEY + rb'(?:": ?|=)"((?:\\.|[^"\\])+)'),
     re.compile(_KEY + rb"""=([^\s"'&\\]+)"""),
+)
+_WORDS_OF_CREDENTIALS = (b"authorization", b"passw", b"token", b"key", b"secret")
+# These credentials show by their form alone: a JSON Web Token, such as a service account's, and a private key.
+_SELF_EVIDENT = (
+    re.compile(rb"(eyJ[\w-]{8,}\.eyJ[\w-]{8,}\.[\w-]*)"),
+    re.compile(rb"-----BEGIN [A-Z ]{0,20}PRIVATE KEY-----\s?((?:[\w\s+/=:,\\]|-(?!-))+)"),
 )
 # A Secret's value may be a URL or a configuration file, of which a program prints only the password.
 _WITHIN_A_VALUE = (
@@ -84,16 +93,38 @@ class Mask:
         return Mask(each for each in self._values if not _NAME.fullmatch(each.strip()))
 
     def _spans(self, data: bytes, layers: int) -> Iterator[_Span]:
-        for form in self._forms:
+        pieces = list(self._spans_of_pieces(data))
+        yield from pieces
+        present = {b"", *(data[start:end] for start, end in pieces)}
+        for form in (form for form, piece in self._piece_of_form.items() if piece in present):
             at = -1
             while (at := data.find(form, at + 1)) >= 0:
                 yield at, at + len(form)
-        yield from ((at, at + _PIECE_BYTES) for at, piece in _pieces(data) if piece in self._known_pieces)
-        yield from (found.span(1) for each in _CREDENTIALS for found in each.finditer(data))
+        has_word = any(map(data.lower().__contains__, _WORDS_OF_CREDENTIALS))
+        patterns = (*_SELF_EVIDENT, *(_CREDENTIALS if has_word else ()))
+        yield from (found.span(1) for each in patterns for found in each.finditer(data))
         for pattern, decode in _ESCAPES if layers else ():
             if pattern.search(data):
                 plain, origin = _unescaped(data, pattern, decode)
                 yield from ((origin(start), origin(end)) for start, end in self._spans(plain, layers - 1))
+
+    def _spans_of_pieces(self, data: bytes) -> Iterator[_Span]:
+        is_known = map(self._known_samples.__contains__, _SAMPLE.findall(data))
+        for sample_at in compress(count(0, _SAMPLE_STEP_BYTES), is_known):
+            for at in range(max(sample_at + _SAMPLE_BYTES - _PIECE_BYTES, 0), sample_at + 1):
+                if data[at : at + _PIECE_BYTES] in self._known_pieces:
+                    yield at, at + _PIECE_BYTES
+
+    @cached_property
+    def _known_samples(self) -> set[bytes]:
+        offsets = range(_SAMPLE_STEP_BYTES)
+        return {piece[at : at + _SAMPLE_BYTES] for piece in self._known_pieces for at in offsets}
+
+    @cached_property
+    def _piece_of_form(self) -> dict[bytes, bytes]:
+        """Map each form to a known piece of it, or to b"". A text without that piece cannot contain the form."""
+        known = self._known_pieces
+        return {form: next((it for _, it in _pieces(form) if it in known), b"") for form in self._forms}
 
     @cached_property
     def _forms(self) -> set[bytes]:
@@ -109,10 +140,10 @@ class Mask:
 def _parts(value: bytes) -> Iterator[bytes]:
     yield value
     yield from map(bytes.strip, value.splitlines())
-    yield from parts_of(value)
+    yield from _credentials_in(value)
 
 
-def parts_of(text: bytes) -> Iterator[bytes]:
+def _credentials_in(text: bytes) -> Iterator[bytes]:
     """Yield the credentials in a URL or a configuration file."""
     return (found for pattern in _WITHIN_A_VALUE for found in pattern.findall(text))
 

@@ -17,7 +17,7 @@ from typing import Any
 
 import orjson
 
-from cluster.evidence.mask import Mask, parts_of
+from cluster.evidence.mask import Mask
 from component_base.program.redaction import is_telling
 from control_plane.api.meta import Object
 from node.agent import cri_log
@@ -30,6 +30,12 @@ _FREE_TEXT = frozenset(
 _IDENTITY = frozenset(("apiVersion", "kind", "metadata", "name", "namespace"))
 # These names look telling, but their values only say where a secret is, or how it is used.
 _ABOUT_A_SECRET = re.compile(r"(?i)^key$|topologykey$|(name|names|ref|file|path|dir|ttl|timeout|seconds)$")
+_SHORT_NAME_OF_A_SECRET = re.compile(r"(?i)(^|[_.-])(pass|passphrase|authorization)$")
+# A setting in a configuration file or a script. A value that begins with `$` or `{` only refers to another one.
+_SETTING = re.compile(
+    r"""(?<![\w.-])([\w.-]+)["']?[ \t]*[:=][ \t]*(?="(?!\$)((?:\\.|[^"\\\n])+)"|'([^'\n]+)'|([^\s"'${\[|>]\S*))"""
+)
+_SENTENCES = ("message", "note")  # In these fields, a colon does not begin a value.
 _MAX_REMEMBERED_TEXTS = 50_000
 
 
@@ -51,7 +57,7 @@ class ObjectMask:
     def __init__(self, values: Iterable[bytes]) -> None:
         self._mask = Mask(values)
         # The versions of an object repeat most of their texts.
-        self._walk = _Walk(lru_cache(_MAX_REMEMBERED_TEXTS)(self._text), lambda _: _HIDDEN)
+        self._walk = _Walk(lru_cache(_MAX_REMEMBERED_TEXTS)(self._mask), lambda _: _HIDDEN)
 
     def object(self, obj: Object) -> Object:
         return self._walk.object(obj)
@@ -77,12 +83,6 @@ class ObjectMask:
                 unfinished[record.stream] = position
         masked = self._mask.lines(texts)
         return b"".join(head + text + b"\n" for head, text in zip(heads, masked, strict=True))
-
-    def _text(self, text: str) -> str:
-        masked = self._mask(text)
-        for value in parts_of(masked.encode()):  # This finds `password: …` in a configuration file.
-            masked = masked.replace(value.decode(errors="replace"), _HIDDEN)
-        return masked
 
 
 class _Walk:
@@ -118,7 +118,17 @@ class _Walk:
             with suppress(orjson.JSONDecodeError):
                 if isinstance(applied := orjson.loads(value), dict):
                     return orjson.dumps(self.object(applied)).decode()
-        return self._secret(value) if _names_a_secret(key) else self._text(value)
+        if _names_a_secret(key):
+            return self._secret(value)
+        return self._text(value if key in _SENTENCES else self._settings(value))
+
+    def _settings(self, text: str) -> str:
+        pieces, at = list[str](), 0
+        for start, end in _secret_settings(text):
+            if start >= at:
+                pieces += (text[at:start], self._secret(text[start:end]))
+                at = end
+        return "".join([*pieces, text[at:]])
 
     def _mapping(self, mapping: dict[str, Any], *, is_free: bool) -> dict[str, Any]:
         copy = {
@@ -140,5 +150,12 @@ class _Walk:
 
 
 @lru_cache(_MAX_REMEMBERED_TEXTS)
+def _secret_settings(text: str) -> tuple[tuple[int, int], ...]:
+    """Return the places of the values that a configuration file or a script gives to telling names."""
+    settings = (found for found in _SETTING.finditer(text) if _names_a_secret(found[1]))
+    return tuple(found.span(found.lastindex or 0) for found in settings)
+
+
+@lru_cache(_MAX_REMEMBERED_TEXTS)
 def _names_a_secret(name: str) -> bool:
-    return (is_telling(name) or name.lower() == "authorization") and not _ABOUT_A_SECRET.search(name)
+    return bool(is_telling(name) or _SHORT_NAME_OF_A_SECRET.search(name)) and not _ABOUT_A_SECRET.search(name)
