@@ -71,7 +71,7 @@ def _rewritten(text: str, about: Home | None, *, is_spelled: bool) -> str:
 
 def _spelled(about: Home | None, is_spelled: bool, found: re.Match[str]) -> str:
     before, arguments = found.string[: found.start()], _arguments(found)
-    changes_data = re.match(_CHANGING_BALSA, arguments)
+    changes_data = any(re.match(_CHANGING_BALSA, each) for each in _chained(found))
     if _is_quoted(found) or not (is_spelled or changes_data):
         return found[0]
     names_its_own = re.search(_ASSIGNED, before) or re.search(_OWN_SELECTION, arguments)
@@ -94,6 +94,19 @@ def _with_kubeconfig(about: Home | None, found: re.Match[str]) -> str:
 
 def _arguments(found: re.Match[str]) -> str:
     return re.split(_END_OF_COMMAND, found.string[found.end() :], maxsplit=1)[0]
+
+
+def _chained(found: re.Match[str]) -> list[str]:
+    """Return the arguments of this `balsa` command, and of those that `&&` joins to it. If one of them changes
+    data, all have to mean the same cluster: a `save` must not save another one than a `down` deletes."""
+    chains: list[list[re.Match[str]]] = []
+    for command in re.finditer(_NAMED, found.string):
+        between = found.string[chains[-1][-1].end() : command.start()] if chains else ""
+        if not re.fullmatch(r"[^`;]*&& ", between):
+            chains.append([])
+        chains[-1].append(command)
+    own = next(chain for chain in chains if any(each.start() == found.start() for each in chain))
+    return list(map(_arguments, own))
 
 
 def _is_quoted(found: re.Match[str]) -> bool:

@@ -75,6 +75,10 @@ def test_any_message_is_rewritten_but_no_data(capsys, prints_data, first):
         ("balsa up --cluster-reset", "BALSA_HOME='/a b' balsa up --cluster-reset"),
         ("balsa store compact 7", "BALSA_HOME='/a b' balsa store compact 7"),
         ("kubectl -n shop delete pod a", "kubectl --kubeconfig '/a b/kubeconfig' -n shop delete pod a"),
+        (
+            "balsa save f && balsa down --delete && balsa up",
+            " && ".join(f"BALSA_HOME='/a b' balsa {each}" for each in ("save f", "down --delete", "up")),
+        ),
         ("`balsa down`, kubectl get pods", "`balsa down`, kubectl get pods"),
         ("BALSA_HOME=/c balsa down --delete", "BALSA_HOME=/c balsa down --delete"),
         ("  | kubectl delete pod a", "  | kubectl delete pod a"),
