@@ -349,11 +349,34 @@ BY_SERVICE = {"kms": {"apiVersion": "v2", "name": "k", "endpoint": "unix:///k"}}
             [(["*.*"], [BY_SERVICE])],
             id="with a service",
         ),
+        pytest.param(
+            [(["*."], [IDENTITY]), (["secrets", "deployments.apps"], [BY_SERVICE])],
+            [(["secrets", "deployments.apps"], [BY_SERVICE, IDENTITY]), (["*."], [IDENTITY])],
+            id="a rule with a service stays whole",
+        ),
     ],
 )
 def test_corrected_rules_keep_the_providers_of_stored_objects(rules, expected) -> None:
     assert masked_rules.corrected(configuration(*rules)["resources"]) == configuration(*expected)["resources"]
     load(rules_file(*expected))
+
+
+def test_corrected_rules_never_decrypt_with_another_aescbc_key_of_the_same_name() -> None:
+    """One in 256 values has valid padding under a wrong key."""
+    wide, narrow = (
+        {"aescbc": {"keys": [{"name": "key1", "secret": b64encode(key).decode()}]}}
+        for key in (KEY, KEY[::-1])
+    )
+    rules = configuration((["*.*"], [wide]), (["secrets"], [narrow]))["resources"]
+    fixed = [(rule["resources"], rule["providers"]) for rule in masked_rules.corrected(rules)]
+    before, after = load(rules_file((["*.*"], [wide]))).of(PATH), load(rules_file(*fixed)).of(PATH)
+    assert {after.decrypt(before.encrypt(VALUE, PATH), PATH)[0] for _ in range(4000)} == {VALUE}
+    assert '"key1-masked" is the masked rule\'s "key1"' in masked_rules.refusal(rules)
+
+
+def test_the_refusal_names_a_rule_that_the_correction_drops() -> None:
+    rules = configuration((["*.*"], [IDENTITY, BY_SERVICE]), (["secrets"], [aesgcm()]))["resources"]
+    assert 'The providers of "*.*" still apply to "secrets"' in masked_rules.refusal(rules)
 
 
 @pytest.mark.parametrize(("value", "is_noted"), [(VALUE, False), (b"k8s:enc:aesgcm:v1:k:", True)])
