@@ -9,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding
 
 from certs import tls
 from certs.errors import Unreadable
@@ -51,7 +52,8 @@ class ClientCaFile:
 
     def _load(self) -> None:
         self.authorities[:] = x509.load_pem_x509_certificates(self._seen)
-        self.pem = self._seen.decode(errors="replace")
+        # The file may also hold a CA's key, and `pem` is published.
+        self.pem = b"".join(each.public_bytes(Encoding.PEM) for each in self.authorities).decode()
 
 
 async def follow(

@@ -28,6 +28,13 @@ def test_only_a_usable_file_replaces_the_authorities(tmp_path):
     assert (held, file.pem) == (x509.load_pem_x509_certificates(new.cert_pem), new.cert_pem.decode())
 
 
+def test_the_text_for_others_has_only_the_certificates(tmp_path):
+    authority = CertificateAuthority.create("users")
+    key = authority.issue_server("server", ["localhost"]).key_pem
+    (path := tmp_path / "ca.pem").write_bytes(key + authority.cert_pem)
+    assert ClientCaFile(path).pem == authority.cert_pem.decode()
+
+
 @pytest.mark.parametrize("name", ["missing", "empty"])
 def test_an_unusable_file_is_refused_at_the_start(tmp_path, name):
     (tmp_path / "empty").touch()
