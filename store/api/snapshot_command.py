@@ -36,6 +36,7 @@ from store.raft.membership import Membership
 from store.raft.snapshot import SnapshotMeta, SnapshotStore
 
 TIMEOUT_S = 60.0
+_DRAFT = ".restore.part"
 _MAX_BUMP = 2**53  # leaves room below the 63 bits of a revision
 
 _TEXT = """\
@@ -218,16 +219,22 @@ def _restore(args: argparse.Namespace) -> None:
     if args.bump_revision:
         etcd_restore.bump_revision(machine, args.bump_revision)
     directory = flags.data_dir(args)
-    if directory.exists():
-        raise FatalError(f"{directory} exists already")
+    is_there = directory.exists()
+    if is_there and not (directory.is_dir() and {each.name for each in directory.iterdir()} <= {_DRAFT}):
+        raise FatalError(f"{directory} exists already, and is not an empty directory")
     args.listen_peer_urls = args.initial_advertise_peer_urls
     membership = Membership.initial(flags.initial_cluster(args), args.initial_cluster_token)
     # A member would take a directory that is half written for an empty one, and begin an empty store.
-    draft = directory.with_name(f".{directory.name}.part")
+    # A directory that exists stays in place, because it may be a mount point.
+    draft = directory / _DRAFT if is_there else directory.with_name(f".{directory.name}.part")
     shutil.rmtree(draft, ignore_errors=True)
     write_member(draft, machine, membership, f"{checksum} {args.bump_revision}".encode())
-    draft.rename(directory)
-    OsDisk().sync_dir(directory.parent)
+    if is_there:
+        (draft / "member").rename(directory / "member")
+        draft.rmdir()
+    else:
+        draft.rename(directory)
+    OsDisk().sync_dir(directory if is_there else directory.parent)
     print(f"Restored member {args.name} to {directory}")
 
 

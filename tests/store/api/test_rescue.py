@@ -4,8 +4,10 @@ import shutil
 
 import pytest
 
-from store.api import snapshot_file
+from store.api import main, snapshot_file
 from store.client import StoreClient
+from store.raft.disk import OsDisk
+from store.raft.storage import is_newly_restored
 from tests.store.members import client_context_of, running_cluster
 
 pytestmark = pytest.mark.usefixtures("in_process")
@@ -25,3 +27,7 @@ async def test_the_state_is_saved_only_if_the_directory_is_gone(tmp_path, tls, i
     assert file.exists() == is_deleted
     if is_deleted:
         assert snapshot_file.load(file).store.revision == revision
+        # The member has left an empty directory, into which the file can be restored.
+        assert main.main(["snapshot", "restore", str(file), f"--data-dir={member.data_dir}"]) == 0
+        assert [each.name for each in member.data_dir.iterdir()] == ["member"]
+        assert is_newly_restored(member.data_dir, OsDisk())
