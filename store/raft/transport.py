@@ -27,6 +27,7 @@ from component_base.program.ticks import IDLE_S, until_tick
 from component_base.transport import tls_layer
 from component_base.transport.tls_layer import common_name
 from store.data_version import LATEST_VERSION, PROTOCOL_VERSION, is_readable
+from store.raft import origin
 from store.raft.codec import LENGTH, FrameReader, Message, decode, encode
 from store.raft.errors import ProtocolError
 from store.raft.greeting import Greeter, Verdict
@@ -409,7 +410,13 @@ class PeerTransport:
         if hello["cluster_id"] != self._cluster_id:
             assert self._receiver is not None
             self._receiver.greeter.met_other_cluster(hello)
-            raise ProtocolError(f"a member of cluster {hello['cluster_id']:x}; this is {self._cluster_id:x}")
+            why = f"a member of cluster {hello['cluster_id']:x}; this is {self._cluster_id:x}"
+            is_waiting = not self._receiver.greeter.takes_part
+            if is_waiting and origin.have_same_flags(hello["cluster_id"], self._cluster_id):
+                why = (
+                    f"a restored cluster begins only when every member is restored from the same file: {why}"
+                )
+            raise ProtocolError(why)
         name, member = link.common_name(), self._members.get(hello["member_id"])
         if hello["member_id"] == self._member_id:
             raise ProtocolError(f"{self._member_id:x} is this member")

@@ -134,6 +134,19 @@ async def test_a_restored_cluster_waits_for_all_its_members(stopped: Cluster) ->
     await m2.engine.read_index()
 
 
+async def test_members_that_wait_for_one_that_was_not_restored_say_so(stopped: Cluster, caplog) -> None:
+    m1, m2, forgotten = stopped.members
+    restore(stopped, m1, m2)
+    shutil.rmtree(forgotten.data_dir)
+    for member in stopped.members:
+        await member.start()
+    await eventually(
+        lambda: any(
+            "every member is restored from the same file" in str(vars(each)) for each in caplog.records
+        )
+    )
+
+
 async def test_a_member_that_is_restored_again_is_refused_and_keeps_its_files(stopped: Cluster) -> None:
     m1, again, _ = stopped.members
     await restore_and_write(stopped, m1)
