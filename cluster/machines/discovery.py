@@ -123,6 +123,11 @@ def _fetch_json(server: str, path: str, context: ssl.SSLContext) -> dict[str, An
             f"no API server answers at {server}: {getattr(error, 'strerror', None) or error}. "
             "Was the cluster started with --listen, and does its firewall admit that TCP port?"
         ) from error
+    if status == 401:
+        raise ClusterError(
+            f"{server} refuses anonymous requests, which a join needs. Start the cluster without the API server's "
+            "--anonymous-auth=false and --authorization-mode=AlwaysAllow"
+        )
     if status != 200 or not isinstance(document, dict):
         raise ClusterError(
             f"{server} answers {status} for {path}; `balsa token` on a control-plane machine prepares it"

@@ -73,6 +73,7 @@ def refused_certificate() -> ssl.SSLCertVerificationError:
         ([(200, "[]")], "answers 200"),
         ([(200, "<html>")], "no API server answers"),
         ([ConnectionRefusedError(111, "Connection refused")], ":1: Connection refused. Was"),
+        ([(401, "{}")], "refuses anonymous requests"),
         ([INFO, refused_certificate()], "is refused: unknown issuer"),
         ([INFO, (200, '{"gitVersion": "v1.36.0"}')], "is Kubernetes v1.36.0"),
         ([INFO, (200, '{"gitVersion": "v1.33.0+balsa"}')], "cluster's Balsa implements Kubernetes v1.36.0"),
