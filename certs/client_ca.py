@@ -60,9 +60,13 @@ async def follow(
     files: Sequence[ClientCaFile], context: ssl.SSLContext, changed: Callable[[], None] = lambda: None
 ) -> None:
     """Reload the files until cancelled, and have the server's `context` ask clients for their CAs."""
+    is_outdated = False
     while True:
         await asyncio.sleep(CHECK_INTERVAL_S)
         if [each for each in files if each.check()]:
-            with suppress(Unreadable):  # That file's own change is logged, and its next one leads here again.
-                tls.ask_clients(context, [each.path for each in files])
+            is_outdated = True
             changed()
+        if is_outdated:
+            with suppress(Unreadable):  # Another file is being replaced, so try again.
+                tls.ask_clients(context, [each.path for each in files])
+                is_outdated = False

@@ -57,3 +57,23 @@ async def test_a_server_asks_for_the_new_authorities_and_hears_of_each_change_on
     following.cancel()
     assert changes == [True]
     assert sorted(each["subject"][0][0][1] for each in context.get_ca_certs()) == ["proxies", "users"]
+
+
+async def test_a_server_asks_for_a_new_authority_once_a_missing_file_is_back(tmp_path, monkeypatch):
+    async def checks() -> None:
+        for _ in range(5):
+            await asyncio.sleep(0)
+
+    monkeypatch.setattr(client_ca, "CHECK_INTERVAL_S", 0)
+    proxies, users = tmp_path / "proxies.crt", tmp_path / "users.crt"
+    for path in (proxies, users):
+        path.write_bytes(CertificateAuthority.create("old").cert_pem)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    following = asyncio.create_task(client_ca.follow([ClientCaFile(proxies), ClientCaFile(users)], context))
+    aside = proxies.rename(tmp_path / "aside")
+    users.write_bytes(CertificateAuthority.create("new").cert_pem)
+    await checks()
+    aside.rename(proxies)
+    await checks()
+    following.cancel()
+    assert "new" in [each["subject"][0][0][1] for each in context.get_ca_certs()]
