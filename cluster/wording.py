@@ -1,12 +1,25 @@
 """Wording that several commands share. Pure."""
 
+import shlex
 from collections.abc import Sequence
+from pathlib import Path
 from typing import TextIO
 
 from component_base.program.redaction import redacted
 
 _MAX_LINE_CHARS = 400
 _MAX_NAMED = 5
+# This matches the word `kubectl` of a command that changes data.
+CHANGING_KUBECTL = (
+    r"(?<![\w/.'\"-])kubectl(?=( -n \S+)? "
+    r"(annotate|apply|cordon|create|delete|drain|label|patch|scale|set|taint|uncordon"
+    r"|rollout (restart|resume|undo)) \S)"
+)
+
+
+def kubectl_for(kubeconfig: Path) -> str:
+    """Return the beginning of a kubectl command that reaches this cluster from any shell."""
+    return f"kubectl --kubeconfig {shlex.quote(str(kubeconfig))}"
 
 
 def counted(number: int, noun: str) -> str:

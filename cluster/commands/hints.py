@@ -16,6 +16,7 @@ from pathlib import Path
 from cluster.commands import COMMANDS, COMPONENT_NAMES, selection
 from cluster.errors import ClusterError
 from cluster.home import HOME_VARIABLE, NAME_VARIABLE, Home
+from cluster.wording import CHANGING_KUBECTL, kubectl_for
 from component_base.program import manual
 
 _NAMES = (*(command.name for command in COMMANDS), *COMPONENT_NAMES)
@@ -24,11 +25,6 @@ _NAMED = rf"(?<![\w/.'\"-])(?<!usage: )balsa(?= ({'|'.join(_NAMES)})(?![\w-]))"
 _CHANGING_BALSA = (
     r" (down|up)\b.* --(delete(?!-after)|cluster-reset|move-data)"
     r"| (restore|revert|cloud rm|store (put|del|txn|compact|alarm disarm))\b"
-)
-_CHANGING_KUBECTL = (
-    r"(?<![\w/.'\"-])kubectl(?=( -n \S+)? "
-    r"(annotate|apply|cordon|create|delete|drain|label|patch|scale|set|taint|uncordon"
-    r"|rollout (restart|resume|undo)) \S)"
 )
 _QUOTED_LINE = r"\s*\| "
 _OPEN_QUOTE = r"""(?<!\S)('[^']*|"(?!\$\()[^" ][^"]*)$"""
@@ -64,7 +60,7 @@ def _rewritten(text: str, about: Home | None, *, is_spelled: bool) -> str:
         line = re.sub(
             _NAMED, partial(_spelled, about, is_spelled), manual.located(line) if is_spelled else line
         )
-        return re.sub(_CHANGING_KUBECTL, partial(_with_kubeconfig, about), line)
+        return re.sub(CHANGING_KUBECTL, partial(_with_kubeconfig, about), line)
 
     return "\n".join(line if re.match(_QUOTED_LINE, line) else rewritten(line) for line in text.split("\n"))
 
@@ -89,7 +85,7 @@ def _with_kubeconfig(about: Home | None, found: re.Match[str]) -> str:
     names_its_own = re.search(r" --(kubeconfig|context)\b", _arguments(found))
     if _is_quoted(found) or names_its_own or (home := about or _current()) is None:
         return found[0]
-    return f"kubectl --kubeconfig {shlex.quote(str(home.kubeconfig))}"
+    return kubectl_for(home.kubeconfig)
 
 
 def _arguments(found: re.Match[str]) -> str:

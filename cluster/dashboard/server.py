@@ -22,6 +22,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 from dataclasses import dataclass, field
@@ -46,6 +47,7 @@ from cluster.state import spec_file
 from cluster.why import fetch as why
 from cluster.why import render, target, urls
 from cluster.why.world import World
+from cluster.wording import CHANGING_KUBECTL, kubectl_for
 from control_plane.api.errors import StatusError
 from control_plane.client.client import Client
 from control_plane.client.errors import ConnectionFailed
@@ -230,14 +232,19 @@ class Server:
         if resource in urls.RESOURCES and (obj := world.get(resource, name)):
             listed = urls.candidates(world, spec_file.load(self.home), resource, obj)[: urls.MAX_TRIED]
             found["urls"] = [each._asdict() for each in await self._links.awaited(listed)]
-        return _json_response(found)
+        return _json_response(self._naming_cluster(found))
 
     async def _serve_applications(self, _: web.Request) -> web.Response:
         if len(self.board.rows["pods"]) > applications.MAX_PODS:
             raise ClusterError("in a cluster of this size, only `balsa why` looks for causes")
-        return _json_response(
-            applications.document(await self._fetch_world(""), spec_file.load(self.home), self._links)
-        )
+        found = applications.document(await self._fetch_world(""), spec_file.load(self.home), self._links)
+        return _json_response(found | {"problems": list(map(self._naming_cluster, found["problems"]))})
+
+    def _naming_cluster(self, diagnosis: dict[str, Any]) -> dict[str, Any]:
+        """Make the next steps that change data name this cluster, whatever kubectl's context is."""
+        kubectl = kubectl_for(self.home.kubeconfig)
+        steps = [re.sub(CHANGING_KUBECTL, lambda _: kubectl, step) for step in diagnosis["next"]]
+        return diagnosis | {"next": steps}
 
     async def _fetch_world(self, namespace: str) -> World:
         world = await why.fetch(self.home, _of_api(self.config), namespace)

@@ -18,6 +18,7 @@ from cluster.dashboard.board import Board
 from cluster.dashboard.server import KEY_HEADER, Server
 from cluster.dashboard.sessions import Sessions
 from cluster.home import Home
+from cluster.why.world import World
 from control_plane.client.client import Client
 
 POD = "/api/v1/namespaces/default/pods/web"
@@ -216,3 +217,16 @@ async def test_what_rbac_cannot_guard_is_for_the_owner(server: Server, browser: 
 async def test_secrets_are_not_taken_from_the_journal(server: Server, browser: Browser) -> None:
     answer = await browser.get("/past?kind=secrets&ns=default&name=a", headers=await log_in(server, browser))
     assert "does not show the contents of Secrets" in await answer.text()
+
+
+async def test_a_suggested_command_that_changes_data_names_the_cluster(
+    server: Server, browser: Browser, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def with_cordoned_node(*_: object) -> World:
+        status = {"conditions": [{"type": "Ready", "status": "True"}]}
+        node = {"metadata": {"name": "a"}, "spec": {"unschedulable": True}, "status": status}
+        return World("default", {"nodes": [node]}, 0)
+
+    monkeypatch.setattr(Server, "_fetch_world", with_cordoned_node)
+    answer = await browser.get("/why?kind=node&name=a", headers=await log_in(server, browser))
+    assert (await answer.json())["next"] == [f"kubectl --kubeconfig {server.home.kubeconfig} uncordon a"]
