@@ -11,9 +11,11 @@ from cluster.evidence.mask import values_of
 from cluster.home import Home
 from cluster.past import journals
 from control_plane.api.meta import Object
+from control_plane.journal.segment import Entry
 
 # These kinds change often, and define no secrets.
 _WITHOUT_SECRETS = ("/events/", "/endpoints/", "coordination.k8s.io/", "discovery.k8s.io/", "/nodes/")
+_WITHOUT_SECRETS_IN_STATUS = ("/pods/", "apps/", "batch/")
 
 
 def of_objects(objects: Iterable[Object]) -> Iterator[bytes]:
@@ -30,7 +32,7 @@ def of_journal(home: Home) -> tuple[set[bytes], bool]:
         unread = 0
         for segment in journal.segments():
             for entry in segment.entries(on_damage=journals.warn):
-                if entry.value is None or entry.object.startswith(_WITHOUT_SECRETS):
+                if entry.value is None or _has_no_new_secret(entry):
                     continue
                 try:
                     values.update(of_objects([journal.read(entry.object, entry.value)]))
@@ -38,3 +40,8 @@ def of_journal(home: Home) -> tuple[set[bytes], bool]:
                     unread += 1
         is_complete = bool(journal.segments()) and not unread
     return values, is_complete
+
+
+def _has_no_new_secret(entry: Entry) -> bool:
+    is_of_status = entry.verb.endswith(" status") and entry.object.startswith(_WITHOUT_SECRETS_IN_STATUS)
+    return is_of_status or entry.object.startswith(_WITHOUT_SECRETS)

@@ -39,7 +39,7 @@ _CREDENTIALS = (
 _WORDS_OF_CREDENTIALS = (b"authorization", b"passw", b"token", b"key", b"secret")
 # These credentials show by their form alone: a JSON Web Token, such as a service account's, and a private key.
 _SELF_EVIDENT = (
-    re.compile(rb"(eyJ[\w-]{8,}\.eyJ[\w-]{8,}\.[\w-]*)"),
+    re.compile(rb"(eyJ(?<![\w-]eyJ)[\w-]{8,}\.eyJ[\w-]{8,}\.[\w-]*)"),
     re.compile(rb"-----BEGIN [A-Z ]{0,20}PRIVATE KEY-----\s?((?:[\w\s+/=:,\\]|-(?!-))+)"),
 )
 # A Secret's value may be a URL or a configuration file, of which a program prints only the password.

@@ -32,9 +32,8 @@ _IDENTITY = frozenset(("apiVersion", "kind", "metadata", "name", "namespace"))
 _ABOUT_A_SECRET = re.compile(r"(?i)^key$|topologykey$|(name|names|ref|file|path|dir|ttl|timeout|seconds)$")
 _SHORT_NAME_OF_A_SECRET = re.compile(r"(?i)(^|[_.-])(pass|passphrase|authorization)$")
 # A setting in a configuration file or a script. A value that begins with `$` or `{` only refers to another one.
-_SETTING = re.compile(
-    r"""(?<![\w.-])([\w.-]+)["']?[ \t]*[:=][ \t]*(?="(?!\$)((?:\\.|[^"\\\n])+)"|'([^'\n]+)'|([^\s"'${\[|>]\S*))"""
-)
+_SETTING = re.compile(r"""(?<![\w.-])([\w.-]+)["']?[ \t]*[:=][ \t]*""")
+_VALUE = re.compile(r""""(?!\$)((?:\\.|[^"\\\n])+)"|'([^'\n]+)'|([^\s"'${\[|>][^\s"]*)""")
 _SENTENCES = ("message", "note")  # In these fields, a colon does not begin a value.
 _MAX_REMEMBERED_TEXTS = 50_000
 
@@ -153,7 +152,8 @@ class _Walk:
 def _secret_settings(text: str) -> tuple[tuple[int, int], ...]:
     """Return the places of the values that a configuration file or a script gives to telling names."""
     settings = (found for found in _SETTING.finditer(text) if _names_a_secret(found[1]))
-    return tuple(found.span(found.lastindex or 0) for found in settings)
+    values = (_VALUE.match(text, setting.end()) for setting in settings)
+    return tuple(value.span(value.lastindex or 0) for value in values if value)
 
 
 @lru_cache(_MAX_REMEMBERED_TEXTS)

@@ -106,3 +106,10 @@ def test_a_piece_of_a_token_is_found_at_any_offset(offset):
     token = b"Zq7rT1mW9xK2pL5vB8nC4dF6"
     masked = ObjectMask([token]).process_log(b" " * offset + token[3:19])
     assert masked == b" " * offset + b"***"
+
+
+@pytest.mark.timeout(30)
+@pytest.mark.parametrize("piece", ['"a":1,', "a=b,", "eyJhIjoi"])
+def test_a_large_file_without_spaces_takes_no_quadratic_time(piece):
+    original = config_map(data={"dashboard.json": piece * 100_000})
+    assert ObjectMask(()).object(original) == original
