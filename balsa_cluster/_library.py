@@ -72,7 +72,6 @@ if TYPE_CHECKING:
     from component_base.program import waiting
     from control_plane.client.blocking import connection, discovery, manifests
 else:
-    # A package's own `__init__.py` is left out: it would install the import hook for the names of old releases.
     for _own, _private in _PRIVATE_NAMES.items():
         sys.modules[_private] = _top = ModuleType(_private)
         _top.__path__ = [str((INSTALLED if INSTALLED.is_dir() else CHECKOUT) / _own)]

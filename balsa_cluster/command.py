@@ -19,9 +19,6 @@ def main() -> int:
     if sys.platform == "win32":  # nothing below can be imported there
         sys.exit("balsa: this command needs Linux; on Windows, use WSL 2")
     sys.path.insert(0, str(INSTALLED if INSTALLED.is_dir() else CHECKOUT))
-    from balsa_compat import hook
-
-    hook.leave_out()
     from cluster.cli import main as run
 
     status = run()

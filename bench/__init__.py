@@ -15,10 +15,6 @@ import os
 import shutil
 import tempfile
 
-from balsa_compat import hook
-
-hook.leave_out()  # measure the code as Balsa's own processes run it
-
 os.environ["BALSA_OFFLINE"] = "1"
 os.environ["BALSA_QUICK_STOP"] = "1"  # the grace period of a pod that sleeps is not what we measure
 os.environ["BALSA_IMAGES"] = tempfile.mkdtemp(prefix="balsa-images-")

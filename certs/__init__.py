@@ -12,7 +12,3 @@ kubeconfig           reads and writes kubeconfig files; `kubeconfig_merge` edits
 files                writes private files atomically
 errors               the exceptions
 """
-
-from balsa_compat import hook
-
-hook.install()  # this makes the module names of earlier releases importable

@@ -37,7 +37,3 @@ bottom, each layer imports only those below it:
 Three helpers concern the command itself: source.py identifies the code that a process runs, commit.py names its
 commit, and surroundings.py resets inherited process settings.
 """
-
-from balsa_compat import hook
-
-hook.install()  # this makes the module names of earlier releases importable

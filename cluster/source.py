@@ -94,3 +94,10 @@ def _files_below(directory: str) -> list[str]:
         if each.isidentifier() and not each.startswith("_"):  # a package, and not __pycache__
             found += _files_below(f"{directory}/{each}")
     return found
+
+
+def public_command() -> list[str]:
+    """Return the words that run this installation's `balsa` from any directory. A file that outlives a release, such
+    as a systemd unit, must call nothing else."""
+    may_be_of_user = not sys.flags.no_user_site and sys.prefix == sys.base_prefix  # pip install --user
+    return [sys.executable, "-P" if may_be_of_user else "-I", "-m", "balsa_cluster"]

@@ -4,7 +4,3 @@ program/    what every program has: flags, logs, health, metrics, waits, and the
 encodings/  YAML, protobuf, durations and compression
 transport/  TLS, HTTP/1.1, HTTP/2 and the frames of channels
 """
-
-from balsa_compat import hook
-
-hook.install()  # this makes the module names of earlier releases importable

@@ -9,7 +9,3 @@ scheduler/    chooses a node for each pod
 controllers/  the controller manager: one file or folder for each controller
 cloud/        the cloud-controller-manager, and the cloud that is this machine
 """
-
-from balsa_compat import hook
-
-hook.install()  # keeps the module names of earlier releases importable

@@ -17,7 +17,3 @@ subordinate_ids.py  the UID and GID ranges of a rootless user namespace
 disk_usage.py       measures the disk space of files
 offline.py          the meaning of `BALSA_OFFLINE`
 """
-
-from balsa_compat import hook
-
-hook.install()  # keeps the module names of earlier releases importable

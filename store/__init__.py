@@ -10,7 +10,3 @@ alarms      explains a member's alarm
 `data_version` has the versions of the data, and the capabilities of each.
 `certificate_login` has the header with which Balsa's client asks to be identified by its certificate.
 """
-
-from balsa_compat import hook
-
-hook.install()  # this makes the module names of earlier releases importable

@@ -10,10 +10,6 @@ import tempfile
 
 from hypothesis import HealthCheck, settings
 
-from balsa_compat import hook
-
-hook.leave_out()  # the tests run the code as Balsa's own processes do
-
 os.environ["BALSA_OFFLINE"] = "1"
 os.environ["BALSA_QUICK_STOP"] = "1"  # most pods here sleep, and would use up their grace period
 os.environ["BALSA_IMAGES"] = tempfile.mkdtemp(prefix="balsa-images-")

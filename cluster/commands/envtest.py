@@ -5,8 +5,9 @@ from __future__ import annotations
 from argparse import ArgumentParser, ArgumentTypeError, Namespace
 
 from cluster.components.hollow_node import MAX_NODES
-from cluster.envtest import assets, failures
+from cluster.envtest import assets, failures, programs
 from cluster.envtest.programs import Extras
+from cluster.errors import ClusterError
 
 
 def arguments(parser: ArgumentParser) -> None:
@@ -34,12 +35,23 @@ def arguments(parser: ArgumentParser) -> None:
         action="store_true",
         help="refuse the requests that Kubernetes refuses, instead of accepting them with a warning",
     )
+    parser.add_argument(
+        "program",
+        nargs="*",
+        metavar="-- PROGRAM",
+        help="run as etcd or kube-apiserver with the flags that follow, as the scripts in the directory do",
+    )
 
 
 def run(args: Namespace) -> int:
-    is_strict = getattr(args, "strict", False)  # a calling program may omit it
-    print(assets.ensure(Extras(args.controllers, args.scheduler, args.nodes), is_strict=is_strict))
-    return 0
+    extras = Extras(args.controllers, args.scheduler, args.nodes)
+    if not args.program:
+        print(assets.ensure(extras, is_strict=args.strict))
+        return 0
+    program, *flags = args.program
+    if program not in assets.COMPONENTS:
+        raise ClusterError(f"envtest runs {' and '.join(assets.COMPONENTS)}, not {program!r}")
+    return programs.main(program, extras, flags)
 
 
 def _controllers(text: str) -> str:

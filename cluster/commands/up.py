@@ -165,7 +165,6 @@ def run(args: Namespace) -> int:
         return 0
     if args.autostart and args.delete_after:
         raise ClusterError("--autostart and --delete-after cannot be used together")
-    args.watch = getattr(args, "watch", False)  # a calling program may omit it
     if args.watch and (once := [flag for flag, key in _ONCE.items() if getattr(args, key)]):
         raise ClusterError(f"--watch and --{once[0]} cannot be used together")
     began, is_home_chosen = time.monotonic(), bool(os.environ.get(HOME_VARIABLE))
@@ -378,11 +377,12 @@ def _link_state(home: Home) -> None:
 
 
 def _set_autostart(home: Home, is_wanted: bool | None, what: str) -> None:
-    if is_wanted is None:
-        return
     from cluster.machines import autostart
 
-    if is_wanted:
+    if is_wanted is None:
+        if outcome := autostart.refresh(home):
+            print(outcome)
+    elif is_wanted:
         print(as_typed(autostart.enable(home, what)))
     else:
         autostart.disable(home)

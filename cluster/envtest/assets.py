@@ -10,12 +10,11 @@ from contextlib import suppress
 from pathlib import Path
 
 from certs.files import write_atomic
-from cluster.envtest import children
+from cluster import source
 from cluster.envtest.programs import Extras
 from component_base.program import user_directories
 
 EXECUTABLE = 0o755
-BOOT = children.BOOT.format(module="programs")
 # envtest asks each program for --help before it starts it, and looks for flags there. Python would take a second.
 SCRIPT = """\
 #!/bin/sh
@@ -41,7 +40,7 @@ def ensure(extras: Extras, *, is_strict: bool = False) -> Path:
 
 
 def _launcher_script(program: str, extras: Extras, is_strict: bool) -> bytes:
-    words = [*children.interpreter(BOOT), program, *extras.words()]
+    words = [*source.public_command(), "envtest", *extras.flags(), "--", program]
     if is_strict and program == "kube-apiserver":
         words.append("--strict=on")
     return SCRIPT.format(program=program, component=COMPONENTS[program], command=shlex.join(words)).encode()

@@ -16,21 +16,12 @@ from contextlib import ExitStack, contextmanager
 
 from cluster import components, source
 
-BOOT = """\
+_BOOT = """\
 import sys
 sys.path.insert(0, sys.argv.pop(1))
-from balsa_compat import hook
-hook.leave_out()
-from cluster.envtest.{module} import main
+from cluster.envtest.children import main
 sys.exit(main(sys.argv[1:]))
 """
-
-
-def interpreter(boot: str) -> list[str]:
-    """Return the command line that runs the Python code `boot` with this installation of Balsa, without
-    importing anything from the working directory."""
-    may_be_of_user = not sys.flags.no_user_site and sys.prefix == sys.base_prefix  # pip install --user
-    return [sys.executable, "-P" if may_be_of_user else "-I", "-c", boot, str(source.ROOT)]
 
 
 @contextmanager
@@ -56,7 +47,7 @@ def _fork_components(wanted: Mapping[str, Sequence[str]], stack: ExitStack) -> N
 
 def _spawn_components(wanted: Mapping[str, Sequence[str]], stack: ExitStack) -> None:
     for name, flags in wanted.items():
-        command = [*interpreter(BOOT.format(module="children")), name, *flags]
+        command = [sys.executable, "-P", "-c", _BOOT, str(source.ROOT), name, *flags]
         child = stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, process_group=0))
         stack.callback(child.kill)
 

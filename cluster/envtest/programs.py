@@ -11,7 +11,7 @@ import argparse
 import io
 import secrets
 import tempfile
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import redirect_stderr
 from dataclasses import dataclass
 from pathlib import Path
@@ -37,22 +37,19 @@ class Extras:
     scheduler: bool = False
     nodes: int = 0
 
-    def words(self) -> list[str]:
-        """Encode the extras as arguments, which `of` reads."""
-        return [self.controllers, str(int(self.scheduler)), str(self.nodes)]
-
-    @classmethod
-    def of(cls, words: Sequence[str]) -> Extras:
-        """Decode the arguments that `words` has made."""
-        return cls(words[0], bool(int(words[1])), int(words[2]))
+    def flags(self) -> list[str]:
+        """Return the flags of `balsa envtest` that choose these extras."""
+        given = {"--controllers": self.controllers, "--nodes": self.nodes}
+        flags = [f"{flag}={value}" for flag, value in given.items() if value]
+        return [*flags, "--scheduler"] if self.scheduler else flags
 
 
 class Refused(StartFailed):
     """The suite's flags cannot be followed. Each argument is one reason."""
 
 
-def main(argv: list[str]) -> int:
-    program, extras, words = argv[0], Extras.of(argv[1:4]), argv[4:]
+def main(program: str, extras: Extras, words: list[str]) -> int:
+    """Run as etcd or kube-apiserver with these flags, and return the exit status."""
     try:
         return _run_as_etcd(words) if program == "etcd" else _run_as_kube_apiserver(words, extras)
     except StartFailed as error:

@@ -9,25 +9,17 @@ import shlex
 from pathlib import Path
 
 from certs.files import write_atomic
-from cluster.envtest import children
+from cluster import source
 from cluster.errors import ClusterError
 from component_base.program import user_directories
 
 _EXECUTABLE = 0o755
-_BOOT = """\
-import sys
-sys.path.insert(0, sys.argv.pop(1))
-from balsa_compat import hook
-hook.leave_out()
-from cluster.cli import main
-sys.exit(main())
-"""
 
 
 def directory() -> Path:
     """Write a script named `kind` that runs `balsa kind`, and return its directory, which is meant for the
     PATH. Raises ClusterError, OSError."""
-    command = shlex.join([*children.interpreter(_BOOT), "kind"])
+    command = shlex.join([*source.public_command(), "kind"])
     script = os.fsencode(f'#!/bin/sh\nexec {command} "$@"\n')
     place = user_directories.cache() / "kind" / hashlib.sha256(script).hexdigest()[:12]
     if os.pathsep in str(place):

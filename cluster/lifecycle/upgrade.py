@@ -25,8 +25,6 @@ from component_base.program import logs, shortage
 _BOOT = """\
 import sys
 sys.path.insert(0, sys.argv[1])
-from balsa_compat import hook
-hook.leave_out()
 from cluster.lifecycle.upgrade import resume
 sys.exit(resume(int(sys.argv[2])))
 """

@@ -4,18 +4,24 @@ from __future__ import annotations
 
 import hashlib
 import os
+import re
 import subprocess
-import sys
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
+from certs.files import write_atomic
+from cluster import source
 from cluster.home import HOME_VARIABLE, Home
-from cluster.supervisor import fork, scope
+from cluster.supervisor import scope
 
 KEPT_VARIABLES = ("BALSA_OFFLINE", "BALSA_IMAGES", "BALSA_ENGINES", "HOME", "PATH", "XDG_DATA_HOME")
 TIMEOUT_S = 30.0
 BY_HAND = "after a reboot, `balsa up` in this directory starts the node again"
+_UNIT_MODE = 0o644
+_COMMAND_LINE = re.compile(
+    r'^(?P<key>ExecStart|ExecStop)="/usr/bin/env" .* (?P<action>up|down)$', re.MULTILINE
+)
 # `up` fails for a while if the machine has no address yet, and permanently once the cluster has removed it.
 UNIT = """\
 [Unit]
@@ -62,6 +68,25 @@ def enable(home: Home, what: str = "node") -> str:
     return f"{path} starts the {what} {when}"
 
 
+def refresh(home: Home) -> str:
+    """Make an existing unit call this installation's command, and keep its other settings. Return a message if the
+    unit had to change, or else ""."""
+    path = _unit_file_path(home)
+    try:
+        text = path.read_text()
+    except OSError:
+        return ""
+    renewed = _COMMAND_LINE.sub(lambda line: f"{line['key']}={_command()} {line['action']}", text)
+    if renewed == text:
+        return ""
+    try:
+        write_atomic(path, renewed.encode(), _UNIT_MODE)
+        _systemctl("daemon-reload")
+    except (OSError, subprocess.SubprocessError) as error:
+        return f"{path} could not be updated for this installation of Balsa ({error}), so it may fail at a reboot"
+    return f"{path} was updated for this installation of Balsa"
+
+
 def disable(home: Home) -> None:
     if (path := _unit_file_path(home)).exists():
         with suppress(OSError, subprocess.SubprocessError):
@@ -74,16 +99,19 @@ def unit(home: Home, environment: Mapping[str, str]) -> str:
     kept = {name: environment[name] for name in KEPT_VARIABLES if name in environment} | {
         HOME_VARIABLE: home.root
     }
-    # SELinux lets systemd execute nothing in a home directory. A service, once it runs, may.
-    command = ["/usr/bin/env", sys.executable, "-c", fork.BOOT, str(fork.SOURCE_ROOT)]
     return UNIT.format(
         environment=" ".join(_quote_for_systemd(f"{name}={value}") for name, value in kept.items()),
-        command=" ".join(map(_quote_exec_argument, command)),
+        command=_command(),
         directory=_quote_exec_argument(
             str(home.root)
         ),  # where it has vanished, `up` would make a new cluster
         target="default.target" if os.geteuid() else "multi-user.target",
     )
+
+
+def _command() -> str:
+    # SELinux lets systemd execute nothing in a home directory. A service, once it runs, may.
+    return " ".join(map(_quote_exec_argument, ("/usr/bin/env", *source.public_command())))
 
 
 def _quote_exec_argument(word: str) -> str:

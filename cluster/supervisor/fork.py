@@ -38,8 +38,6 @@ SOURCE_ROOT = source.ROOT
 BOOT = """\
 import sys
 sys.path.insert(0, sys.argv.pop(1))
-from balsa_compat import hook
-hook.leave_out()
 from cluster.cli import main
 sys.exit(main())
 """

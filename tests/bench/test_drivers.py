@@ -9,9 +9,7 @@ from unittest import mock
 
 import pytest
 
-from balsa_compat import hook
-
-with mock.patch.dict(os.environ), mock.patch.object(hook, "leave_out"):  # the package sets up its own process
+with mock.patch.dict(os.environ):  # the package sets up its own process
     from bench import __main__ as command
     from bench import drivers, needs, quick, sizes
     from bench.apiserver import layers

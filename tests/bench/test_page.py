@@ -11,9 +11,7 @@ from unittest import mock
 
 import pytest
 
-from balsa_compat import hook
-
-with mock.patch.dict(os.environ), mock.patch.object(hook, "leave_out"):  # the package sets up its own process
+with mock.patch.dict(os.environ):  # the package sets up its own process
     from bench.loads import cores, medians, usage
     from bench.loads import rounds as driver
     from bench.page import markers, origins, readme, run, tables

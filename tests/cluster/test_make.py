@@ -189,7 +189,7 @@ def test_what_to_type_without_venv_or_python(checkout: Checkout) -> None:
 @pytest.mark.slow
 def test_down_without_an_installation_ends_what_runs(tmp_path: Path) -> None:
     """With nothing but a Python: -S takes its packages away."""
-    for folder in ("balsa_compat", "certs", "cluster", "component_base", "scripts"):
+    for folder in ("certs", "cluster", "component_base", "scripts"):
         shutil.copytree(ROOT / folder, tmp_path / folder, ignore=shutil.ignore_patterns("__pycache__"))
     shutil.copy(ROOT / "Makefile", tmp_path)
     home = Home(tmp_path / ".balsa")

@@ -9,10 +9,10 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from balsa_cluster.balsa import COMMAND
-from balsa_compat.chaos_history import History
-from balsa_compat.chaos_load import Load
 from certs import tls
 from store.client import StoreClient, StoreError
+from tests.support.client_history import History
+from tests.support.client_load import Load
 from tests.support.lan import SMALL, Lan
 from tests.support.waiting import eventually, until
 

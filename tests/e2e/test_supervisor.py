@@ -32,7 +32,7 @@ class Checkout(Cluster):
     def __init__(self, directory: Path) -> None:
         super().__init__(directory / "home")
         self.state, self.code = Home(self.home), Code(directory / "code")
-        for package in (*PACKAGES, "balsa_compat"):
+        for package in PACKAGES:
             shutil.copytree(ROOT / package, self.code.source / package)
         self.edit("cluster/errors.py", "# an earlier commit")
         self.code.balsa(self.state, "up", *SIZE)

@@ -81,7 +81,7 @@ GROUPS = (
     ),
     Group("core", E2E, _e2e("core"), ""),
     Group("workloads", E2E, "", "control_plane/ node/ cluster/why/ cluster/past/ balsa_cluster/"),
-    Group("upgrade", UPGRADE, "", f"{_LIFECYCLE} store/ control_plane/apiserver/storage/ balsa_compat/"),
+    Group("upgrade", UPGRADE, "", f"{_LIFECYCLE} store/ control_plane/apiserver/storage/"),
 )
 
 

@@ -22,7 +22,6 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from balsa_compat import hook
 from tests.guards import clauses, table
 from tests.guards.clauses import Mutant
 from tests.mutation import confinement, probes
@@ -120,7 +119,6 @@ def _try(files: Sequence[str], tests: Sequence[str], args: argparse.Namespace) -
         if not wanted:
             return 0
         print(f"{len(wanted)} mutants of {' '.join(sorted({each.file for each in wanted}))}", flush=True)
-        hook.leave_out()  # as tests/conftest.py does, before the first import of the source
         import pytest
 
         from tests.guards.trials import Trials

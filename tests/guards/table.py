@@ -23,7 +23,6 @@ PACKAGES = (
     "node",
     "cluster",
     "balsa_cluster",
-    "balsa_compat",
 )
 HERE = Path(__file__).parent
 

@@ -24,7 +24,6 @@ SOURCE = (
     "node",
     "cluster",
     "balsa_cluster",
-    "balsa_compat",
 )
 
 

@@ -11,7 +11,6 @@ import pytest
 ROOT = Path(__file__).parents[2]
 PACKAGES = (
     "balsa_cluster",
-    "balsa_compat",
     "component_base",
     "certs",
     "store",

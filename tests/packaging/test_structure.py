@@ -21,7 +21,7 @@ PACKAGES = ("component_base", "certs", "store", "control_plane", "node", "cluste
 LARGE_FOLDER_MODULES = 8
 MAPPED = sorted(
     str(each.parent.relative_to(ROOT))
-    for package in (*PACKAGES, "balsa_compat")
+    for package in PACKAGES
     for each in (ROOT / package).rglob("__init__.py")
     if len(list(each.parent.glob("*.py"))) > LARGE_FOLDER_MODULES
 )

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.integration
 
 
 ROOT = Path(__file__).resolve().parents[2]
-FOLDERS = ("balsa_compat", "component_base", "certs", "store", "control_plane", "node", "cluster")
+FOLDERS = ("component_base", "certs", "store", "control_plane", "node", "cluster")
 BOOT = "import sys; from balsa_cluster.command import main; sys.exit(main())"
 SMALL = ("--nodes=1", "--stores=1", "--apiservers=1", "--schedulers=1", "--controller-managers=1")
 

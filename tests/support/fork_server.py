@@ -23,7 +23,6 @@ from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
-from balsa_compat import hook
 from tests.reach import calls
 from tests.support.waiting import eventually
 
@@ -105,7 +104,6 @@ def _server(module: str, _network: Path) -> socket.socket:
 
 def _serve(module: str) -> None:
     calls.begin_if_asked()
-    hook.leave_out()  # as in Balsa's own processes
     main = importlib.import_module(module).main
     gc.freeze()
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)

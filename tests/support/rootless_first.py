@@ -31,7 +31,6 @@ NEED_CGROUPS = ("tests/conformance/node/test_pod_resize.py",)
 PROGRAMS = ("kubectl", "helm", "curl", "etcd", "etcdctl")
 SOURCES = (
     "balsa_cluster",
-    "balsa_compat",
     "component_base",
     "certs",
     "cluster",

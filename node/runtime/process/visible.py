@@ -28,7 +28,7 @@ _OF_KERNEL = ("/dev", "/proc", "/sys")
 # A prefix may be the user's project or home, so only these parts of it belong to Python.
 _OF_PREFIX = ("bin", "lib", "lib64", "pyvenv.cfg")
 _PACKAGES = (
-    "balsa_cluster", "balsa_compat", "certs", "cluster", "component_base", "control_plane", "node", "store",
+    "balsa_cluster", "certs", "cluster", "component_base", "control_plane", "node", "store",
 )  # fmt: skip
 _MAX_LINKS = 40  # the kernel's limit
 

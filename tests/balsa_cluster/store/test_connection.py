@@ -23,7 +23,7 @@ def test_a_users_own_package_called_store_is_left_alone(tmp_path):
     (tmp_path / "store.py").write_text("mine = True\n")
     script = (
         "import sys, store, balsa_cluster.store;"
-        "print(store.mine, [each for each in sys.modules if each.startswith(('store.', 'balsa_compat', 'certs'))])"
+        "print(store.mine, [each for each in sys.modules if each.startswith(('store.', 'certs'))])"
     )
     done = subprocess.run(
         [sys.executable, "-c", script], cwd=tmp_path, env={"PYTHONPATH": str(ROOT)}, capture_output=True

@@ -7,11 +7,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from balsa_compat.chaos_history import History, Undecided, Violation
-from balsa_compat.chaos_load import Load, Worker
 from store.client import StoreClient
 from store.client.errors import OutcomeUnknown, StoreError
 from tests.cluster.simulated.store import WatchedStore
+from tests.support.client_history import History, Undecided, Violation
+from tests.support.client_load import Load, Worker
 
 MEMBERS = ["https://127.0.0.1:1", "https://127.0.0.1:2", "https://127.0.0.1:3"]
 

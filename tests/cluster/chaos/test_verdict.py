@@ -7,10 +7,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from balsa_compat.chaos_history import Violation, verify_history
 from cluster.chaos import report
 from cluster.chaos.linearizability import Do, Operation
 from cluster.chaos.outcome import UNREADABLE, InjectedFault, Mark, Outcome, Record, Round
+from tests.support.client_history import Violation, verify_history
 
 PUT = Operation("a", 0, success=[Do("put", b"k", b"1")], returned=1, succeeded=True, results=[None], hint=5)
 STALE = Operation("b", 2, success=[Do("get", b"k")], returned=3, succeeded=True, results=[None], hint=4)

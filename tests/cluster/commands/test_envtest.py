@@ -54,13 +54,13 @@ def test_wrong_flags(sim, flags):
     ("extras", "address", "server", "expected"),
     [
         (
-            "job 0 0",
+            programs.Extras("job"),
             "0.0.0.0",
             "https://127.0.0.1:7000",
             {"controller-manager": "--service-account-private-key-file="},
         ),
         (
-            " 1 2",
+            programs.Extras(scheduler=True, nodes=2),
             "::",
             "https://[::1]:7000",
             {"scheduler": "--secure-port=0", "hollow-node": "--secure-port=0"},
@@ -92,8 +92,6 @@ def test_the_extras_are_administrators_and_end_with_the_api_server(
         f"--token-auth-file={tmp_path}/tokens",
         "--etcd-servers=http://127.0.0.1:1",
     ]
-    programs.main(
-        ["kube-apiserver", *extras.split(" "), *flags, f"--bind-address={address}", "--secure-port=7000"]
-    )
+    programs.main("kube-apiserver", extras, [*flags, f"--bind-address={address}", "--secure-port=7000"])
     assert tokens == [f"{configs[0].token},balsa:envtest,balsa:envtest,system:masters", "theirs,jane,1"]
     assert (configs[0].server, started, len(ended)) == (server, expected, len(expected))

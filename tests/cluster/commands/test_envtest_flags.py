@@ -144,7 +144,7 @@ def run(tmp_path, monkeypatch):
         program, *words = line.split()
         served = []
         monkeypatch.setattr(PROGRAMS[program][1], "main", lambda flags: served.extend(flags) or 0)
-        return programs.main([program, "", "0", "0", *words]), served
+        return programs.main(program, programs.Extras(), list(words)), served
 
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     monkeypatch.setattr(logs, "setup", lambda *_: None)

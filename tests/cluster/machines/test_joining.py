@@ -109,7 +109,7 @@ def test_a_path_stays_text_in_the_systemd_unit() -> None:
 
 
 def test_systemd_itself_executes_nothing_in_a_home_directory(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(autostart.sys, "executable", "/root/.local/bin/python")
+    monkeypatch.setattr(autostart.source.sys, "executable", "/root/.local/bin/python")
     lines = autostart.unit(Home(Path("/a")), {}).splitlines()
     commands = [each.partition("=")[2].split()[:2] for each in lines if each.startswith("ExecSt")]
     assert commands == [['"/usr/bin/env"', '"/root/.local/bin/python"']] * 2
@@ -155,3 +155,19 @@ def test_a_unit_that_cannot_be_written_is_explained(tmp_path, monkeypatch) -> No
     monkeypatch.setattr(scope, "SYSTEMD_BOOTED", tmp_path)
     monkeypatch.setattr(autostart, "_unit_file_path", lambda _: tmp_path)
     assert f"Is a directory: '{tmp_path}'" in autostart.enable(Home(Path("/a")))
+
+
+def test_the_unit_of_another_installation_gets_the_public_command(tmp_path, monkeypatch) -> None:
+    home, path, calls = Home(Path("/a")), tmp_path / "unit", []
+    monkeypatch.setattr(autostart, "_unit_file_path", lambda _: path)
+    monkeypatch.setattr(autostart, "_systemctl", lambda *words: calls.append(words))
+    assert autostart.refresh(home) == ""
+    assert not path.exists()
+    wanted = autostart.unit(home, {"BALSA_IMAGES": "/b"})
+    assert '"-m" "balsa_cluster" up' in wanted
+    path.write_text(
+        wanted.replace('"-m" "balsa_cluster"', '"-c" "import sys\\nfrom cluster.cli import main"')
+    )
+    assert "was updated" in autostart.refresh(home)
+    assert autostart.refresh(home) == ""
+    assert (path.read_text(), calls) == (wanted, [("daemon-reload",)])

@@ -120,7 +120,6 @@ def _rewrites(fields: tuple[Any, ...]) -> list[tuple[Any, str, Callable[[Any], A
 def _rewritten(where: Any, attribute: str, right: str, wrong: str) -> tuple[Any, str, Callable[[Any], Any]]:
     def make(original: Any) -> Any:
         function = getattr(original, "fget", original)
-        function = inspect.getclosurevars(function).nonlocals.get("today", function)  # behind `balsa_compat`
         source, made = textwrap.dedent(inspect.getsource(function)), {}
         assert right in source, f"{attribute} has changed, so its defect has to be planted anew"
         exec(source.replace(right, wrong, 1), function.__globals__, made)

@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from balsa_compat.unused_control_plane import ensure_system_priority_classes
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
 from control_plane.apiserver.admission.plugins.always_pull_images import AlwaysPullImages
@@ -20,7 +19,6 @@ from control_plane.apiserver.admission.plugins.service_account import ServiceAcc
 from control_plane.apiserver.admission.priority_classes import system_priority_classes
 from tests.control_plane.apiserver.admission.helpers import UPDATE, dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader, WithoutStore, obj
-from tests.control_plane.apiserver.authz.test_bootstrap import FakeStorage
 from tests.support import builders
 
 MOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
@@ -252,18 +250,6 @@ class TestPriority:
             "priorityclasses.scheduling.k8s.io", obj("d", globalDefault=True), UPDATE, namespace=""
         )
         await plugin.validate(again)
-
-    async def test_system_classes_are_made_once(self) -> None:
-        class Storage(FakeStorage):
-            def _write(self, resource: str, obj: Object) -> Object:
-                self.writes += 1
-                self.objects[(resource, "", obj["metadata"]["name"])] = obj
-                return obj
-
-        storage = Storage()
-        for _ in range(2):
-            await ensure_system_priority_classes(storage)
-        assert storage.writes == 2
 
 
 NOT_READY = {"key": "node.kubernetes.io/not-ready", "operator": "Exists", "effect": "NoExecute"}

@@ -9,7 +9,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from balsa_compat.unused_control_plane import create_merge_patch
 from control_plane.apiserver.patch.merge_patch import apply_merge_patch
 
 
@@ -60,13 +59,6 @@ def test_applying_twice_is_applying_once(document: Any, patch: Any) -> None:
 
 
 @pytest.mark.slow
-@given(DOCUMENTS, DOCUMENTS)
-def test_a_diff_gives_the_target(source: Any, target: Any) -> None:
-    assert apply_merge_patch(source, create_merge_patch(source, target)) == target
-
-
-@pytest.mark.slow
 @given(DOCUMENTS)
-def test_no_difference_is_an_empty_patch_and_changes_nothing(document: Any) -> None:
-    assert create_merge_patch(document, document) == {}
+def test_an_empty_patch_changes_nothing(document: Any) -> None:
     assert apply_merge_patch(document, {}) == document

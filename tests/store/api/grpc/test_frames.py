@@ -8,7 +8,6 @@ from h2.errors import ErrorCodes
 from h2.settings import SettingCodes
 from hyperframe import frame as hf
 
-from balsa_compat.wire_http2 import split
 from component_base.transport import http2_frames as f
 from store.api.grpc import header_block
 from store.api.grpc.connection import Connection
@@ -276,19 +275,9 @@ def test_a_long_head_is_continued(size: int, sizes: list[int], end: bool) -> Non
     assert ("END_STREAM" in frames[0].flags) is end
 
 
-def test_frames_are_split_off_a_buffer_as_they_are_complete() -> None:
-    buffer, found = bytearray(), []
-    for byte in frame(PING, 1, 2**31 + 258, b"abc") + frame(DATA, 0, 1):
-        buffer.append(byte)
-        found += split(buffer)
-    assert (found, buffer) == ([(PING, 1, 258, b"abc"), (DATA, 0, 1, b"")], b"")
-    assert len(list(split(bytearray(FULL * 2)))) == 2
-
-
 @pytest.mark.parametrize(
     ("read_it", "code"),
     [
-        (lambda: list(split(bytearray(b"\x00\x40\x01" + bytes(6)))), FRAME_SIZE),
         (lambda: f.number(bytes(3)), FRAME_SIZE),
         (lambda: f.number(bytes(5)), FRAME_SIZE),
         (lambda: f.read_settings(bytes(7)), FRAME_SIZE),

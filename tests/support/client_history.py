@@ -13,10 +13,10 @@ from contextlib import suppress
 from dataclasses import dataclass
 from itertools import pairwise
 
-from balsa_compat.chaos_load import Load, Watcher, Worker
 from cluster.chaos.linearizability import Change, Operation, check, give_hints
 from cluster.errors import ClusterError
 from store.client import StoreClient, StoreError
+from tests.support.client_load import Load, Watcher, Worker
 
 SETTLE_TIMEOUT_S = 30.0
 SETTLE_INTERVAL_S = 0.1
@@ -47,7 +47,7 @@ class History:
         self._client, self._load = clients[0], load
         self._stop = asyncio.Event()
         self.workers = [
-            Worker(f"w{number}", client, random.Random(f"{seed}/w{number}"), load)  # noqa: S311
+            Worker(f"w{number}", client, random.Random(f"{seed}/w{number}"), load)
             for number, client in enumerate(clients)
         ]
         self._watchers = [Watcher(client, load.prefix, revision) for client in clients[:WATCHERS]]
