@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import argparse
 import importlib
-import os
 import signal
 import sys
 import time
-from unittest.mock import patch
 
 import orjson
 
-from bench import drivers, needs, report
+from bench import needs, report
 from bench.drivers import DRIVERS
 
 _PRINT_THEIR_OWN = ("quick", "loads", "durability", "performance-page")
@@ -30,13 +28,11 @@ def main() -> int:
     )
     named = parser.parse_args().drivers
     names = named or [name for name, (where, _) in DRIVERS.items() if ":" not in where]
-    try:
-        chosen = [each for name in names for each in drivers.called(name)]
-    except LookupError as error:
-        parser.error(str(error))
+    if unknown := [name for name in names if name not in DRIVERS]:
+        parser.error(f"no such driver: {unknown[0]}")
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that a driver stops its clusters
     has_skipped = False
-    for name, variables in chosen:
+    for name in names:
         if why := needs.why_not(name):
             print(f"{name}: skipped, since {why}", flush=True)
             has_skipped = True
@@ -44,8 +40,7 @@ def main() -> int:
         began = time.monotonic()
         print(f"{name} …", flush=True)
         module, _, function = DRIVERS[name][0].partition(":")
-        with patch.dict(os.environ, {**variables, **os.environ}):
-            figures = getattr(importlib.import_module(module), function or "run")()
+        figures = getattr(importlib.import_module(module), function or "run")()
         if name not in _PRINT_THEIR_OWN:
             print(orjson.dumps(figures, option=orjson.OPT_INDENT_2).decode())
         print(f"{name}: {time.monotonic() - began:.0f} s, written to {report.write(name, figures)}")

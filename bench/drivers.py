@@ -1,10 +1,4 @@
-"""The drivers by name, and the other names that earlier releases had for them."""
-
-from __future__ import annotations
-
-import os
-
-from bench.versions import BASELINE_COMMIT
+"""The drivers by name."""
 
 DRIVERS = {  # name: module or module:function, and what it measures
     "quick": (
@@ -93,11 +87,6 @@ DRIVERS = {  # name: module or module:function, and what it measures
         "bench.cluster.machine_loss",
         "three control-plane machines, switched off in turn, beside kube-apiserver on etcd",
     ),
-    "scheduling": (
-        "bench.cluster.scheduling:run",
-        "pods per second on 100 simulated nodes, and the failover of the scheduler",
-    ),
-    "scale": ("bench.cluster.scheduling:run_scale", "10,000 pods on 5,000 simulated nodes"),
     "growth": (
         "bench.cluster.growth:run",
         "CPU time of a request as objects, definitions, watchers and nodes grow",
@@ -137,10 +126,6 @@ DRIVERS = {  # name: module or module:function, and what it measures
         "the dashboard's first view and its frames; it needs Chromium",
     ),
     "store-steady": ("bench.store.steady:run", "ten minutes of puts at full load"),
-    "baseline-stall": (
-        "bench.store.stall:run_in_turns",
-        "store-stall with a quarter of the data, in turns with a baseline",
-    ),
     "images": (
         "bench.node.images:run_pulls",
         "pulling and unpacking an image, beside containerd; it needs root",
@@ -157,37 +142,3 @@ DRIVERS = {  # name: module or module:function, and what it measures
     "agreement": ("bench.agreement:run", "`balsa bench` in turns with wrk and h2load, on the same loads"),
     "agreement-go": ("bench.agreement:run_go_client", "`balsa bench` in turns with etcd's Go client"),
 }
-
-_WITH_BASELINE = {"BENCH_BASELINE": BASELINE_COMMIT}
-_FIRST_WITH_SWEEPS = "295a40f3"  # the usual baseline has no `balsa test-operator`
-_MERGED: dict[str, tuple[str, dict[str, str]]] = {  # name: the drivers that measure it, and their variables
-    "apiserver": ("loads", {"BENCH_LOADS": "requests", "BENCH_SIDES": "balsa"}),
-    "baseline-apiserver": ("loads", {"BENCH_LOADS": "requests", **_WITH_BASELINE}),
-    "baseline-idle": ("idle", _WITH_BASELINE),
-    "baseline-stall": ("baseline-stall", _WITH_BASELINE),
-    "baseline-start": ("start", _WITH_BASELINE),
-    "baseline-start-brief": ("start", _WITH_BASELINE),
-    "baseline-store": ("store", _WITH_BASELINE),
-    "baseline-sweep": ("sweep", {"BENCH_BASELINE": os.environ.get("BENCH_FORMER", _FIRST_WITH_SWEEPS)}),
-    "cluster-load": ("loads", {"BENCH_LOADS": "pods"}),
-    "definitions": ("loads", {"BENCH_LOADS": "crds", "BENCH_SIDES": "balsa"}),
-    "peers-apiserver": ("loads", {"BENCH_LOADS": "requests"}),
-    "peers-store": ("store", {}),
-    "startup": ("start", {}),
-    "store-go": ("store store-start store-large", {}),
-    "store-go-large": ("store-large", {}),
-    "store-go-requests": ("store", {}),
-    "store-go-start": ("store-start", {}),
-    "store-memory": ("store-large", {}),
-    "store-requests": ("store", {}),
-    "way-out": ("egress", {}),
-}
-
-
-def called(name: str) -> list[tuple[str, dict[str, str]]]:
-    """List the drivers that a name stands for, each with the defaults of its variables. Raises LookupError."""
-    known = name.replace("former-", "baseline-")  # as the first releases called them
-    drivers, variables = _MERGED.get(known, (known, {}))
-    if known not in _MERGED and known not in DRIVERS:
-        raise LookupError(f"no such driver: {name}")
-    return [(each, variables) for each in drivers.split()]

@@ -14,7 +14,7 @@ from pathlib import Path
 from control_plane.api import native
 from tests.support.versions import PACKAGES, ROOT, Code
 
-BASELINE_COMMIT = os.environ.get("BENCH_BASELINE") or os.environ.get("BENCH_FORMER", "87baeba")
+BASELINE_COMMIT = os.environ.get("BENCH_BASELINE") or "e36878b"  # the last release
 BASELINE, TODAY = "baseline", "today"
 
 
@@ -26,7 +26,7 @@ def chosen() -> AbstractContextManager[dict[str, Code]]:
 @contextmanager
 def both() -> Iterator[dict[str, Code]]:
     """Unpack the baseline beside today's code."""
-    archive = ["git", "-C", str(ROOT), "archive", os.environ.get("BENCH_BASELINE") or BASELINE_COMMIT]
+    archive = ["git", "-C", str(ROOT), "archive", BASELINE_COMMIT]
     packed = subprocess.run(archive, capture_output=True, check=True).stdout
     with tempfile.TemporaryDirectory(prefix=".bench-", dir=ROOT) as directory:
         subprocess.run(["tar", "-x", "-C", directory], input=packed, check=True)

@@ -22,12 +22,9 @@ from typing import Any
 
 import uvloop
 
-from bench import turns
 from bench.report import spread
 from bench.sizes import scaled
-from bench.store.clusters import NAMES, PROGRAMS, Cluster, running
-from bench.turns import Figures
-from bench.versions import Code
+from bench.store.clusters import NAMES, Cluster, running
 from cluster.bench import etcd
 from cluster.bench.grpc import GrpcClient
 
@@ -81,19 +78,8 @@ def run() -> dict[str, Any]:
     return {"requests while a snapshot of 1 GiB is written": uvloop.run(_fill_and_measure(KEYS))}
 
 
-def run_in_turns() -> dict[str, Any]:
-    """Compare versions with a quarter of the state. A snapshot is written at the same rate whatever its size."""
-
-    def percentiles(code: Code) -> Figures:
-        found = uvloop.run(_fill_and_measure(KEYS // 4, code.program("store.api")))
-        spreads = {name: each for name, each in found.items() if isinstance(each, dict) and "p99" in each}
-        return {f"{name}, {part}": each[part] for name, each in spreads.items() for part in ("p50", "p99")}
-
-    return turns.of_versions(percentiles, rounds=5)
-
-
-async def _fill_and_measure(keys: int, program: list[str] = PROGRAMS["balsa"]) -> dict[str, Any]:
-    async with running(("balsa",), {"balsa": program}) as clusters:
+async def _fill_and_measure(keys: int) -> dict[str, Any]:
+    async with running(("balsa",)) as clusters:
         await clusters["balsa"].fill(b"/large/", scaled(keys), VALUE_BYTES)
         return await _measure(clusters["balsa"])
 

@@ -14,16 +14,6 @@ with mock.patch.dict(os.environ):  # the package sets up its own process
     from bench import drivers, needs, quick, sizes
     from bench.apiserver import layers
 
-RELEASED = """
-after-load agreement apiserver apiserver-layers baseline-apiserver baseline-idle baseline-stall baseline-start
-baseline-start-brief baseline-store baseline-sweep busy-rollout ceilings cluster-growth cluster-largest
-cluster-load dashboard definitions dns egress envtest failover growth idle image-pods images ingress journal kit
-loads machine-loss machines many-machines peers-apiserver peers-store performance-page pods saved scale
-scheduling service-changes service-changes-userspace services snapshot startup store store-go store-go-large
-store-go-requests store-go-start store-large-requests store-memory store-requests store-stall store-steady sweep
-way-out writes
-"""
-NAMES = {*drivers.DRIVERS, *RELEASED.split(), *RELEASED.replace("baseline-", "former-").split()}
 PROFILE = """\
          9 function calls in 0.800 seconds
 
@@ -35,21 +25,10 @@ PROFILE = """\
 """
 
 
-@pytest.mark.parametrize("name", sorted(NAMES))
-def test_a_name_leads_to_functions_that_exist(name: str) -> None:
-    places = [drivers.DRIVERS[each][0].partition(":") for each, _ in drivers.called(name)]
-    assert places
-    assert all(callable(getattr(import_module(module), function or "run")) for module, _, function in places)
-
-
-@pytest.mark.parametrize("name", sorted(each for each in NAMES if each.startswith(("baseline-", "former-"))))
-def test_the_name_of_a_baseline_driver_chooses_a_baseline(name: str) -> None:
-    assert all(variables["BENCH_BASELINE"] for _, variables in drivers.called(name))
-
-
-def test_a_name_without_a_driver_is_refused() -> None:
-    with pytest.raises(LookupError, match="no such driver: scales"):
-        drivers.called("scales")
+@pytest.mark.parametrize("name", drivers.DRIVERS)
+def test_a_name_leads_to_a_function_that_exists(name: str) -> None:
+    module, _, function = drivers.DRIVERS[name][0].partition(":")
+    assert callable(getattr(import_module(module), function or "run"))
 
 
 def test_a_trial_shrinks_sizes_but_not_to_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
