@@ -97,7 +97,7 @@ def _files_below(directory: str) -> list[str]:
 
 
 def public_command() -> list[str]:
-    """Return the words that run this installation's `balsa` from any directory. A file that outlives a release, such
-    as a systemd unit, must call nothing else."""
+    """Return the words that run this installation's `balsa` from any directory. A file that outlives a release,
+    such as a systemd unit, must call nothing else."""
     may_be_of_user = not sys.flags.no_user_site and sys.prefix == sys.base_prefix  # pip install --user
     return [sys.executable, "-P" if may_be_of_user else "-I", "-m", "balsa_cluster"]

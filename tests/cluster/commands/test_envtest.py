@@ -24,23 +24,24 @@ def assets(sim, monkeypatch):
 
 
 def words_of(script):
-    return shlex.split(script.read_text().partition("*) exec ")[2].partition(' "$@"')[0])[5:]
+    return shlex.split(script.read_text().partition("*) exec ")[2].partition(' "$@"')[0])[2:]
 
 
 def test_each_choice_has_a_directory_of_its_own(sim, assets):
     plain = assets("")
     assert (names_in(plain), len(plain.name), assets("")) == (["etcd", "kube-apiserver"], 12, plain)
     assert (words_of(plain / "etcd"), (plain / "etcd").stat().st_mode & 0o777) == (
-        ["etcd", "", "0", "0"],
+        ["-m", "balsa_cluster", "envtest", "--", "etcd"],
         0o755,
     )
     (sim.directory / "kubectl").touch(0o755)
     full = assets("--scheduler --nodes 10000 --controllers '*, -garbage-collector-controller,namespace,'")
-    assert words_of(full / "kube-apiserver") == [
+    assert words_of(full / "kube-apiserver")[3:] == [
+        "--controllers=*,-garbage-collector,namespace",
+        "--nodes=10000",
+        "--scheduler",
+        "--",
         "kube-apiserver",
-        "*,-garbage-collector,namespace",
-        "1",
-        "10000",
     ]
     assert (full / "kubectl").readlink() == sim.directory / "kubectl"
 
