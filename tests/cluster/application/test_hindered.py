@@ -9,6 +9,7 @@ from node.runtime.process.shim import one_user
 from tests.support import builders
 
 WEB = builders.deployment(name="web")
+JOB = {**WEB, "kind": "Job"}
 UNTRUSTED = {"state": {"waiting": {"message": "x509: certificate signed by unknown authority"}}}
 ENDED = {"terminated": {"message": one_user.WHY}}
 STARTING = {"state": {"waiting": {"reason": "ContainerCreating"}}}
@@ -54,6 +55,7 @@ def test_an_old_failure_is_tried_again_and_a_new_one_ends_the_wait(container):
         pod(UNTRUSTED, deletionTimestamp="2027-01-01T00:00:00Z"),
         pod(UNTRUSTED, owner=("ReplicaSet", "web-two-7d9f")),
         pod(UNTRUSTED, ownerReferences=[]),
+        pod(UNTRUSTED, owner=("Job", "web")),
     ],
 )
 def test_any_other_pod_is_neither_deleted_nor_given_up(other):
@@ -65,9 +67,19 @@ def test_the_pod_of_a_newer_template_is_waited_for():
     assert looks([], [old], [old, pod(STARTING)], [old, pod(STARTING)]) == ([False] * 4, [])
 
 
-def test_a_job_keeps_its_pods_and_quick_polls_count_as_one():
-    job = {**WEB, "kind": "Job"}
-    assert looks(*[[pod(UNTRUSTED, owner=("Job", "web"))]] * 3, workload=job) == ([False] * 3, [])
+def test_a_new_failure_of_a_job_ends_the_wait_although_an_earlier_pod_has_failed():
+    failed, stuck = pod(STARTING, owner=("Job", "web")), pod(UNTRUSTED, owner=("Job", "web"))
+    failed["status"]["phase"] = "Failed"
+    assert looks([], *[[failed, stuck]] * 2, workload=JOB) == ([False, False, True], [])
+
+
+def test_a_job_keeps_its_pod_whose_old_failure_counts_only_if_it_lasts():
+    seen = [[pod(UNTRUSTED, owner=("Job", "web"))]] * 3
+    assert looks(*seen, workload=JOB) == ([False] * 3, [])
+    assert looks(*seen, workload=JOB, apart_s=300) == ([False, False, True], [])
+
+
+def test_quick_polls_count_as_one():
     assert looks([], *[[pod(UNTRUSTED)]] * 4, apart_s=0.25)[0] == [False] * 5
 
 
