@@ -291,6 +291,9 @@ class ProcessRuntime:
         if not sandbox.ready:
             raise CreateError(f"sandbox {sandbox_id} is not ready")
         image = self._images.resolve(config.image, bool(config.command))
+        if not image.layers and not sandbox.builds_views():
+            sandbox.retire()
+            raise CreateError("the pod's sandbox was started before an upgrade of Balsa, and is replaced")
         if not image.layers or any(
             mounts.is_host_path(it, sandbox.record.config.uid) for it in config.mounts
         ):
@@ -499,7 +502,7 @@ class ProcessRuntime:
 
 def _sandbox_status(sandbox: Sandbox) -> SandboxStatus:
     record = sandbox.record
-    state = SandboxState.READY if sandbox.ready else SandboxState.NOT_READY
+    state = SandboxState.READY if sandbox.ready and not sandbox.is_retired else SandboxState.NOT_READY
     return SandboxStatus(record.id, record.config, state, record.created_at_ns, tuple(record.ips))
 
 

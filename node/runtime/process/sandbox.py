@@ -127,6 +127,7 @@ class Sandbox:
         self.shim = ShimClient(directory)
         self.containers: dict[str, Container] = {}
         self.ready = False
+        self.is_retired = False  # Its shim still runs, but the pod needs a new sandbox.
         self._changed = changed
         self._ended = ended  # called for each container that ends
 
@@ -139,6 +140,7 @@ class Sandbox:
     def write_shim_config(self, isolation: Isolation, lifeline_pid: int) -> None:
         config = self.record.config
         document = {
+            "builds_views": True,
             "isolated": isolation.isolated,
             "own_user_namespace": isolation.own_user_namespace,
             "hostname": config.hostname[:64],
@@ -152,6 +154,18 @@ class Sandbox:
             "memory_volumes": [(v.host_path, v.size_bytes, v.group) for v in config.memory_volumes],
         }
         (self.directory / "shim.json").write_text(json.dumps(document))
+
+    def builds_views(self) -> bool:
+        """Tell whether the shim limits what the machine's programs see. A shim outlives an upgrade, and one of
+        Balsa 0.8.0 or earlier would show all of the machine's files, and make the shared ones writable."""
+        with contextlib.suppress(OSError, ValueError):
+            return "builds_views" in json.loads((self.directory / "shim.json").read_bytes())
+        return False
+
+    def retire(self) -> None:
+        """Report the sandbox as not ready, so that the agent stops its containers gracefully and replaces it."""
+        self.is_retired = True
+        self._changed()
 
     async def connect(self) -> None:
         """Mark the sandbox as ready, and subscribe to the container statuses that its shim reports. Raises

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from node.runtime.interface import ContainerState, SandboxState
+from node.runtime.interface import ContainerState, CreateError, SandboxState
 from node.runtime.process import limits
 from node.runtime.process.runtime import ProcessRuntime, kill_all
 from node.runtime.process.shim_client import ShimClient
@@ -185,3 +185,24 @@ async def test_a_stalled_shim_with_many_waiting_requests_is_not_taken_for_gone(
     finally:
         os.kill(shim_pid, signal.SIGCONT)
     assert found_pids == {shim_pid}
+
+
+@pytest.mark.integration
+async def test_a_shim_of_0_8_0_starts_none_of_the_machines_programs(
+    killed: dict[str, str], tmp_path: Path
+) -> None:
+    file = tmp_path / "runtime/sandboxes" / killed["sandbox"] / "shim.json"
+    file.write_text(
+        json.dumps({k: v for k, v in json.loads(file.read_text()).items() if k != "builds_views"})
+    )
+    runtime = ProcessRuntime(tmp_path / "runtime", NoNetwork())  # type: ignore[arg-type]
+    await runtime.start()
+    try:
+        assert (await runtime.pod_sandbox_status(killed["sandbox"])).state == SandboxState.READY
+        running = await runtime.container_status(killed["running"])
+        with pytest.raises(CreateError, match="before an upgrade"):
+            await runtime.create_container(killed["sandbox"], running.config)
+        assert (await runtime.pod_sandbox_status(killed["sandbox"])).state == SandboxState.NOT_READY
+        assert is_alive(running.pid)  # The agent stops it, with the pod's grace period.
+    finally:
+        await runtime.close()
