@@ -10,6 +10,7 @@ import hashlib
 import json
 import os
 import re
+import shlex
 import shutil
 from collections import Counter
 from collections.abc import Iterable, Iterator
@@ -23,7 +24,7 @@ from cluster.cluster_spec import ClusterSpec
 from cluster.components import COMPONENTS
 from cluster.errors import ClusterError
 from cluster.home import Home
-from cluster.lifecycle import changes, own_data, own_keys
+from cluster.lifecycle import changes, own_data, own_keys, shared_paths
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
 from cluster.role import Role
@@ -37,7 +38,7 @@ from control_plane.apiserver.storage import keys
 from node.images import export, pack
 from node.images.errors import InvalidName
 from node.images.layers import EMPTY
-from node.images.reference import normalise
+from node.images.reference import is_host, normalise
 from node.images.store import Name, Store, directory
 from node.images.stream import CHUNK_BYTES
 from store.client import StoreError
@@ -110,7 +111,7 @@ def save(home: Home, spec: ClusterSpec, path: Path, progress: Progress) -> Summa
         previous = keep_as_previous(path) if _is_of_other_cluster(path, home, spec, state) else None
     volumes = sum(not each.startswith("images/") for each in directories)
     left_out = [*_omissions_on_other_machines(spec, state), *_describe_omissions(spec, wanted, images)]
-    left_out += own.left_out
+    left_out += [*own.left_out, *_omissions_of_upgrade(home)]
     if unknown := [key for key in state.values if not (keys.split(key) or objects.LEFT_OUT.match(key))]:
         left_out.append(f"keys of kinds that Balsa does not serve: {own_keys.named(unknown)}")
     if links := sorted(
@@ -285,9 +286,16 @@ def _omissions_on_other_machines(spec: ClusterSpec, state: State) -> Iterator[st
         yield f"the data of the volumes {', '.join(volumes)}; in a copy, their pods wait for those machines"
 
 
+def _omissions_of_upgrade(home: Home) -> Iterator[str]:
+    """Name the paths that an upgrade has shared. No setting lists them, and a copy does not share them."""
+    if paths := sorted(shared_paths.current(home)):
+        mounts = shlex.quote(",".join(f"{each}:{each}" for each in paths))
+        yield f"the data in {', '.join(paths)}; to share these paths with a copy, start it with --mounts {mounts}"
+
+
 def _describe_omissions(spec: ClusterSpec, wanted: set[str], images: list[Image]) -> Iterator[str]:
     saved = {name.name for image in images for name in image.names}
-    if missing := sorted(_normalize_image_names(wanted) - saved):
+    if missing := sorted(each for each in _normalize_image_names(wanted) - saved if not is_host(each)):
         yield f"images that are not on this machine: {', '.join(missing)}"
     own_flags = settings.further_flags(spec)
     if flags := [f"{name}={flag.partition('=')[0]}" for name, given in own_flags.items() for flag in given]:

@@ -23,6 +23,7 @@ from cluster.snapshots.restore import State
 from cluster.state import pod_rights, spec_file, unfinished_restore
 from control_plane.api import machines
 from control_plane.api.machines import Server
+from node.agent.volumes import path_record
 from node.images.store import Store
 from tests.node.images.build import Image, layer
 from tests.node.images.test_packed import load
@@ -208,6 +209,19 @@ def test_images_that_are_missing_or_not_whole_and_flags_are_named(running, tmp_p
         "images that are not on this machine: r.test/half:1",
         "the flags of components: node=--max-pods",
     ]
+
+
+def test_the_machines_programs_are_no_missing_image(running):
+    running.values = stored("shop.example/shops", "a", parts=[{"image": "balsa.internal/host"}])
+    assert running.save()[0].left_out == []
+
+
+def test_the_paths_that_an_upgrade_has_shared_are_named(running):
+    (node := running.home.nodes / "node-1").mkdir(parents=True)
+    path_record.write(node, path_record.Record(shared=["/srv/a", "/srv/b c"]))
+    (omission,) = running.save()[0].left_out
+    assert omission.startswith("the data in /srv/a, /srv/b c;")
+    assert omission.endswith("--mounts '/srv/a:/srv/a,/srv/b c:/srv/b c'")
 
 
 def test_a_named_draft_becomes_the_file(running, monkeypatch):
