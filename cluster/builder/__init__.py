@@ -3,6 +3,7 @@
 
 own               one try at a build, and the way in
 container         the container in which the builder runs
+network           its network
 cache             its storage, which all clusters of a user share
 session           what both builders have in common
 buildkit          BuildKit's command lines and settings, and what its output means (pure)

@@ -1,6 +1,6 @@
 """One container on Balsa's own runtime, outside any cluster, in which commands can be run.
 
-It has the network of this process, and ends with this process, also if that is killed.
+It has a network of its own (network.py), and ends with this process, also if that is killed.
 """
 
 from __future__ import annotations
@@ -11,9 +11,10 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from cluster.builder import buildah
+from cluster.builder import buildah, network
 from cluster.errors import ClusterError
 from cluster.home import Home
+from node.dns import resolv_conf
 from node.images.interface import PullMode
 from node.images.store import Store
 from node.network.loopback import LoopbackNetwork
@@ -31,7 +32,7 @@ from node.runtime.process.runtime import ProcessRuntime, kill_all
 
 _NAME = buildah.HOSTNAME
 _INPUTS_BYTES = 256 << 20
-_OF_THE_HOST = ("/etc/resolv.conf", "/sys/fs/cgroup")  # runc has to find cgroups, though it makes none
+_OF_THE_HOST = ("/sys/fs/cgroup",)  # runc has to find cgroups, though it makes none
 # The builder mounts each step's files. It drops this capability before it runs the step.
 _SECURITY = SecurityContext(run_as_user=0, add_capabilities=("SYS_ADMIN",))
 
@@ -55,17 +56,28 @@ async def running(
     root: Path, home: Home, store: Store, image: str, mounts: Sequence[Mount], environment: Mapping[str, str]
 ) -> AsyncIterator[Container]:
     """Run a container of an image in the store, with `root` for its files. Raises ClusterError, RuntimeError_."""
-    network = LoopbackNetwork(root, _NAME, "", "10.0.0.0/24")
-    network.lifeline_pid = os.getpid()
+    of_runtime = LoopbackNetwork(root, _NAME, "", "10.0.0.0/24")
+    of_runtime.lifeline_pid = os.getpid()
     images = ImageStore(root / "images", store, PullMode.ALWAYS, owner=root)
-    runtime = ProcessRuntime(root, network, [home.root], images)
+    runtime = ProcessRuntime(root, of_runtime, [home.root], images)
     try:
         await runtime.start()
         if images.obstacle:
             raise ClusterError(
                 f"no builder can run on this machine, where {images.obstacle}; see `balsa doctor`"
             )
-        yield await _start(runtime, root, image, mounts, environment)
+        async with network.opened(environment) as own:
+            of_runtime.host_netns_path = own.path
+            (resolver := root / "resolv.conf").write_text(own.resolv_conf)
+            resolver.chmod(0o644)
+            mounts = [Mount(resolv_conf.HOST_FILE, str(resolver), read_only=True, of_node=True), *mounts]
+            try:
+                yield await _start(runtime, root, image, mounts, environment)
+            except ClusterError as error:
+                if not own.obstacle:
+                    raise
+                why = f"the build's steps have no network on this machine: {own.obstacle}; see `balsa doctor`"
+                raise type(error)(f"{error}\n{why}") from error
     finally:
         await runtime.close()
         kill_all(root)

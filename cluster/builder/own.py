@@ -21,13 +21,10 @@ from cluster.cluster_file.description import Build
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import builds
-from node import linux
 from node.images.concurrency import locked
 from node.images.errors import ImagesError, InUse
 from node.images.reference import normalise
 from node.images.store import Store
-from node.network.rtnetlink import Rtnetlink
-from node.offline import is_offline
 from node.runtime.interface import Mount, RuntimeError_
 
 IMAGE_VARIABLE = "BALSA_BUILDER_IMAGE"
@@ -44,8 +41,7 @@ def attempt(wanted: Build, home: Home, store: Store, waiting: Callable[[str], No
     """Build an image into the store and return "", or return the name of an image that has to be pulled first.
     `image` is that of the builder; the default is the first of `images` that the store has.
 
-    The process must have the rights of pods, and ends afterwards: offline, it loses its network.
-    Raises ClusterError.
+    The process must have the rights of pods. Raises ClusterError.
     """
     try:
         store.create()
@@ -79,10 +75,6 @@ async def _in_container(
         Mount(buildah.CONTEXT, str(wanted.context.resolve()), read_only=not is_copy, of_node=is_copy),
         Mount(buildah.CACHE, str(opened.mounted), of_node=True),
     ]
-    if is_offline():
-        linux.unshare(linux.CLONE_NEWNET)
-        with Rtnetlink() as links:
-            links.set_up("lo")
     async with (
         asyncio.timeout(builds.TIMEOUT_S),
         locked(store.lock_file, fcntl.LOCK_SH),

@@ -6,15 +6,14 @@ import asyncio
 import json
 import os
 import tarfile
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from pathlib import Path
 from types import SimpleNamespace
-from unittest.mock import MagicMock
 
 import pytest
 
 from cluster import cli
-from cluster.builder import buildah, cache, container, own, session
+from cluster.builder import buildah, cache, container, network, session
 from cluster.cluster_file import reader
 from cluster.commands import project_file
 from cluster.errors import ClusterError
@@ -89,7 +88,6 @@ def fake(tmp_path, monkeypatch):
         monkeypatch.setenv(f"BALSA_{name}", str(value))
     monkeypatch.setattr(builds, "builder", lambda: builds.OWN)
     monkeypatch.setattr(pod_rights, "call", lambda work: work())
-    monkeypatch.setattr(own, "is_offline", lambda: False)
     monkeypatch.setattr(container, "running", made.running)
     monkeypatch.setattr(Unpacker, "unpack", unpack)
     made.load("builder", b"builder")
@@ -129,13 +127,6 @@ def test_a_failure_shows_its_step_as_text_without_secrets(fake, monkeypatch, cap
     assert ("KEY" in fake.environment, fake.store.name_of(MADE)) == (False, None)
 
 
-def test_offline_the_steps_lose_the_network(fake, monkeypatch):
-    monkeypatch.setattr(own, "is_offline", lambda: True)
-    monkeypatch.setattr(own, "Rtnetlink", MagicMock())
-    monkeypatch.setattr(own.linux, "unshare", fake.verbs.append)
-    assert (build(), fake.verbs[0]) == (0, own.linux.CLONE_NEWNET)
-
-
 async def test_the_container_sees_no_state_has_no_privileges_and_ends_with_its_process(tmp_path, monkeypatch):
     class Runtime(FakeRuntime):
         def __init__(self, _root, network, hidden, _images):
@@ -143,11 +134,16 @@ async def test_the_container_sees_no_state_has_no_privileges_and_ends_with_its_p
             self.given, self.sandbox_root = (network.lifeline_pid, hidden), Path
 
     monkeypatch.setattr(container, "ProcessRuntime", Runtime)
+    monkeypatch.setattr(network, "opened", lambda _: nullcontext(network.Network("", "", "no nftables")))
     monkeypatch.setattr(container, "kill_all", (killed := []).append)
     async with container.running(tmp_path, Home(tmp_path / "state"), Store(tmp_path), "a", [], {}) as running:
         assert running.runtime.given == (os.getpid(), [tmp_path / "state"])
         assert not running.runtime.containers[running.id].config.security.privileged
     assert killed == [tmp_path]
+    (again := tmp_path / "again").mkdir()
+    with pytest.raises(ClusterError, match=r"RUN failed\nthe build's steps have no network .*: no nftables"):
+        async with container.running(again, Home(again / "state"), Store(again), "a", [], {}):
+            raise ClusterError("RUN failed")
 
 
 def test_a_base_that_is_missed_twice_ends_the_build(fake):
