@@ -25,8 +25,8 @@ _CHOICE = (
 
 
 async def require_choice(home: Home, spec: ClusterSpec) -> None:
-    """Raise ClusterError if a cluster that is new in an etcd would discard the history of other programs' keys,
-    and the user has not chosen that. Also raises StoreError."""
+    """Raise ClusterError if a cluster would begin to discard the history of other programs' keys, and the
+    user has not chosen that. Also raises StoreError."""
     if _interval(spec):
         return
     async with own_data.plain_access(home, spec).client() as client:

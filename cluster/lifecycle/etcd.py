@@ -127,6 +127,11 @@ def _check_version(status: StatusResponse) -> None:
         raise ClusterError(f"{status.endpoint} is etcd {status.version}, and Balsa needs 3.4 or newer")
 
 
+def require_choice_to_compact(home: Home, spec: ClusterSpec) -> None:
+    """Do what `compaction.require_choice` does, for a cluster that has left compaction to the user so far."""
+    ask(StoreAccess.of(home, spec), lambda _: compaction.require_choice(home, spec))
+
+
 def compaction_warning(home: Home, spec: ClusterSpec) -> str:
     """Return the warning of `compaction.warning` for a cluster's existing etcd, or "". Raises ClusterError."""
     return ask(own_data.plain_access(home, spec), lambda client: compaction.warning(client, spec))

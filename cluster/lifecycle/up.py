@@ -107,6 +107,7 @@ def up(
         instances.restore(home)
         adaptation.adapt(home, request, progress, check=lambda: specification(home, request))
         _check_egress(home, request)
+        _check_compaction(home, request)
         try:
             upgrade.upgrade(home, began, progress, check=lambda: specification(home, request))
         except StoreRefuses:
@@ -123,6 +124,16 @@ def _check_egress(home: Home, request: ChangeRequest) -> None:
     """Refuse `--egress off` for an existing cluster where it cannot be enforced, before anything is restarted."""
     if (stored := spec_file.load(home)) is not None:
         egress_limits.require_enforced(home, changes.apply(stored, request))
+
+
+def _check_compaction(home: Home, request: ChangeRequest) -> None:
+    """Refuse a reset that would begin to compact the history of other programs in an existing etcd."""
+    if (stored := spec_file.load(home)) is None or not stored.is_compaction_off():
+        return
+    if (wanted := changes.apply(stored, request)).etcd_servers and not wanted.is_compaction_off():
+        from cluster.lifecycle import etcd
+
+        etcd.require_choice_to_compact(home, wanted)
 
 
 def _shared_settings_trial(home: Home, request: ChangeRequest) -> contextlib.AbstractContextManager[None]:

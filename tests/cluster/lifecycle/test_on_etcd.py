@@ -187,6 +187,16 @@ def test_own_keys_that_conflict_with_the_etcd_stay_behind_and_the_cluster_moves(
     assert sim.home.is_running()
 
 
+def test_a_reset_does_not_begin_to_compact_the_history_of_other_programs(sim, stores):
+    stores.etcd.put({"app/theirs": "1"})
+    interval = "apiserver=--etcd-compaction-interval"
+    sim.up(f"{SMALL.removeprefix('--stores 1')} --nodes 0 {ETCD} --flag {interval}=0")
+    assert "nothing was changed. Choose who compacts" in sim.balsa(f"up --reset {interval}")
+    assert sim.spec.is_compaction_off()
+    sim.up(f"--flag {interval}=5m")
+    assert not sim.spec.is_compaction_off()
+
+
 def test_a_move_that_is_repeated_keeps_the_stores_earlier_data(sim, stores):
     sim.up(f"{SMALL.removeprefix('--stores 1')} --nodes 0 {ETCD}")
     (sim.home.stores / "store-1/member/wal/earlier").mkdir(parents=True)
