@@ -190,7 +190,7 @@ def docker_in_pod(laptop: Laptop) -> None:
     """Rootless, Docker runs a container inside a pod's limits, and `kubectl debug` shows the node."""
     shell = laptop.log_in()
     shell.run("balsa doctor", ENFORCED)
-    shell.run(f'BALSA_OFFLINE=1 balsa up {SMALLEST} --mounts /opt/guest:/opt/guest')
+    shell.run(f"BALSA_OFFLINE=1 balsa up {SMALLEST} --mounts /opt/guest:/opt/guest")
     shell.run('eval "$(balsa env)"')
     shell.until("kubectl apply --filename /opt/guest/docker.yaml")
     inside = "kubectl exec docker --"

@@ -13,7 +13,7 @@ from tests.reach.verdict import Reach
 from tests.support import foreground
 
 ROOT = Path(__file__).parents[2]
-MAX_EXCEPTIONS = 6  # lower it when one goes, and never raise it
+MAX_EXCEPTIONS = 5  # lower it when one goes, and never raise it
 
 
 @pytest.mark.parametrize(

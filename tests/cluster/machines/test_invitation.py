@@ -15,6 +15,8 @@ from component_base.encodings import yaml_text
 from tests.cluster.simulated.cluster import SMALL
 from tests.support.tables import text
 
+KUBECTL = "kubectl --kubeconfig HOME/kubeconfig"
+
 
 def test_a_token(sim, monkeypatch):
     monkeypatch.setattr(secrets, "choice", lambda letters: letters[-1])
@@ -34,8 +36,8 @@ def test_a_token(sim, monkeypatch):
     assert re.sub("[0-9a-f]{64}", "…", sim.balsa("token --ttl 1h")) == (
         "balsa join 192.0.2.1:7443 --token 999999.9999999999999999 --discovery-token-ca-cert-hash "
         "sha256:…\n"
-        "2> # valid until 2027-01-15T09:00:51Z; this ends it sooner: kubectl delete secret -n "
-        "kube-system bootstrap-token-999999\n"
+        "2> # valid until 2027-01-15T09:00:51Z; this ends it sooner: "
+        f"{KUBECTL} delete secret -n kube-system bootstrap-token-999999\n"
     )
     assert sim.get("secrets", "bootstrap-token-999999", "kube-system")["stringData"] == {
         "token-id": "999999",
@@ -68,15 +70,15 @@ def test_a_kubeconfig_for_somebody_else(sim, monkeypatch):
     for role in ("view", "edit"):
         sim.put("rbac.authorization.k8s.io/v1/clusterroles", role)
     sim.put("namespaces", "shop")
-    assert sim.balsa("kubeconfig --user jane").partition("2> ")[2] == text("""
+    assert sim.balsa("kubeconfig --user jane").partition("2> ")[2] == text(f"""
         # jane has the role view until 2027-02-14T08:00:10Z
-        2> # this ends it sooner: kubectl delete clusterrolebinding balsa:guest:jane:abababab
+        2> # this ends it sooner: {KUBECTL} delete clusterrolebinding balsa:guest:jane:abababab
         2> # it works on this machine only, since the cluster was started without --listen
     """)
     file, _, notes = sim.balsa("kubeconfig --user joe --role edit -n shop --valid-for 1h").partition("2> ")
     assert notes.splitlines()[:2] == [
         "# joe has the role edit until 2027-01-15T09:00:10Z",
-        "2> # this ends it sooner: kubectl delete rolebinding -n shop balsa:guest:joe:abababab",
+        f"2> # this ends it sooner: {KUBECTL} delete rolebinding -n shop balsa:guest:joe:abababab",
     ]
     (sim.directory / "joe").write_text(file)
     config = KubeConfig.load(sim.directory / "joe")
