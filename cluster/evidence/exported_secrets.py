@@ -11,6 +11,7 @@ from cluster.evidence.mask import values_of
 from cluster.home import Home
 from cluster.past import journals
 from control_plane.api.meta import Object
+from control_plane.journal.encoder import SECRETS
 from control_plane.journal.segment import Entry
 
 # These kinds change often, and define no secrets.
@@ -24,15 +25,18 @@ def of_objects(objects: Iterable[Object]) -> Iterator[bytes]:
 
 
 def of_journal(home: Home) -> tuple[set[bytes], bool]:
-    """Return the secrets in all versions of all objects, and whether the journal has shown every Secret."""
+    """Return the secrets in all versions of the Secrets and of the exported objects, and whether the journal has
+    shown every Secret."""
     values: set[bytes] = set()
     is_complete = False
     with suppress(*UNREADABLE):
         journal = journals.of_cluster(home)
         unread = 0
+        exported = {segment.path for segment in journals.newest_segments(home)}
         for segment in journal.segments():
             for entry in segment.entries(on_damage=journals.warn):
-                if entry.value is None or _has_no_new_secret(entry):
+                is_wanted = segment.path in exported or entry.object.startswith(SECRETS)
+                if entry.value is None or not is_wanted or _has_no_new_secret(entry):
                     continue
                 try:
                     values.update(of_objects([journal.read(entry.object, entry.value)]))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
@@ -17,9 +17,11 @@ from control_plane.api.meta import Object
 from control_plane.journal import BadJournal, Journal, NoKey, rewriting
 from control_plane.journal.catch_up import catch_up
 from control_plane.journal.change import Decrypt
+from control_plane.journal.segment import Segment
 
 ENCRYPTION_FLAG = "--encryption-provider-config="
-MAX_COPY_BYTES = 64 * 1024 * 1024
+# A copy has to decode and mask every change, so this bounds its time as well as its size.
+MAX_COPY_BYTES = 16 * 1024 * 1024
 
 
 @cache  # a file is read several times, and each warning is printed once
@@ -76,15 +78,22 @@ def copy(home: Home, directory: Path, change: Callable[[Object], Object]) -> Non
     directory.mkdir(exist_ok=True)
     if home.journal.exists() and directory.samefile(home.journal):
         return
-    size = 0
     with suppress(BadJournal):
         for segment in Journal(directory).segments():
             segment.path.unlink()
-        for segment in reversed(Journal(home.journal).segments()):
+        for segment in newest_segments(home):
             with (directory / segment.path.name).open("wb") as file:
-                size += sum(map(file.write, rewriting.rewritten(segment, change, warn)))
-            if size > MAX_COPY_BYTES:
-                break
+                file.writelines(rewriting.rewritten(segment, change, warn))
+
+
+def newest_segments(home: Home) -> Iterator[Segment]:
+    """Yield the files of the journal that a copy has, the newest first. Raises BadJournal, OSError."""
+    size = 0
+    for segment in reversed(Journal(home.journal).segments()):
+        yield segment
+        size += segment.path.stat().st_size
+        if size > MAX_COPY_BYTES:
+            return
 
 
 def _load_decrypter(config: Path) -> Decrypt:
