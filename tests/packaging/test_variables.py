@@ -42,6 +42,7 @@ COMPUTED = {
     "balsa_cluster/pytest_plugin.py": "the mark of a sweep",
     "balsa_cluster/pytest_session.py": "the mark of a sweep",
     "balsa_cluster/pytest_store.py": "it removes etcdctl's",
+    "cluster/commands/chaos.py": "it only removes those of another store",
     "cluster/commands/dashboard.py": "whether there is a display",
     "cluster/commands/env.py": "it prints only the names",
     "cluster/commands/image/build.py": "a build's arguments: tests/cluster/builder/test_builder.py",

@@ -306,7 +306,7 @@ def test_data_on_a_node_that_nobody_has_given_up_is_kept(sim, flag, kept):
     (sim.home.nodes / "node-3/host/empty").mkdir(parents=True)
     write("host")
     sim.clock.after(0.2, lambda: write("local-volumes"))  # after the command has looked for volumes
-    assert "on node-2 is kept in HOME/nodes/node-removed/node-2," in sim.balsa(f"up --nodes 1 {flag}")
+    assert "on node-2 is kept in HOME/nodes/node-removed/node-2\n" in sim.balsa(f"up --nodes 1 {flag}")
     assert [each.read_text() for each in sorted(sim.home.nodes.glob("node-removed/*/*/db/rows"))] == kept
     assert not any(sim.home.nodes.glob("**/node-3"))
 

@@ -186,7 +186,7 @@ def test_what_stands_between_a_machine_and_its_cluster(sim, first):
     assert not sim.home.is_running()
     assert sim.balsa("leave") == text("""
         this machine has left the cluster, and HOME is tidied up
-        the cluster could not be told; there, type: kubectl delete node far
+        the cluster could not be told, so delete the Node far there
     """)
 
 
