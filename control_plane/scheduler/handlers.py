@@ -95,11 +95,14 @@ class Handlers:
 
     def _on_pod_bound(self, obj: Object) -> None:
         uid = meta.uid_of(obj)
+        is_elsewhere = self._nominator.node_of(uid) not in ("", _node_of(obj))
         self._nominator.forget(uid)
         if not self._cache.is_assumed(uid):
             self._queue.delete(uid)
         self._cache.add_pod(pod_info(obj))
         self._queue.happened(ClusterEvent(Kind.ASSIGNED_POD, Action.ADD), None, obj)
+        if is_elsewhere:
+            self._emit_pod_deleted(obj)
 
     def _pending_updated(self, old: Object, new: Object) -> None:
         """Handle an update of an unscheduled pod.

@@ -31,7 +31,7 @@ from typing import Any
 
 from control_plane.api.meta import Object
 from control_plane.client.clock import Clock
-from control_plane.scheduler.framework.events import EVERYTHING, ClusterEvent, Interest, Kind
+from control_plane.scheduler.framework.events import EVERYTHING, ClusterEvent, Interest
 from control_plane.scheduler.framework.pod_info import PodInfo
 from control_plane.scheduler.framework.status import Status
 
@@ -242,10 +242,7 @@ class SchedulingQueue:
         if not self._parked:
             return
         interested: dict[tuple[str, frozenset[str]], bool] = {}
-        own = (old or {}).get("metadata", {}).get("uid") if event.kind is Kind.ASSIGNED_POD else None
         for queued in list(self._parked.values()):
-            if queued.pod.uid == own:
-                continue  # the room that a pod itself has freed does not help it
             group = (queued.pod.scheduler_name, queued.rejected_by)
             if group not in interested:
                 interested[group] = any(True for _ in self._hints(queued, event))
@@ -395,4 +392,5 @@ def _matters(old: Object, new: Object) -> bool:
 
 
 def _claim_names(pod: Object) -> object:
-    return (pod.get("status") or {}).get("resourceClaimStatuses")
+    status = pod.get("status") or {}
+    return status.get("resourceClaimStatuses"), status.get("extendedResourceClaimStatus")

@@ -36,6 +36,7 @@ from control_plane.scheduler.extended import Consultation
 from control_plane.scheduler.extenders import ExtenderError, Extenders
 from control_plane.scheduler.failures import FailureHandler
 from control_plane.scheduler.framework.annotations import group_of
+from control_plane.scheduler.framework.events import Action, ClusterEvent, Kind
 from control_plane.scheduler.framework.fit_error import FitError
 from control_plane.scheduler.framework.interface import CycleState, Nodes, Workloads
 from control_plane.scheduler.framework.pod_info import PodInfo
@@ -326,7 +327,10 @@ class Scheduler:
         assumed = pod.on(placement.node_name)
         self.cache.assume(assumed)
         # From now on it counts as a pod of its node, and must not count as nominated too.
+        is_elsewhere = self.nominator.node_of(pod.uid) not in ("", placement.node_name)
         self.nominator.forget(pod.uid)
+        if is_elsewhere:
+            self.queue.happened(ClusterEvent(Kind.ASSIGNED_POD, Action.DELETE), pod.pod, None)
         if not self._reserve_and_permit(profile, queued, assumed, placement):
             return None
         if self.waiting.holds(pod.uid) or profile.has_pre_bind_work(

@@ -243,7 +243,7 @@ class InterPodAffinity(PreFilterPlugin, FilterPlugin, ScorePlugin):
         nodes = Action.ADD | Action.UPDATE_NODE_LABEL
         return (
             Interest(ClusterEvent(Kind.ASSIGNED_POD, pods), self._pod_hint),
-            Interest(ClusterEvent(Kind.NODE, nodes), _node_hint),
+            Interest(ClusterEvent(Kind.NODE, nodes)),
             Interest(ClusterEvent(Kind.NAMESPACE, Action.UPDATE_OTHER), _namespace_hint),
         )
 
@@ -278,12 +278,6 @@ def _tally(tally: Tally, key: str, labels: Mapping[str, str], by: int) -> None:
 
 def _any_domain_has_pods(tally: Tally, keys: Iterable[str], labels: Mapping[str, str]) -> bool:
     return any(tally.get((key, labels[key]), 0) > 0 for key in keys if key in labels)
-
-
-def _node_hint(pod: PodInfo, old: Object | None, new: Object | None) -> bool:
-    """Tell whether a node has all the topology labels that the pod's required affinity names."""
-    labels = ((new or {}).get("metadata") or {}).get("labels") or {}
-    return all(term.topology_key in labels for term in pod.required_affinity)
 
 
 def _namespace_hint(pod: PodInfo, old: Object | None, new: Object | None) -> bool:

@@ -62,4 +62,5 @@ class VolumeZone(PreFilterPlugin, FilterPlugin):
             Interest(ClusterEvent(Kind.NODE, Action.ADD | Action.UPDATE_NODE_LABEL)),
             Interest(ClusterEvent(Kind.PERSISTENT_VOLUME_CLAIM, changed)),
             Interest(ClusterEvent(Kind.PERSISTENT_VOLUME, changed)),
+            Interest(ClusterEvent(Kind.STORAGE_CLASS, Action.ADD)),
         )

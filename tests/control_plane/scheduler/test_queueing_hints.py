@@ -75,12 +75,18 @@ FOLLOWED: dict[str, dict[str, str]] = {
         "PersistentVolumeClaim": CHANGES,
         "PersistentVolume": CHANGES,
         "StorageClass": CHANGES,
+        "CSINode": CHANGES,
         "CSIDriver": CHANGES,
         "CSIStorageCapacity": CHANGES,
         "Node": LABELS,
     },
     "VolumeRestrictions": {"AssignedPod": "DELETE", "Node": "ADD", "PersistentVolumeClaim": CHANGES},
-    "VolumeZone": {"Node": LABELS, "PersistentVolumeClaim": CHANGES, "PersistentVolume": CHANGES},
+    "VolumeZone": {
+        "Node": LABELS,
+        "PersistentVolumeClaim": CHANGES,
+        "PersistentVolume": CHANGES,
+        "StorageClass": "ADD",
+    },
 }
 
 
@@ -147,12 +153,20 @@ FIT = "NodeResourcesFit"
         "room for no pod": (FIT, pod(), node("n", pods=0), False),
         "unknown size": (FIT, pod(cpu="100"), None, True),
         "in a zone": ("InterPodAffinity", NEAR_WEB, node("n", labels={ZONE: "a"}), True),
-        "in no zone": ("InterPodAffinity", NEAR_WEB, node("n"), False),
         "in no zone to avoid": ("InterPodAffinity", FAR_FROM_WEB, node("n"), True),
     },
 )
 def test_a_new_node(plugin: str, waiting: Object, added: Object | None, expected: bool) -> None:
     assert is_woken(plugin, waiting, ClusterEvent(Kind.NODE, Action.ADD), new=added) is expected
+
+
+def test_a_node_that_changes_its_zone_may_end_a_conflict_without_meeting_the_affinity() -> None:
+    near = {"labelSelector": {"matchLabels": DB}, "topologyKey": "rack"}
+    far = {"labelSelector": {"matchLabels": WEB}, "topologyKey": ZONE}
+    required = "requiredDuringSchedulingIgnoredDuringExecution"
+    waiting = pod(affinity={"podAffinity": {required: [near]}, "podAntiAffinity": {required: [far]}})
+    old, new = node("n", labels={ZONE: "a"}), node("n", labels={ZONE: "b"})
+    assert is_woken("InterPodAffinity", waiting, ClusterEvent(Kind.NODE, Action.UPDATE_NODE_LABEL), old, new)
 
 
 def listening(port: int, **more: str) -> Object:

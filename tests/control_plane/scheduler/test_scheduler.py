@@ -400,6 +400,26 @@ async def test_a_promise_ends_where_the_pod_is_assumed() -> None:
     await cluster.stop()
 
 
+@pytest.mark.parametrize("is_bound_by_hand", [False, True])
+async def test_reserved_room_is_offered_again_when_its_pod_is_bound_elsewhere(
+    cluster: Cluster, is_bound_by_hand: bool
+) -> None:
+    vip = pod("vip", cpu="3", priority=10, preemptionPolicy="Never")
+    cluster.add(node("n1", cpu="2"), vip)
+    await settle()
+    cluster.scheduler.nominator.nominate(pod_info(cluster.pod("vip")), "n1")
+    cluster.add(pod("small", cpu="1"))
+    await settle()
+    assert not cluster.pod("small")["spec"].get("nodeName")
+    if is_bound_by_hand:
+        obj = cluster.pod("vip")
+        cluster.api.update(PODS, {**obj, "spec": {**obj["spec"], "nodeName": "n2"}})
+    else:
+        cluster.add(node("n2", cpu="3"))
+    await settle()
+    assert [cluster.pod(each)["spec"].get("nodeName") for each in ("vip", "small")] == ["n2", "n1"]
+
+
 async def test_promises_follow_the_status(cluster: Cluster) -> None:
     """But one made here stands until the status has told of it."""
     nominator = cluster.scheduler.nominator
@@ -415,7 +435,7 @@ async def test_promises_follow_the_status(cluster: Cluster) -> None:
 
     assert await reported(nominatedNodeName="n1") == "n1"
     assert await reported(message="something else") == "n1"
-    assert await reported(nominatedNodeName="n2") == "n2"
+    assert await reported(nominatedNodeName="n2") == ""  # It was tried again, and no node can hold it.
     assert await reported(nominatedNodeName="") == ""
     nominator.nominate(pod_info(cluster.pod("vip")), "n1")
     assert await reported(message="yet something else") == "n1"
