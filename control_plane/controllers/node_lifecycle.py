@@ -17,10 +17,9 @@ from typing import Any, ClassVar
 
 from component_base.program.tasks import gather_all
 from component_base.program.timeouts import AdaptiveTimeout
-from control_plane.api import differences, meta, skipped_time
+from control_plane.api import meta, skipped_time
 from control_plane.api.errors import StatusError, is_conflict, is_not_found
 from control_plane.api.meta import Object
-from control_plane.api.register.components import PODS_OF_SILENT_NODE
 from control_plane.client.errors import ConnectionFailed
 from control_plane.client.gvr import LEASES, NODES, PODS
 from control_plane.client.workers import RequeueAfter
@@ -166,6 +165,8 @@ class NodeLifecycleController(Controller):
         pods.index_by_node(self.pods)
         self.heartbeats: dict[str, Heartbeat] = {}
         self._registered: set[str] = set()
+        # Kubernetes marks a node's pods as not ready only if the node was ready when it fell silent.
+        self._silent_while_not_ready: set[str] = set()
         self.zones = Zones(context.options)
         self._outage_ended_s = -math.inf  # when a node was ready again after none was
         self._asking_timeout = AdaptiveTimeout(ASKING_TIMEOUT_S, LONGEST_ASKING_S)
@@ -192,12 +193,13 @@ class NodeLifecycleController(Controller):
             self.zones.observe(node)
         ready = meta.condition(node, "Ready") or {}
         # A node that is heard from reports its pods' readiness itself, even while it is not ready.
-        if is_silent:
+        if is_silent and key not in self._silent_while_not_ready:
             # Neither write waits for the other, since a webhook on the failed node may block one of them.
             await gather_all(self._sync_taints_and_labels(node, now), self._unready_pods(key, now))
         else:
             await self._sync_taints_and_labels(node, now)
         if ready.get("status") == "True":
+            self._silent_while_not_ready.discard(key)
             return max(options.node_monitor_period_s, left_s)
         return options.node_monitor_period_s
 
@@ -280,9 +282,8 @@ class NodeLifecycleController(Controller):
             self.record(
                 node, NORMAL, "NodeNotReady", f"Node {meta.name_of(node)} status is now: NodeNotReady"
             )
-        was_not_ready = (meta.condition(node, "Ready") or {}).get("status") == "False"
-        if was_not_ready and any(map(pods.is_ready, self.pods.by_index(pods.BY_NODE, meta.name_of(node)))):
-            self.record(node, WARNING, differences.REASON, PODS_OF_SILENT_NODE.text)
+        if (meta.condition(node, "Ready") or {}).get("status") == "False":
+            self._silent_while_not_ready.add(meta.name_of(node))
         status: dict[str, Any] = {**(node.get("status") or {}), "conditions": conditions}
         return await self.client.update(NODES, {**node, "status": status}, "status")
 
@@ -317,6 +318,7 @@ class NodeLifecycleController(Controller):
         name = meta.name_of(node)
         self.zones.forget(name)
         self._registered.discard(name)
+        self._silent_while_not_ready.discard(name)
         self.record(node, NORMAL, "RemovingNode", f"Node {name} event: Removing Node {name} from Controller")
         self.enqueue(node)
 

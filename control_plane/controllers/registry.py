@@ -4,7 +4,6 @@ Kubernetes has it too."""
 from __future__ import annotations
 
 from component_base.program import logs
-from control_plane.api.register.components import CONTROLLER_NAMED_TWICE
 from control_plane.controllers import kubernetes_names
 from control_plane.controllers.bootstrap_tokens import BootstrapSigner, TokenCleaner
 from control_plane.controllers.certificates import (
@@ -118,6 +117,7 @@ def enabled(selection: str) -> list[type[Controller]]:
     """Return the controllers that `--controllers` selects: `*` is all, `name` adds one and `-name` removes one.
 
     A name is a controller's own, or one that kube-controller-manager takes. Raises ValueError for any other.
+    The first entry that names a controller decides.
     """
     words = [each.strip() for each in selection.split(",") if each.strip()]
     own = {each.name: each.name for each in CONTROLLERS}
@@ -128,9 +128,5 @@ def enabled(selection: str) -> list[type[Controller]]:
         raise ValueError(f"unknown controllers: {', '.join(unknown)}; known: {', '.join(sorted(own))}")
     for name in sorted(kubernetes_names.ABSENT.intersection(words)):
         _log.warning("this controller of Kubernetes does not run here", controller=name)
-    for position, word in enumerate(words):
-        if f"-{word}" in words[position:] and f"-{word}" not in words[:position]:
-            _log.warning(CONTROLLER_NAMED_TWICE.text, controller=word)
-    added = set(own) if "*" in words else {ours.get(each) for each in words}
-    removed = {ours.get(each[1:]) for each in words if each.startswith("-")}
-    return [each for each in CONTROLLERS if each.name in added and each.name not in removed]
+    is_on = {ours.get(word.removeprefix("-")): not word.startswith("-") for word in reversed(words)}
+    return [each for each in CONTROLLERS if is_on.get(each.name, "*" in words)]

@@ -4,7 +4,8 @@ How long a taint is tolerated counts from when it was added, so that a restart o
 where the taint does not say, from when this loop saw it first; for a pod that came to the node later, from then. Of
 a pod's tolerations, the first that matches decides. A taint that goes, or a toleration that comes, calls the
 eviction off, since the pod is looked at again when it is due. The node is then read from the API itself, so that no
-pod is evicted because this process or its watch was frozen.
+pod is evicted because this process or its watch was frozen. As in Kubernetes, a change of `tolerationSeconds` does
+not move an eviction that is pending.
 """
 
 from __future__ import annotations
@@ -12,14 +13,13 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Mapping, Sequence
 
-from control_plane.api import differences, meta, placement, skipped_time
+from control_plane.api import meta, placement, skipped_time
 from control_plane.api.meta import Object
 from control_plane.api.placement import NO_EXECUTE
-from control_plane.api.register.components import CHANGED_TOLERATION
 from control_plane.client.gvr import NODES, PODS
 from control_plane.client.workers import RequeueAfter
 from control_plane.controllers import pods
-from control_plane.controllers.context import NORMAL, WARNING, Context
+from control_plane.controllers.context import NORMAL, Context
 from control_plane.controllers.controller import Controller, named
 from control_plane.controllers.eviction import evict
 from control_plane.controllers.node_lifecycle import NOT_READY, UNREACHABLE
@@ -95,11 +95,12 @@ class TaintEvictionController(Controller):
         self.pods = self.informer(PODS)
         pods.index_by_node(self.pods)
         self._seen: dict[str, dict[Identity, float]] = {}  # by node; bounded by the existing taints
-        self._due: set[str] = set()  # keys of the pods whose toleration is running out
+        # By the key of each pod whose eviction is pending: the tolerations with which it was scheduled.
+        self._due: dict[str, Sequence[Object]] = {}
         self.pods.add_handler(
             on_add=self.enqueue,
             on_update=self._pod_changed,
-            on_delete=lambda pod: self._due.discard(meta.key_of(pod)),
+            on_delete=lambda pod: self._due.pop(meta.key_of(pod), None),
         )
         self.nodes.add_handler(
             on_add=self._record_node_taints,
@@ -129,9 +130,9 @@ class TaintEvictionController(Controller):
     def _track_eviction(self, pod: Object, is_due: bool) -> None:
         key = meta.key_of(pod)
         if is_due:
-            self._due.add(key)
+            self._due.setdefault(key, meta.nested(pod, "spec", "tolerations", default=()))
         elif key in self._due:
-            self._due.remove(key)
+            del self._due[key]
             self._report(pod, f"Cancelling deletion of Pod {key}")
 
     def _report(self, pod: Object, message: str) -> None:
@@ -142,6 +143,15 @@ class TaintEvictionController(Controller):
     def _wait_s(self, pod: Object, node: Object, now: float) -> float | None:
         """Return the seconds until a pod must be evicted from its node, or None for never."""
         tolerations = meta.nested(pod, "spec", "tolerations", default=())
+        wait_s = self._tolerated_for_s(pod, tolerations, node, now)
+        if wait_s is None or (scheduled_with := self._due.get(meta.key_of(pod), tolerations)) == tolerations:
+            return wait_s
+        pending_s = self._tolerated_for_s(pod, [*scheduled_with, *tolerations], node, now)
+        return wait_s if pending_s is None else pending_s
+
+    def _tolerated_for_s(
+        self, pod: Object, tolerations: Sequence[Object], node: Object, now: float
+    ) -> float | None:
         taints = [each for each in standing(node) if each.get("effect") == NO_EXECUTE]
         if not taints:
             return None
@@ -171,15 +181,6 @@ class TaintEvictionController(Controller):
         moved = meta.nested(old, "spec", "nodeName") != meta.nested(new, "spec", "nodeName")
         if moved or meta.nested(old, "spec", "tolerations") != meta.nested(new, "spec", "tolerations"):
             self.enqueue(new)
-            if meta.key_of(new) in self._due:
-                self._warn_if_eviction_moves(old, new)
-
-    def _warn_if_eviction_moves(self, old: Object, new: Object) -> None:
-        if (node := self.nodes.get("", meta.nested(new, "spec", "nodeName", default=""))) is None:
-            return
-        now = self.context.now()
-        if self._wait_s(new, node, now) not in (None, self._wait_s(old, node, now)):
-            self.record(new, WARNING, differences.REASON, CHANGED_TOLERATION.text)
 
     def _node_changed(self, old: Object, new: Object) -> None:
         if standing(old) != standing(new):

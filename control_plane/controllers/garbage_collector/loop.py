@@ -14,13 +14,14 @@ from http import HTTPStatus
 from typing import ClassVar
 from urllib.parse import quote
 
+import orjson
+
 from component_base.program import logs
 from component_base.program.tasks import gather_all
 from component_base.program.ticks import until_tick
-from control_plane.api import differences, meta
-from control_plane.api.errors import StatusError, is_conflict, is_not_found
+from control_plane.api import meta
+from control_plane.api.errors import StatusError, is_conflict, is_not_found, missing_is_fine
 from control_plane.api.meta import Object
-from control_plane.api.register.components import OWNER_IN_UNSERVED_VERSION
 from control_plane.client.errors import ConnectionFailed
 from control_plane.client.gvr import CUSTOM_RESOURCE_DEFINITIONS, GVR
 from control_plane.client.informer import Informer, InformerFactory
@@ -266,7 +267,6 @@ class GarbageCollector(Controller):
         for each in references:
             if await self._owner_state(each, identity.namespace, observed_at) is not OwnerState.ABSENT:
                 return False
-        await self._warn_of_unserved_owners(node)
         gvr, namespace = await self._resolve_resource(identity)
         log.info(
             "deleting", kind=identity.kind, name=f"{namespace}/{identity.name}".lstrip("/"), policy=policy
@@ -280,23 +280,6 @@ class GarbageCollector(Controller):
                 raise
             self._enqueue(self.graph.remove(identity.uid))
         return True
-
-    async def _warn_of_unserved_owners(self, node: Node) -> None:
-        """Warn before deleting an object that Kubernetes would keep, because it cannot look up an owner."""
-        identity = node.identity
-        for owner in node.owners:
-            version = owner["apiVersion"]
-            preferred = self._preferred.get((meta.group_version(version)[0], owner["kind"]))
-            if preferred is None or preferred.gvr.api_version == version:
-                continue
-            try:
-                await self.client.request("GET", f"/{'apis' if '/' in version else 'api'}/{quote(version)}")
-            except StatusError as error:
-                if is_not_found(error):
-                    metadata = {"name": identity.name, "namespace": identity.namespace, "uid": identity.uid}
-                    about = {"apiVersion": identity.api_version, "kind": identity.kind, "metadata": metadata}
-                    text = OWNER_IN_UNSERVED_VERSION.warning(version=version)
-                    self.record(about, WARNING, differences.REASON, text)
 
     async def _check_owned(self, node: Node) -> RequeueAfter:
         uid = node.identity.uid
@@ -333,11 +316,33 @@ class GarbageCollector(Controller):
             await self._set_owners(node.identity, obj, unblocked(references, verdict.unblock))
             self.queue.add(node.identity.uid)
         elif verdict.delete:
-            await self._warn_of_unserved_owners(node)
             log.info("deleting", kind=node.identity.kind, name=meta.key_of(obj), policy=verdict.delete)
             await self._delete(node.identity, obj, verdict.delete)
 
     async def _owner_state(self, reference: Object, namespace: str, observed_at: int = 0) -> OwnerState:
+        """Return an owner's state. As in Kubernetes, a reference to an API version that is not served leads to no
+        deletion: that raises ConnectionFailed, so that it is checked again later.
+        """
+        state = await self._look_up_owner(reference, namespace, observed_at)
+        version, kind = reference["apiVersion"], reference["kind"]
+        if state is not OwnerState.SOLID and not await self._is_served(version, kind):
+            raise ConnectionFailed(f"{version} {kind} is not served")
+        return state
+
+    async def _is_served(self, version: str, kind: str) -> bool:
+        group_kind = meta.group_version(version)[0], kind
+        preferred = self._preferred.get(group_kind) or self._unwatched.get(group_kind)
+        if preferred is not None and preferred.gvr.api_version == version:
+            return True
+        with missing_is_fine():
+            answer = await self.client.request(
+                "GET", f"/{'apis' if '/' in version else 'api'}/{quote(version)}"
+            )
+            resources = orjson.loads(answer.body).get("resources") or ()
+            return any(each["kind"] == kind and "/" not in each["name"] for each in resources)
+        return False
+
+    async def _look_up_owner(self, reference: Object, namespace: str, observed_at: int) -> OwnerState:
         """Find out whether a referenced owner exists, is absent, awaits its dependents' deletion, or cannot exist.
 
         `observed_at` is given if the reference comes from the dependency graph.

@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
-from control_plane.api import differences, feature_gates, meta, selectors
+from control_plane.api import meta, selectors
 from control_plane.api.errors import StatusError, is_already_exists
 from control_plane.api.meta import Object
-from control_plane.api.register.components import PARALLEL_STATEFUL_SET_UPDATE
 from control_plane.client.gvr import CONTROLLER_REVISIONS, PERSISTENT_VOLUME_CLAIMS, PODS, STATEFUL_SETS
 from control_plane.client.selector_index import SelectorIndex, of_label_selector
 from control_plane.client.workers import RequeueAfter
@@ -134,8 +133,6 @@ class StatefulSetController(Controller):
             _, error = await batch.slow_start(count, write)
             if error is not None:
                 raise error
-        if planned.exceeds_default_limit and feature_gates.is_at_least(37):
-            self.record(stateful_set, WARNING, differences.REASON, PARALLEL_STATEFUL_SET_UPDATE.text)
         for number, pod in planned.lack_claims:
             await self._ensure_claims(stateful_set, number)
             volumes = identity.volumes_with_claims(stateful_set, pod, number)

@@ -27,7 +27,6 @@ class Plan:
     create: list[tuple[int, bool]] = field(default_factory=list)  # the ordinal, and whether it is up to date
     delete: list[Object] = field(default_factory=list)
     lack_claims: list[tuple[int, Object]] = field(default_factory=list)  # ordinal, pod
-    exceeds_default_limit: bool = False  # It updates a healthy pod although another one is unavailable.
 
 
 def is_ordered(stateful_set: Object) -> bool:
@@ -145,20 +144,20 @@ def _take_down(
 def _update(
     stateful_set: Object, by_ordinal: dict[int, Object], wanted: range, newest: str, now: float
 ) -> Plan:
-    """Plan a StatefulSet's rolling update: delete outdated pods, highest ordinal first. Without
-    maxUnavailable, each waits until the one above is healthy."""
+    """Plan a StatefulSet's rolling update: delete outdated pods, highest ordinal first. From 1.37 on,
+    maxUnavailable is 1 unless it is set. Before that, each pod waits until the one above is healthy."""
     strategy = meta.nested(stateful_set, "spec", "updateStrategy", default={})
     if strategy.get("type", "RollingUpdate") != "RollingUpdate":
         return Plan()
     members = [by_ordinal[number] for number in reversed(wanted)]
     open_to_update = members[: max(len(members) - partition(stateful_set), 0)]
     limit = meta.nested(strategy, "rollingUpdate", "maxUnavailable")
+    if limit is None and feature_gates.is_at_least(37):
+        limit = 1
     if limit is None:
         for pod in open_to_update:
             if not is_of(pod, newest):
-                all_healthy = all(_is_healthy(stateful_set, member, now) for member in members)
-                exceeds = not all_healthy and _is_healthy(stateful_set, pod, now)
-                return Plan(delete=[] if meta.is_deleting(pod) else [pod], exceeds_default_limit=exceeds)
+                return Plan(delete=[] if meta.is_deleting(pod) else [pod])
             if not _is_healthy(stateful_set, pod, now):
                 break
         return Plan()

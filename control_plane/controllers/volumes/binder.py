@@ -7,11 +7,9 @@ the next reconcile continues after whichever write succeeded last.
 
 from __future__ import annotations
 
-from control_plane.api import differences, meta
+from control_plane.api import meta
 from control_plane.api.meta import Object
-from control_plane.api.register.components import CLAIM_OF_UNSCHEDULED_POD, CLAIM_REFERENCE_WITHOUT_UID
 from control_plane.client.gvr import (
-    NODES,
     PERSISTENT_VOLUME_CLAIMS,
     PERSISTENT_VOLUMES,
     PODS,
@@ -59,7 +57,6 @@ class PersistentVolumeBinder(Controller):
         self.claims = self.informer(PERSISTENT_VOLUME_CLAIMS)
         self.volumes = self.informer(PERSISTENT_VOLUMES)
         self.classes = self.informer(STORAGE_CLASSES)
-        self.nodes = self.informer(NODES)
         self.pods = self.informer(PODS)
         self.pods.add_index(BY_CLAIM, claim_keys)
         self.volumes.add_index(_RESERVED_FOR, lambda each: [_claim_key(each)] if _is_reserved(each) else [])
@@ -73,6 +70,7 @@ class PersistentVolumeBinder(Controller):
         self.claims.add_index(_NAMES_VOLUME, lambda each: [each["spec"].get("volumeName") or ""])
         # By the UID of a claim that the cache shows as unbound, the free volume that was last chosen for it.
         self._chosen: dict[str, Object] = {}
+        self._lost_uid: set[str] = set()  # the names of the volumes from whose claimRef the UID was removed
         self.claims.add_handler(on_delete=self._forget_choice)
         self.side = VolumeSide(self.client, self.record, context.now, self.claims)
         self.reconcile_each(self.claims)
@@ -84,7 +82,7 @@ class PersistentVolumeBinder(Controller):
             on_delete=self._volume_gone,
         )
         self.classes.add_handler(on_add=self._class_seen, on_update=lambda _, new: self._class_seen(new))
-        self.pods.add_handler(on_add=self._pod_added, on_update=lambda _, new: self._pod_seen(new))
+        self.pods.add_handler(on_add=self._pod_added)
 
     async def reconcile(self, key: str) -> RequeueAfter:
         if "/" not in key:
@@ -126,18 +124,12 @@ class PersistentVolumeBinder(Controller):
         if volume is not None:
             if not _is_reserved(volume):
                 volume = self._keep_choice(claim, volume)
-                if claims.waits_for_consumer(claim, storage_class):
-                    self.record(claim, WARNING, differences.REASON, CLAIM_OF_UNSCHEDULED_POD.text)
             await self._bind(volume, claim)
             return None
         if claims.waits_for_consumer(claim, storage_class):
-            consumer = self._consumer_node(claim)
-            if consumer is None:
-                self._say_who_is_awaited(claim)
-                await self._write_claim_status(claim, "Pending")
-                return None
-            self.record(claim, WARNING, differences.REASON, CLAIM_OF_UNSCHEDULED_POD.text)
-            claim = claims.annotated(claim, claims.SELECTED_NODE, meta.name_of(consumer))
+            self._say_who_is_awaited(claim)
+            await self._write_claim_status(claim, "Pending")
+            return None
         if claims.class_of(claim):
             return await self._provision(claim, storage_class)
         text = "no persistent volumes available for this claim and no storage class is set"
@@ -174,27 +166,16 @@ class PersistentVolumeBinder(Controller):
     def _match(self, claim: Object, storage_class: Object | None) -> Object | None:
         """Find a PersistentVolume that can be bound to a claim, or return None.
 
-        With WaitForFirstConsumer, it must be reserved for the claim or reachable from the consumer's node.
+        With WaitForFirstConsumer, it must be reserved for the claim, which the scheduler does.
         """
         reserved = self._reserved_for(claim)
-        volumes = reserved + self.volumes.by_index(_FREE_IN_CLASS, claims.class_of(claim))
-        if (storage_class or {}).get("volumeBindingMode") != "WaitForFirstConsumer":
-            return claims.find(claim, volumes)
-        # Where the scheduler has selected a node, it has found no free volume that fits.
-        node = self._consumer_node(claim) if claims.waits_for_consumer(claim, storage_class) else None
-        return claims.find(claim, reserved) or (claims.find(claim, volumes, node) if node else None)
+        if (storage_class or {}).get("volumeBindingMode") == "WaitForFirstConsumer":
+            return claims.find(claim, reserved)
+        return claims.find(claim, reserved + self.volumes.by_index(_FREE_IN_CLASS, claims.class_of(claim)))
 
     def _reserved_for(self, claim: Object) -> list[Object]:
         named_so = self.volumes.by_index(_RESERVED_FOR, meta.key_of(claim))
         return [each for each in named_so if claims.refers_to(each, claim)]
-
-    def _consumer_node(self, claim: Object) -> Object | None:
-        """Return the node of a pod that uses the claim and was bound by hand or by a volume-unaware scheduler."""
-        for pod in self.pods.by_index(BY_CLAIM, meta.key_of(claim)):
-            name = pod["spec"].get("nodeName")
-            if name and not meta.is_deleting(pod):
-                return self.nodes.get("", name)
-        return None
 
     async def _bind_named(self, claim: Object, name: str) -> RequeueAfter:
         volume = self.volumes.get("", name)
@@ -237,10 +218,8 @@ class PersistentVolumeBinder(Controller):
             if (
                 reference is None
                 or reference.get("uid") == meta.uid_of(claim)
-                or claims.refers_to(volume, claim)
+                or self._was_stored_without_uid(volume, claim)
             ):
-                if reference is not None and not reference.get("uid"):
-                    self.record(claim, WARNING, differences.REASON, CLAIM_REFERENCE_WITHOUT_UID.text)
                 await self._bind(volume, claim)
                 return
             why, text = (
@@ -257,6 +236,14 @@ class PersistentVolumeBinder(Controller):
         if meta.nested(claim, "status", "phase") != "Lost":
             await self._write_claim_status(claim, "Lost")
             self.record(claim, WARNING, why, text)
+
+    def _was_stored_without_uid(self, volume: Object, claim: Object) -> bool:
+        """Tell whether a bound claim's volume already named it without a UID when this controller started.
+
+        Such a claim keeps its volume. It is lost, as in Kubernetes, if the UID is removed later.
+        """
+        is_bound = meta.nested(claim, "status", "phase") == "Bound"
+        return is_bound and claims.refers_to(volume, claim) and meta.name_of(volume) not in self._lost_uid
 
     async def _get_volume(self, name: str) -> Object | None:
         return await self.client.find(PERSISTENT_VOLUMES, name)
@@ -310,6 +297,10 @@ class PersistentVolumeBinder(Controller):
             self.enqueue(claim)
 
     def _volume_changed(self, old: Object, new: Object) -> None:
+        if meta.nested(new, "spec", "claimRef", "uid"):
+            self._lost_uid.discard(meta.name_of(new))
+        elif meta.nested(old, "spec", "claimRef", "uid"):
+            self._lost_uid.add(meta.name_of(new))
         if _is_reserved(old) and old["spec"]["claimRef"] != new["spec"].get("claimRef"):
             self._volume_added(new)
         else:
@@ -323,6 +314,7 @@ class PersistentVolumeBinder(Controller):
         self._enqueue_waiting(claims.class_of(volume))  # claims that have just lost it choose again
 
     def _volume_gone(self, volume: Object) -> None:
+        self._lost_uid.discard(meta.name_of(volume))
         if volume["spec"].get("claimRef"):
             self.queue.add(_claim_key(volume))
 
@@ -337,17 +329,8 @@ class PersistentVolumeBinder(Controller):
     def _pod_added(self, pod: Object) -> None:
         """Handle a new pod. If it is unscheduled, enqueue its claims again later, so that a
         waiting claim can name the pod."""
-        self._pod_seen(pod)
         for key in () if pod["spec"].get("nodeName") else claim_keys(pod):
             self.queue.add_after(key, RESYNC_S)
-
-    def _pod_seen(self, pod: Object) -> None:
-        if not pod["spec"].get("nodeName"):
-            return
-        for key in claim_keys(pod):
-            claim = named(self.claims, key)
-            if claim is not None and claims.BIND_COMPLETED not in meta.annotations(claim):
-                self.queue.add(key)
 
 
 def _is_reserved(volume: Object) -> bool:

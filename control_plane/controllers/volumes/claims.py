@@ -109,11 +109,10 @@ def mismatch(volume: Object, claim: Object) -> str:
     return ""
 
 
-def find(claim: Object, volumes: Iterable[Object], node: Object | None = None) -> Object | None:
+def find(claim: Object, volumes: Iterable[Object]) -> Object | None:
     """Return the volume that is reserved for the claim, or else the best free one that satisfies it.
 
-    The best is the smallest of those with the fewest access modes. If `node` is given, a free volume must be
-    reachable from it.
+    The best is the smallest of those with the fewest access modes.
     """
     best: Object | None = None
     for volume in volumes:
@@ -122,8 +121,6 @@ def find(claim: Object, volumes: Iterable[Object], node: Object | None = None) -
         if refers_to(volume, claim) and _is_usable(volume, claim):
             return volume
         if not _is_free(volume) or not _satisfies(volume, claim):
-            continue
-        if node is not None and not reachable_from(volume, node):
             continue
         if best is None or _best_fit_order(volume) < _best_fit_order(best):
             best = volume

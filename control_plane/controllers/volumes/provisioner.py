@@ -136,7 +136,7 @@ class LocalPathProvisioner(Controller):
     # ---- a volume that is there
 
     async def _keep(self, volume: Object) -> RequeueAfter:
-        """Annotate a new local-path volume as having data once one of its nodes reports the directory, so that this
+        """Annotate a new local-path volume as having data once its node reports the directory, so that this
         is known after the node is gone.
 
         For any other volume, check whether it is to be cleaned up.
@@ -147,10 +147,14 @@ class LocalPathProvisioner(Controller):
         return await self._reclaim_volume(volume)
 
     def _is_held(self, volume: Object) -> bool:
-        if self._node_of(volume) is None:
-            return False
-        holders = self.nodes.by_index(_BY_HELD, meta.name_of(volume))
-        return any(claims.reachable_from(volume, each) for each in holders)
+        """Tell whether the node that has a volume's directory reports it. Until then, another node that has made
+        the directory of a shared volume stays responsible for it."""
+        node = self._node_of(volume)
+        return node is not None and meta.name_of(volume) in local_path.held(node)
+
+    def _responsible_node(self, volume: Object) -> Object | None:
+        holders = self.nodes.by_index(_BY_HELD, meta.name_of(volume)) if lost_volumes.is_new(volume) else ()
+        return next((each for each in holders if claims.reachable_from(volume, each)), self._node_of(volume))
 
     def _node_of(self, volume: Object) -> Object | None:
         hostname = local_path.hostname_of(volume)
@@ -175,7 +179,7 @@ class LocalPathProvisioner(Controller):
     async def _let_go(self, volume: Object) -> RequeueAfter:
         """Remove a deleted volume's finalizer once its data is gone or is to stay. Otherwise return the seconds to
         wait, if known."""
-        wait_s = local_path.may_go_in_s(volume, self._node_of(volume), self.context.now())
+        wait_s = local_path.may_go_in_s(volume, self._responsible_node(volume), self.context.now())
         if wait_s != 0:
             return wait_s
         others = [each for each in meta.finalizers(volume) if each != local_path.FINALIZER]

@@ -9,7 +9,8 @@ of the annotation, on which the controller lets the volume go. Everything is rea
 sync, so that a restart at any point changes nothing. What belongs to a volume that was retained is left alone.
 
 A shared volume lies with the first node of the machine. Another node may make its directory there, and names it in
-its own annotation until the volume is marked.
+its own annotation until the volume is marked, which waits for the first node's report. Until then it also deletes
+the directory, since the first node may be down.
 """
 
 from __future__ import annotations
@@ -174,7 +175,8 @@ class LocalVolumes:
 
     async def _remove_directory(self, name: str, volume: Object) -> None:
         """Remove a volume's directory, but not one that was retained from an earlier volume of the same name."""
-        directory = _directory_under(volume, self._root) or moved(volume, self._root)
+        root = self._shared if self._shared is not None and is_shared(volume) else self._root
+        directory = _directory_under(volume, root) or moved(volume, self._root)
         if directory and directory.name == name:
             await asyncio.to_thread(cleanup.remove, directory)
 

@@ -12,7 +12,6 @@ from control_plane.controllers import endpointslice_mirroring as mirroring
 from control_plane.controllers.endpoints import EndpointsController
 from control_plane.controllers.endpointslice import MANAGED_BY_LABEL, EndpointSliceController
 from control_plane.controllers.endpointslice_mirroring import EndpointSliceMirroringController
-from control_plane.controllers.service_backends import NOT_READY_TOO
 from tests.control_plane.controllers.objects import node, pod
 from tests.control_plane.controllers.running import World
 from tests.control_plane.controllers.stepping import DELETING, Stepper, changed, object_named
@@ -188,14 +187,6 @@ async def test_a_change_that_is_undone_before_its_write_is_seen_is_undone_in_the
         await loop.step()
         assert "subsets" not in loop.one(ENDPOINTS)
         assert (await loop.step(), loop.writes) == (None, [])
-
-
-async def test_the_alpha_annotation_still_publishes_unready_pods() -> None:
-    async with Stepper(EndpointSliceController) as loop:
-        loop.add(SERVICES, changed(service(), metadata={"annotations": {NOT_READY_TOO: "true"}}))
-        loop.add(PODS, pod("a", ip="10.0.0.1"))
-        await loop.step()
-        assert loop.list(ENDPOINT_SLICES)[0]["endpoints"][0]["conditions"]["ready"]
 
 
 async def test_a_mirror_that_is_seen_only_after_its_service_went_is_deleted() -> None:

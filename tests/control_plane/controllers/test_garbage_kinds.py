@@ -213,7 +213,7 @@ async def test_an_owner_that_is_served_in_no_version_is_gone_only_if_its_definit
         assert loop.names(PODS) == left
 
 
-async def test_deleting_the_dependent_of_an_owner_in_an_unserved_version_gives_a_warning() -> None:
+async def test_the_dependent_of_an_owner_in_an_unserved_version_stays() -> None:
     async with Stepper(GarbageCollector) as loop:
         await watching(loop)
         gone = {"apiVersion": "batch/v1beta1", "kind": "Job", "name": "gone", "uid": "gone"}
@@ -221,9 +221,9 @@ async def test_deleting_the_dependent_of_an_owner_in_an_unserved_version_gives_a
             PODS, builders.pod("p", namespace="default", metadata={"uid": "p", "ownerReferences": [gone]})
         )
         loop.fail_next(lambda _, target: "v1beta1" in target, errors.path_not_found)
-        await loop.step("p")
-        assert loop.names(PODS) == []
-        assert loop.event_reasons == ["DiffersFromKubernetes"]
+        with pytest.raises(ConnectionFailed, match="batch/v1beta1 Job is not served"):
+            await loop.step("p")
+        assert loop.names(PODS) == ["p"]
 
 
 async def test_garbage_is_still_deleted_if_its_resource_was_briefly_not_served() -> None:

@@ -169,3 +169,20 @@ async def test_the_mark_of_an_eviction_is_the_last_condition() -> None:
         await loop.step()
         types = [condition["type"] for condition in loop.one(PODS)["status"]["conditions"]]
         assert types == ["Ready", "DisruptionTarget"]
+
+
+@pytest.mark.parametrize(
+    ("limit", "wait_s"), [({"tolerationSeconds": 600}, 60), ({"tolerationSeconds": 0}, 60), ({}, None)]
+)
+async def test_a_changed_toleration_can_cancel_an_eviction_but_not_move_it(
+    limit: dict, wait_s: int | None
+) -> None:
+    toleration = {"key": "a", "operator": "Exists", "effect": "NoExecute"}
+    taint = {"key": "a", "effect": "NoExecute", "timeAdded": at(0)}
+    spec = {"nodeName": "n", "tolerations": [toleration | {"tolerationSeconds": 60}]}
+    async with Stepper(TaintEvictionController) as loop:
+        loop.add(NODES, object_named("n", spec={"taints": [taint]}))
+        loop.add(PODS, object_named("web", "default", spec=spec))
+        assert await loop.step() == 60
+        loop.edit(PODS, spec={"tolerations": [toleration | limit]})
+        assert await loop.step() == wait_s

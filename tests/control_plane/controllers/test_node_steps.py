@@ -97,7 +97,7 @@ async def test_agents_get_half_a_grace_period_once_the_api_answers_again() -> No
         ("Unknown", "NotFound", 1, []),
         ("Unknown", "Conflict", 1, []),
         ("Unknown", "Forbidden", "Forbidden", []),
-        ("False", "", 1, ["DiffersFromKubernetes", "NodeNotReady"]),
+        ("False", "", 1, []),  # Kubernetes marks pods only when their node stops being ready.
     ],
 )
 async def test_pods_of_an_unready_node_stay_ready_until_it_falls_silent(

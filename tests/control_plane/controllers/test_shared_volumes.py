@@ -99,15 +99,28 @@ def test_only_a_disk_has_no_use_for_the_parameter() -> None:
     assert "balsa-shared" in claims.refusal(asking(), disks)
 
 
-@pytest.mark.parametrize(
-    ("holder", "has_data"), [(of_machine("node-2", held="pvc-uid-c"), True), (joined("pvc-uid-c"), False)]
-)
-async def test_any_node_of_its_machine_shows_that_it_has_data(holder: Object, has_data: bool) -> None:
+@pytest.mark.parametrize(("holder", "has_data"), [("node-1", True), ("node-2", False)])
+async def test_only_the_first_node_of_its_machine_shows_that_it_has_data(holder: str, has_data: bool) -> None:
     async with Stepper(LocalPathProvisioner) as loop:
-        loop.add(NODES, ALL[0], holder)
+        loop.add(
+            NODES, *(of_machine(each, held="pvc-uid-c" * (each == holder)) for each in ("node-1", "node-2"))
+        )
         loop.add(PERSISTENT_VOLUMES, local_path.make_volume(asking(), SHARED, ALL[1]))
         await loop.step("pvc-uid-c")
         assert lost_volumes.has_data(loop.one(PERSISTENT_VOLUMES, "pvc-uid-c")) is has_data
+
+
+@pytest.mark.parametrize(
+    ("holder", "stays"), [(of_machine("node-2", held="pvc-uid-c"), True), (joined("pvc-uid-c"), False)]
+)
+async def test_its_deletion_waits_for_the_node_that_made_its_directory(holder: Object, stays: bool) -> None:
+    made = local_path.make_volume(asking(), SHARED, ALL[1]) | {"status": {"phase": "Released"}}
+    made["metadata"]["deletionTimestamp"] = "2000-01-01T00:00:00Z"
+    async with Stepper(LocalPathProvisioner) as loop:
+        loop.add(NODES, ALL[0], holder)
+        loop.add(PERSISTENT_VOLUMES, made)
+        await loop.step("pvc-uid-c")
+        assert (loop.writes == []) is stays
 
 
 @pytest.mark.parametrize("lost", ["labels", "annotations"])

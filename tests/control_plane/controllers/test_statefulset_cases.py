@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import defaults, differences, meta
+from control_plane.api import defaults, meta
 from control_plane.api.meta import Object
 from control_plane.client.gvr import CONTROLLER_REVISIONS, PODS, STATEFUL_SETS
 from control_plane.client.gvr import PERSISTENT_VOLUME_CLAIMS as CLAIMS
@@ -213,8 +213,8 @@ async def test_a_pending_pod_is_scaled_away_though_its_lost_claim_cannot_be_crea
         assert "DELETE pods web-0" in loop.writes
 
 
-@pytest.mark.parametrize(("ready", "warns"), [("1", True), ("01", False), ("0", False)])
-async def test_a_parallel_update_warns_if_it_makes_a_second_pod_unavailable(ready: str, warns: bool) -> None:
+@pytest.mark.parametrize(("ready", "deleted"), [("1", "web-0"), ("01", "web-1"), ("0", "web-1")])
+async def test_a_parallel_update_makes_no_second_pod_unavailable(ready: str, deleted: str) -> None:
     async with Stepper(StatefulSetController) as loop:
         strategy = {"type": "RollingUpdate"}
         loop.add(STATEFUL_SETS, web(replicas=2, podManagementPolicy="Parallel", updateStrategy=strategy))
@@ -223,5 +223,4 @@ async def test_a_parallel_update_warns_if_it_makes_a_second_pod_unavailable(read
             loop.edit(PODS, f"web-{ordinal}", status=pod("web", ready=True)["status"])
         loop.edit(STATEFUL_SETS, spec={"template": with_image("web:2")})
         await loop.step()
-        assert "DELETE pods web-1" in loop.writes
-        assert (differences.REASON in loop.event_reasons) is warns
+        assert [each for each in loop.writes if each.startswith("DELETE")] == [f"DELETE pods {deleted}"]

@@ -98,32 +98,24 @@ async def test_a_new_claim(
         assert (await loop.step(), loop.writes) == (wait_s, [])
 
 
-async def test_a_bound_pod_chooses_the_node_of_a_claim_that_waits() -> None:
+async def test_a_bound_claim_is_lost_only_if_the_uid_is_removed_while_the_binder_runs() -> None:
     async with Stepper(PersistentVolumeBinder) as loop:
-        loop.add(
-            STORAGE_CLASSES,
-            object_named("late", provisioner="z.example", volumeBindingMode="WaitForFirstConsumer"),
-        )
-        loop.add(NODES, node("n1"), node("n2"))
-        loop.add(CLAIMS, claim(storageClassName="late"))
-        await loop.woken()
-        loop.add(PODS, pod("a", node="", spec=USES))
-        assert await loop.woken() == []
-        loop.add(PODS, pod("b", deleting=True, spec=USES), pod("c", node="n2", spec=USES))
-        assert await loop.woken() == WEB
-        await loop.step()
-        annotations = meta.annotations(loop.one(CLAIMS))
-        assert (annotations[claims.SELECTED_NODE], annotations[claims.STORAGE_PROVISIONER]) == (
-            "n2",
-            "z.example",
-        )
+        loop.add(VOLUMES, reserved(""))
+        loop.add(CLAIMS, changed(claim(volumeName="v"), metadata=BOUND, status={"phase": "Bound"}))
+        await loop.step(*WEB)
+        assert phase(loop) == "Bound"
+        reference = loop.one(VOLUMES, "v")["spec"]["claimRef"]
+        assert reference["uid"] == meta.uid_of(loop.one(CLAIMS))
+        loop.edit(VOLUMES, "v", spec={"claimRef": reference | {"uid": ""}})
+        await loop.step(*WEB)
+        assert phase(loop) == "Lost"
 
 
 @pytest.mark.parametrize(
     ("name", "volumes", "expected", "text"),
     [
         ("v", [volume()], "Bound", ""),
-        ("v", [reserved("")], "Bound", "Kubernetes would mark this claim as Lost"),
+        ("v", [reserved("")], "Lost", "Two claims"),
         ("v", [reserved("x")], "Lost", "Two claims"),
         ("v", [], "Lost", "lost its PersistentVolume"),
         (None, [], "Lost", "lost reference"),

@@ -12,7 +12,6 @@ import pytest
 from control_plane.api import lost_volumes
 from control_plane.api.meta import Object
 from control_plane.client.gvr import (
-    EVENTS,
     NODES,
     PERSISTENT_VOLUME_CLAIMS,
     PERSISTENT_VOLUMES,
@@ -111,12 +110,6 @@ def test_find(wanted: Object, available: list[Object], expected: str | None) -> 
     assert (found["metadata"]["name"] if found else None) == expected
 
 
-def test_find_at_a_node() -> None:
-    here, there = volume("here", nodeAffinity=at_node("n1")), volume("a", nodeAffinity=at_node("n2"))
-    n1 = node("n1", labels={local_path.HOSTNAME: "n1"})
-    assert claims.find(claim(), [there, here], n1) is here
-
-
 BOUND = reference("c", "uid-c")
 OURS = {claims.BOUND_BY_CONTROLLER: "yes"}
 
@@ -185,6 +178,13 @@ class World:
         spec = {"nodeName": node_name, "volumes": [{"name": "d", **volume_source}]}
         self.api.create(PODS, {"metadata": {"name": name, "namespace": "default"}, "spec": spec})
 
+    def schedule(self, name: str, node_name: str) -> None:
+        """Select a node for the claim `c`, and bind a pod that uses it, as the scheduler does."""
+        self.api.update(
+            PERSISTENT_VOLUME_CLAIMS, claims.annotated(self.claim(), claims.SELECTED_NODE, node_name)
+        )
+        self.pod(name, node_name, persistentVolumeClaim={"claimName": "c"})
+
 
 ALL = (
     PersistentVolumeBinder,
@@ -242,7 +242,7 @@ async def test_dynamic_volume_waits_for_its_consumer_and_goes_with_its_claim() -
         await world.clock.advance(1)
         assert world.phases() == ("Pending",)
         assert world.claim()["spec"]["storageClassName"] == "standard"
-        world.pod("p", "n2", persistentVolumeClaim={"claimName": "c"})
+        world.schedule("p", "n2")
         await world.clock.advance(1)
         assert world.phases() == ("Bound", "Bound")
         made = world.volume("pvc-uid-c")
@@ -263,7 +263,7 @@ async def test_dynamic_volume_waits_for_its_consumer_and_goes_with_its_claim() -
 
 @pytest.mark.parametrize("is_scheduled", [False, True])
 @pytest.mark.parametrize("has_free_volume", [False, True])
-async def test_a_waiting_claim_is_bound_with_a_warning_if_its_pod_bypassed_the_scheduler(
+async def test_a_waiting_claim_stays_pending_if_its_pod_bypassed_the_scheduler(
     is_scheduled: bool, has_free_volume: bool
 ) -> None:
     world, waiting = World(), claim(storageClassName="standard")
@@ -276,9 +276,7 @@ async def test_a_waiting_claim_is_bound_with_a_warning_if_its_pod_bypassed_the_s
         world.api.create(PERSISTENT_VOLUME_CLAIMS, waiting)
         world.pod("p", "n2", persistentVolumeClaim={"claimName": "c"})
         await world.clock.advance(2)
-        assert world.claim()["status"]["phase"] == "Bound"
-        reasons = [event["reason"] for event in world.api.list(EVENTS)]
-        assert ("DiffersFromKubernetes" in reasons) != is_scheduled
+        assert world.claim()["status"]["phase"] == ("Bound" if is_scheduled else "Pending")
 
 
 async def test_a_volume_says_that_it_has_data_once_its_own_node_holds_it() -> None:
@@ -286,7 +284,7 @@ async def test_a_volume_says_that_it_has_data_once_its_own_node_holds_it() -> No
     async with loops(world):
         world.api.create(STORAGE_CLASSES, STANDARD)
         world.api.create(PERSISTENT_VOLUME_CLAIMS, claim(storageClassName=None))
-        world.pod("p", "n2", persistentVolumeClaim={"claimName": "c"})
+        world.schedule("p", "n2")
         await world.clock.advance(2)
         for name, held, has_data in (("n1", "pvc-uid-c", False), ("n2", "pvc-uid-c", True), ("n2", "", True)):
             hold(world, name, held)

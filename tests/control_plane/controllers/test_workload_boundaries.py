@@ -86,7 +86,7 @@ def test_an_unscheduled_daemon_is_meant_for_the_one_node_of_its_affinity(
         ({"maxUnavailable": 2}, 0, "oOO", [0, 2]),
         ({"maxUnavailable": 1}, 0, "ooO", [1, 0]),
         ({"maxUnavailable": 1, "partition": 1}, 0, "oOO", []),
-        ({}, 0, "oOO", [2]),
+        ({}, 0, "oOO", [0]),
         ({"maxUnavailable": "10%"}, 0, "OOO", [2]),
         ({"maxUnavailable": "90%"}, 0, "OOO", [2, 1]),
         ({"maxUnavailable": 3, "partition": 1}, 0, "OOO", [2, 1]),
