@@ -28,9 +28,7 @@ WAIT_S, POLL_S = 30.0, 0.1
 PASSING = (404, 429, 500, 503, 504)
 HOPELESS = 400  # this status replaces a 404 that waiting cannot cure
 # Server-side apply answers a mistake in a manifest with 500, which waiting cannot cure either.
-_BAD_MANIFEST = re.compile(
-    "failed to (create typed patch|convert new) object|refused by Balsa's strict setting"
-)
+_BAD_MANIFEST = re.compile("failed to (create typed patch|convert new) object")
 BUILT_IN_GROUPS = frozenset(group for group, _ in TABLE)
 _CREATED, _NOT_FOUND, _CONFLICT, _INVALID, _UNAVAILABLE = 201, 404, 409, 422, 503
 _GONE_TIMEOUT_S = 300.0  # pods take their grace period

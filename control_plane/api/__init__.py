@@ -14,5 +14,5 @@ rules of kinds     placement, pod_resources, pod_templates, profiles, quota/, fl
                    service_accounts, legacy_tokens, ingress_classes, ingress_status, load_balancers, kubelet_port,
                    machines, remote_nodes, lost_volumes, shared_volumes, coredns, skipped_time, fencing_token,
                    namespace_precondition, stateful_pods, pod_references
-what Balsa acts on support/, differences, register/
+what Balsa acts on support/, newer_fields, container_restarts
 """

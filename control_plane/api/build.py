@@ -1,6 +1,7 @@
 """Compiles the published API into the files that a running server loads: `python -m control_plane.api.build`.
 
     _build/<digest>/schema.json      the table behind `schema`
+    _build/<digest>/newer-fields.json   the fields that each older release lacks
     _build/<digest>/openapi/…        the OpenAPI documents, ready to be sent (see `openapi.documents`)
     _build/<digest>/openapi-1.N/…    those of each older release that is emulated
 
@@ -27,6 +28,7 @@ from component_base.program import user_directories
 from control_plane.api import releases
 
 PACKAGE = Path(__file__).parent
+NEWER_FIELDS = "newer-fields.json"
 KEPT_BUILDS = 3
 STAMP_CHARS = 16
 _COMPILERS = (
@@ -120,6 +122,11 @@ def _compile(directory: Path) -> None:
     messages = sources.protobuf_messages()
     table = schema_table.compile_table(definitions, messages)
     (directory / "schema.json").write_bytes(orjson.dumps(table))
+    newer = {
+        str(minor): sources.fields_added_after(minor, definitions)
+        for minor in range(releases.OLDEST, releases.NEWEST)
+    }
+    (directory / NEWER_FIELDS).write_bytes(orjson.dumps(newer))
     for minor in releases.EMULATED:
         published = definitions if minor == releases.NEWEST else sources.definitions(minor)
         listed = releases.known_to(minor, Registry.builtin())

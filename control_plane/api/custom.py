@@ -41,9 +41,6 @@ class CustomKind(Protocol):
     def cells(self, obj: Mapping[str, Any], now_s: float) -> list[Any]:
         """Return the cells of an object's row in a Table."""
 
-    def warnings(self, obj: Object) -> list[str]:
-        """Return warnings about the values that only Kubernetes refuses, for an object that is not decoded yet."""
-
     def decode(self, obj: Object) -> Decoded:
         """Decode an object's metadata, and drop and report the fields that the schema does not know.
 

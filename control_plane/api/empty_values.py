@@ -6,7 +6,7 @@ decoded object, where validation or admission refuses them. None of them is ever
 
 from __future__ import annotations
 
-from control_plane.api import meta
+from control_plane.api import feature_gates, meta
 from control_plane.api.meta import Object
 
 _WORKLOADS = ("DaemonSet", "Deployment", "Job", "ReplicaSet", "ReplicationController", "StatefulSet")
@@ -16,6 +16,8 @@ _POD_PATHS: dict[str, tuple[str, ...]] = {
     "CronJob": ("spec", "jobTemplate", "spec", "template"),
     **dict.fromkeys(_WORKLOADS, ("spec", "template")),
 }
+ZERO_TIME = "0001-01-01T00:00:00Z"
+_OF_IMMUTABLE = {"configmaps": "binaryData", "secrets": "data"}
 _OF_EPHEMERAL = ("ports", "resizePolicy", "restartPolicyRules")
 _OF_RESOURCES = ("limits", "requests", "claims")
 _OF_ROOT_SCHEMA = (
@@ -35,13 +37,26 @@ def restore(kind: str, given: Object, decoded: Object) -> None:
         for before, after in _paired_items(given, decoded, "versions"):
             if meta.nested(after, "subresources", "status") is not None:
                 _copy_empty_values(before, after, ("schema", "openAPIV3Schema"), _OF_ROOT_SCHEMA)
-    elif (path := _POD_PATHS.get(kind)) is not None and meta.nested(
-        decoded, *path, "spec", "ephemeralContainers"
-    ):
+    elif (path := _POD_PATHS.get(kind)) is not None:
         given_pod, decoded_pod = meta.nested(given, *path), meta.nested(decoded, *path)
+        if meta.nested(decoded, *path, "spec", "resources") is not None and feature_gates.is_at_least(34):
+            _copy_empty_values(given_pod, decoded_pod, ("spec", "resources"), ("claims",))
+        if not meta.nested(decoded, *path, "spec", "ephemeralContainers"):
+            return
         for before, after in _paired_items(given_pod, decoded_pod, "ephemeralContainers"):
             _copy_empty_values(before, after, (), _OF_EPHEMERAL)
             _copy_empty_values(before, after, ("resources",), _OF_RESOURCES)
+
+
+def restore_in_update(group_resource: str, given: Object, decoded: Object, old: Object) -> None:
+    """Restore in `decoded` the empty values that Kubernetes counts as a change of an immutable field of `old`."""
+    if meta.metadata(given).get("deletionTimestamp") == ZERO_TIME and not meta.is_deleting(old):
+        decoded["metadata"]["deletionTimestamp"] = ZERO_TIME
+    key = _OF_IMMUTABLE.get(group_resource) if old.get("immutable") else None
+    if group_resource == "storageclasses.storage.k8s.io":
+        key = "parameters"
+    if key is not None and key not in old and key not in decoded:
+        _copy_empty_values(given, decoded, (), (key,))
 
 
 def without_restored(container: Object) -> Object:

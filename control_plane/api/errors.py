@@ -76,6 +76,9 @@ class FieldError:
     value: Any = ""
     detail: str = ""
     may_stay: bool = False  # the old object had the same error, so it causes only a warning
+    may_be_stored: bool = (
+        False  # a stored custom object may have this error, although its schema has not changed
+    )
 
     def body(self) -> str:
         """Return the message without the field's name, such as `Invalid value: "x": must be …`."""

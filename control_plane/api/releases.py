@@ -3,7 +3,8 @@
 
 Clients learn the release from `/version`, and its kinds from discovery, so these two follow it. The paths of newer
 kinds stay, since the cluster's own loops use them; so do the schemas of newer fields, which the release's feature gates
-drop or refuse. The OpenAPI documents follow it back to `OLDEST_EMULATED`.
+drop or refuse, and which `--strict` treats as unknown fields. The OpenAPI documents
+follow it back to `OLDEST_EMULATED`.
 """
 
 from __future__ import annotations

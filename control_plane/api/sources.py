@@ -62,6 +62,17 @@ def definitions(minor: int = version.MINOR) -> dict[str, Definition]:
     return restored
 
 
+def fields_added_after(minor: int, newest: dict[str, Definition]) -> dict[str, list[str]]:
+    """Return the fields that each definition of an older release has gained since that release."""
+    older = orjson.loads(_definitions_file(minor).read_bytes())["$defs"]
+    added = {
+        name: sorted(schema.get("properties", {}).keys() - older[name].get("properties", {}).keys())
+        for name, schema in newest.items()
+        if name in older
+    }
+    return {name: fields for name, fields in added.items() if fields}
+
+
 def protobuf_messages() -> dict[str, list[list[Any]]]:
     """Return each protobuf message's rows of [number, JSON name, full type name, `repeated` or `map`
     or "", flags].

@@ -14,6 +14,6 @@ special resources  crd/, services/ (cluster IPs and node ports), reviews, metric
 outgoing requests  egress (dialling into the cluster) with dial_errors, kubelet, proxy with proxied_pages and
                    html_links, tunnels (exec, attach, port-forward) with exec_outcome, aggregator/, review_client
                    (webhooks for authn and authz)
-other paths        documents (discovery, OpenAPI, version), health with checks and probes, zpages, profiling
-observability      metrics, tracing/, difference_events
+other paths        documents (discovery, OpenAPI, version), health with checks, zpages, profiling
+observability      metrics, tracing/
 """

@@ -91,7 +91,6 @@ def parser() -> Parser:
     add = flags.add_argument
     add(
         "--etcd-servers",
-        "--store-endpoints",
         required=True,
         help="URLs of the store's members, comma-separated",
     )
@@ -245,7 +244,7 @@ def parser() -> Parser:
         choices=("on", "off"),
         const="on",
         default="off",
-        help="refuse the requests that Kubernetes refuses, instead of accepting them with a warning",
+        help="treat the fields that are newer than --emulated-version as unknown fields",
     )
     audit_options.add_flags(flags)
     journal_options.add_flags(flags)

@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from control_plane.api.meta import Object
-from control_plane.api.register import difference
 from control_plane.api.registry import Registry, Resource
 from control_plane.apiserver.admission.interface import AdmissionRequest
+from control_plane.apiserver.authn.anonymous import AnonymousAuthenticator
 from control_plane.apiserver.authn.interface import TokenAuthenticator
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.authz.interface import Authorizer
@@ -90,7 +90,9 @@ class Core:
     aggregator: Aggregation | None = None
     founding: Founding | None = None  # set while the post-start hooks fill an empty store
     is_retiring: bool = False  # it takes no new connections, and stops when the last one has ended
-    is_strict: bool = False  # it refuses the registered requests that Kubernetes refuses
+    is_strict: bool = False  # fields that are newer than the emulated release are unknown fields
+    anonymous: AnonymousAuthenticator | None = None
+    api_audiences: tuple[str, ...] = ()
 
     def cache(self, resource: Resource) -> ResourceCache:
         return self.feed.cache(resource.storage_group, resource.resource)
@@ -126,5 +128,6 @@ class Context:
         return self.core.cache(self.resource)
 
     def warn(self, text: str) -> None:
-        """Add a warning to the response. Raises StatusError if the strict setting refuses the request instead."""
-        difference.report(self.warnings, text, self.core.is_strict)
+        """Add a warning to the response, unless it has that warning already."""
+        if text not in self.warnings:
+            self.warnings.append(text)

@@ -16,7 +16,6 @@ import orjson
 from control_plane.api import errors, resources
 from control_plane.api.discovery import Discovery, Rendered
 from control_plane.api.openapi.served import V2_PROTOBUF_CONTENT_TYPE, V2_PROTOBUF_TYPE, OpenAPI
-from control_plane.api.register.routes import EXTRA_SLASH, UNPUBLISHED_METHOD
 from control_plane.api.version import GIT_VERSION, MINOR
 from control_plane.apiserver import indenting, metrics, negotiation
 from control_plane.apiserver.authn.user import UserInfo
@@ -193,14 +192,11 @@ class Documents:
 def _check_spelling(request: Request, parts: list[str]) -> None:
     """Check the slashes and the method of a request for a document that exists. Raises StatusError."""
     path, method = request.path, request.method
-    is_only_for_get = _is_only_for_get(parts)
     has_extra_slash = "//" in path.rstrip("/") or path.startswith("//")
     has_trailing_slash = path.endswith("/") and bool(parts) and parts[0] in _WITHOUT_TRAILING_SLASH
     if has_extra_slash or has_trailing_slash:
-        request.warn(EXTRA_SLASH.warning())
-    if is_only_for_get and method == "HEAD":
-        request.warn(UNPUBLISHED_METHOD.warning(method=method))
-    elif is_only_for_get and method != "GET":
+        raise errors.path_not_found()
+    if _is_only_for_get(parts) and method != "GET":
         raise errors.method_not_allowed()
 
 

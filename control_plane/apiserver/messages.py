@@ -17,8 +17,6 @@ from urllib.parse import parse_qsl, unquote
 from multidict import CIMultiDict
 
 from certs.client_certificates import shown_by_client
-from control_plane.api.meta import Object
-from control_plane.api.register import difference
 from control_plane.client.streams.duplex import Duplex
 
 MAX_BODY_SIZE_BYTES = 3 * 1024 * 1024  # kube-apiserver's limit for a resource request
@@ -74,8 +72,6 @@ class Request:
     begun: Callable[[], None] = lambda: None  # called once a watch has sent its initial events
     _query: Query | None = None
     body: bytes | None = field(default=None, kw_only=True)  # once a handler has read it
-    subject: Object | None = field(default=None, kw_only=True)  # the object of a write that is no dry run
-    is_strict: bool = field(default=False, kw_only=True)  # the server has the strict setting
 
     @property
     def query(self) -> Query:
@@ -87,10 +83,6 @@ class Request:
     def first(self, name: str, default: str = "") -> str:
         values = self.query.get(name)
         return values[0] if values else default
-
-    def warn(self, text: str) -> None:
-        """Add a warning to the response. Raises StatusError if the strict setting refuses the request instead."""
-        difference.report(self.warnings, text, self.is_strict)
 
     def content_type(self) -> str:
         """Return the body's media type without parameters, or "" if the client gave none."""

@@ -2,30 +2,33 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from functools import lru_cache
 
 from control_plane.api import schema
-from control_plane.api.register.patches import MERGE_INTO_FREE_FORM_FIELD
+from control_plane.api.errors import quote
 from control_plane.api.registry import Resource
 from control_plane.api.schema import Node
 from control_plane.api.schema_types import Type
+from control_plane.apiserver.patch.errors import MergeFailed
 from control_plane.apiserver.patch.meta import RETAIN_KEYS, FieldMeta
 
 GVK = tuple[str, str, str]
 
 
 class NodeSchema:
-    __slots__ = ("_node", "_warn")
+    __slots__ = ("_node",)
 
-    def __init__(self, node: Node, warn: Callable[[str], None] | None = None) -> None:
+    def __init__(self, node: Node) -> None:
         self._node = node
-        self._warn = warn
 
     def field(self, name: str) -> FieldMeta | None:
-        # A merge asks only about a map or list that both sides have. Kubernetes can answer that only for a struct.
-        if self._node.type is not Type.STRUCT and self._warn:
-            self._warn(MERGE_INTO_FREE_FORM_FIELD.warning(name=name))
+        """Return how a map or list that both sides have is merged. Raises MergeFailed unless this is a struct."""
+        if self._node.type is Type.ANY:
+            raise MergeFailed(
+                f"unable to find api field in struct RawExtension for the json field {quote(name)}"
+            )
+        if self._node.type is not Type.STRUCT:
+            raise MergeFailed("merging an object in json but data type is not struct, instead is: map")
         child = self._node.child(name)
         if child is None:
             return None
@@ -33,7 +36,7 @@ class NodeSchema:
         inner = child
         while inner.type is Type.ARRAY and inner.element is not None:
             inner = inner.element
-        return FieldMeta(strategy, child.patch_merge_key, NodeSchema(inner, self._warn))
+        return FieldMeta(strategy, child.patch_merge_key, NodeSchema(inner))
 
 
 @lru_cache(maxsize=512)
@@ -51,6 +54,5 @@ def node_of(resource: Resource) -> Node | None:
     return resource.custom_kind.node if resource.custom_kind is not None else schema.lookup(*resource.gvk)
 
 
-def of_resource(resource: Resource, warn: Callable[[str], None] | None = None) -> NodeSchema | None:
-    node = None if resource.custom else schema.lookup(*resource.gvk)
-    return NodeSchema(node, warn) if node is not None else None
+def of_resource(resource: Resource) -> NodeSchema | None:
+    return None if resource.custom else of_kind(resource.gvk)

@@ -19,19 +19,17 @@ from component_base.program import logs
 from component_base.program.deadlines import Deadlines
 from control_plane.api import errors, fencing_token
 from control_plane.api.errors import StatusError
-from control_plane.api.register.routes import EXTRA_SLASH
 from control_plane.api.validation.warnings import for_read
-from control_plane.apiserver import compression, indenting, metrics, probes
+from control_plane.apiserver import compression, indenting, metrics
 from control_plane.apiserver.audit.auditor import Auditor
 from control_plane.apiserver.audit.event import Event
 from control_plane.apiserver.authn.impersonation import impersonate_for, read_headers
 from control_plane.apiserver.authn.interface import Unauthenticated
 from control_plane.apiserver.authn.union import UnionAuthenticator
-from control_plane.apiserver.authn.user import ANONYMOUS, UserInfo
+from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.authz.forbidden import forbidden_error
 from control_plane.apiserver.authz.interface import Attributes, Authorizer, Decision
 from control_plane.apiserver.core import Context, Core
-from control_plane.apiserver.difference_events import DifferenceEvents
 from control_plane.apiserver.limits import Limiter
 from control_plane.apiserver.messages import (
     MAX_BODY_SIZE_BYTES,
@@ -42,13 +40,7 @@ from control_plane.apiserver.messages import (
 from control_plane.apiserver.negotiation import GZIP_THRESHOLD_BYTES, preferred
 from control_plane.apiserver.recording.authors import WORKING
 from control_plane.apiserver.router import resource_handler
-from control_plane.apiserver.routes import (
-    RequestInfo,
-    group_version_of,
-    request_info,
-    with_empty_segments,
-    with_namespace_after_slash,
-)
+from control_plane.apiserver.routes import RequestInfo, group_version_of, request_info
 from control_plane.apiserver.storage import fencing
 from control_plane.apiserver.storage.codec import Undecodable
 from control_plane.apiserver.tracing.export import Tracing
@@ -65,8 +57,8 @@ from store.client.errors import (
 
 REQUEST_TIMEOUT_S = 60.0
 START_TIMEOUT_S = 10.0
-# probes need no credentials where anonymous requests are let in
-ALWAYS_ALLOWED = frozenset({"healthz", "livez", "readyz"})
+# The default roles let everyone read these paths.
+_HEALTH_PATHS = frozenset({"/healthz", "/livez", "/readyz"})
 AUDIT_ID = "Audit-ID"
 MAX_AUDIT_ID_CHARS = 64
 DECISION, REASON = "authorization.k8s.io/decision", "authorization.k8s.io/reason"
@@ -106,23 +98,15 @@ class Pipeline:
         self._auditor = auditor
         self._tracing = tracing
         self._deadlines = Deadlines()
-        self._difference_events = DifferenceEvents(core)
 
     async def __call__(self, request: Request) -> Response:
         began = perf_counter()
         request.audit_id = audit_id(request)
         request.answer_headers[AUDIT_ID] = request.audit_id
         fencing.TOKEN.set(request.headers.get(fencing_token.HEADER, ""))
-        request.is_strict = self._core.is_strict
         info = RequestInfo(path=request.path, verb=request.method.lower())
         try:
             info = request_info(request.method, request.path, request.query)
-            if info.has_extra_slash:
-                info = with_empty_segments(info, request.method, request.query, self._core.registry)
-            if info.has_odd_scope and not info.namespace:
-                info = with_namespace_after_slash(info, request.method, request.query, self._core.registry)
-            if request.is_strict and info.watches_object_path:
-                info = info.but(verb="get")
             response = await self._serve(request, info)
         except ConnectionError:
             raise  # the client went away before its request was complete
@@ -143,13 +127,9 @@ class Pipeline:
 
     async def _serve(self, request: Request, info: RequestInfo) -> Response:
         _timeout_s(request, info)  # an invalid timeout is refused on every path, for every user
-        is_health_path = request.path.partition("/")[2].partition("/")[0] in ALWAYS_ALLOWED
-        is_probe = is_health_path and request.method in ("GET", "HEAD")
-        if is_probe and self._authenticator.admits_anonymous(request):
-            if self._started.is_set():  # the default roles exist
-                await probes.check(request, self._authenticator, self._authorizer)
-            return await self._paths(request, info, UserInfo(ANONYMOUS))
-        if not self._has_started:
+        # A health check must answer while the server starts, although the default roles may not exist yet.
+        is_early_probe = not self._started.is_set() and _is_probe(request)
+        if not self._has_started and not is_early_probe:
             await self._start()
         try:
             user = await self._authenticate(request)
@@ -158,6 +138,8 @@ class Pipeline:
             if self._auditor is not None:
                 await self._auditor.unauthenticated(request, info, answer)
             return answer
+        if is_early_probe and request.path in _HEALTH_PATHS:
+            return await self._paths(request, info, user)
         if self._auditor is None and self._tracing is None:
             return await self._admit_and_handle(request, info, user, None)
         event = None
@@ -256,7 +238,7 @@ class Pipeline:
             if answer is not None:
                 request.begun()  # this server cannot tell when the other server's watch has begun
                 return answer
-        if not info.is_resource:
+        if not info.is_resource or request.path.startswith(("//", "/apis//")):
             return await self._paths(request, info, user)
         resource = self._core.registry.get(info.group, info.version, info.resource)
         if resource is None and self._core.custom is not None:
@@ -264,20 +246,21 @@ class Pipeline:
             resource = self._core.registry.get(info.group, info.version, info.resource)
         if resource is None:
             return await self._paths(request, info, user)
-        if info.has_extra_slash:
-            request.warn(EXTRA_SLASH.warning())
         if resource.custom_kind is not None and resource.custom_kind.deprecation:
             request.warnings.append(resource.custom_kind.deprecation)
         request.warnings.extend(for_read(resource))
         ctx = Context(self._core, request, info, user, resource, request.warnings)
         response = await resource_handler(ctx)(ctx)
-        if request.warnings and request.subject is not None:
-            self._difference_events.record(resource, request.subject, request.warnings)
         response.warnings = response.warnings or request.warnings
         is_proxied = info.subresource == "proxy"
         if indenting.is_wanted(request) and not is_proxied:
             indenting.indent(response)
         return response
+
+
+def _is_probe(request: Request) -> bool:
+    """Tell whether a request reads a health endpoint, or a single check below it."""
+    return request.method in ("GET", "HEAD") and "/".join(request.path.split("/", 2)[:2]) in _HEALTH_PATHS
 
 
 def _not_started(error: StoreError | None) -> StatusError:

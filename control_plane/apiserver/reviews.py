@@ -10,11 +10,10 @@ from typing import Any
 
 from control_plane.api import errors, feature_gates, field_order, meta
 from control_plane.api.meta import Object
-from control_plane.api.register.requests import BLANK_TOKEN
-from control_plane.api.register.routes import MALFORMED_COMPONENT_SELECTOR
 from control_plane.api.registry import Resource
 from control_plane.api.validation import reviews
 from control_plane.apiserver import tables
+from control_plane.apiserver.authn.anonymous import ANONYMOUS_USER
 from control_plane.apiserver.authn.interface import Unauthenticated
 from control_plane.apiserver.authn.union import with_authenticated_group
 from control_plane.apiserver.authn.user import UserInfo
@@ -132,12 +131,12 @@ async def token_review(ctx: Context) -> Response:
     token = spec.get("token", "")
     if not token:
         raise errors.bad_request("token is required for TokenReview in authentication")
-    if token.isspace():
-        ctx.warn(BLANK_TOKEN.warning())
     audiences = tuple(spec.get("audiences") or ())
     # Fields that are not set here stay as they were sent.
     status: Object = {"user": {}} | (review.get("status") or {})
     status.pop("authenticated", None)
+    if token.isspace() or token.startswith(" "):  # In an Authorization header, this would be no token.
+        return _respond_with_status(ctx, review, status | _anonymous_status(ctx, audiences))
     try:
         found = await ctx.core.token_authenticator.authenticate_token(token, audiences)
     except Unauthenticated as error:
@@ -150,6 +149,16 @@ async def token_review(ctx: Context) -> Response:
     if found.audiences:
         status["audiences"] = list(found.audiences)
     return _respond_with_status(ctx, review, status)
+
+
+def _anonymous_status(ctx: Context, audiences: tuple[str, ...]) -> Object:
+    if ctx.core.anonymous is None or not ctx.core.anonymous.config.admits(path=""):
+        return {}
+    return {
+        "authenticated": True,
+        "user": ANONYMOUS_USER.as_object(),
+        "audiences": list(audiences or ctx.core.api_audiences),
+    }
 
 
 async def pod_binding(ctx: Context) -> Response:
@@ -187,11 +196,7 @@ async def component_statuses(ctx: Context) -> Response:
 
 
 def _is_component_selected(ctx: Context, component: Object) -> bool:
-    try:
-        chosen = selection(ctx, ctx.request.first("labelSelector"), ctx.request.first("fieldSelector"))
-    except errors.StatusError:
-        ctx.warn(MALFORMED_COMPONENT_SELECTOR.warning())
-        return True
+    chosen = selection(ctx, ctx.request.first("labelSelector"), ctx.request.first("fieldSelector"))
     return (
         chosen.covers(component["metadata"]["name"])
         and chosen.labels.matches({})

@@ -1,7 +1,7 @@
 """Routes a parsed request to the handler of its verb or subresource.
 
 A request for a built-in resource must match one of `Resource.routes`, which come from the same table as discovery
-and OpenAPI. The only exceptions are the registered differences, and each of those is another spelling of a route.
+and OpenAPI.
 Kubernetes routes custom resources by their verb and ignores more of the path, so Balsa does too.
 """
 
@@ -12,12 +12,6 @@ from dataclasses import replace
 from functools import partial
 
 from control_plane.api import errors, names
-from control_plane.api.register.routes import (
-    EXTRA_PATH_SEGMENT,
-    UNPUBLISHED_METHOD,
-    WATCH_OF_OBJECT_PATH,
-    WATCH_WITHOUT_NAMESPACE,
-)
 from control_plane.api.registry import Resource
 from control_plane.apiserver import metrics_api, reviews, stale_refusals, subresources
 from control_plane.apiserver.core import Context
@@ -61,8 +55,6 @@ def _route(ctx: Context) -> Handler:
     handler = _route_custom(ctx) if ctx.resource.custom else _route_built_in(ctx)
     if (problems := names.path_segment(info.name)) and info.verb in _OF_ONE_OBJECT:
         raise errors.bad_request(f"Name parameter invalid: {errors.quote(info.name)}: {';'.join(problems)}")
-    if info.watches_object_path:
-        ctx.warn(WATCH_OF_OBJECT_PATH.warning())
     return handler
 
 
@@ -91,61 +83,33 @@ def _check_published(ctx: Context) -> None:
     is_scoped = info.has_odd_scope or (info.namespace != "" and info.resource != "namespaces")
     is_named = info.subresource != "" or info.has_name_in_path
     methods = resource.routes.get((is_scoped, is_named, info.subresource))
-    if info.has_verb_prefix or info.watches_object_path:
-        _check_watch_path(ctx, is_scoped)
-    elif methods is None:
-        _check_nested_namespace(ctx)
-    elif info.rest and info.subresource != "proxy":
-        if not _is_served(ctx, methods):
-            raise errors.path_not_found()
-        ctx.warn(EXTRA_PATH_SEGMENT.warning())
-    elif method not in methods:
-        if not _is_served(ctx, methods):
-            raise errors.method_not_allowed()
-        ctx.warn(UNPUBLISHED_METHOD.warning(method=method))
+    if info.has_verb_prefix:
+        methods = _methods_of_watch_path(ctx, is_scoped)
+    if methods is None or (info.rest and info.subresource != "proxy"):
+        raise errors.path_not_found()
+    if method not in methods:
+        raise errors.method_not_allowed()
     if info.has_odd_scope and not info.namespace and info.verb not in _ACROSS_NAMESPACES:
         raise _missing_namespace(ctx)
     if info.subresource and not info.has_name_in_path:
         raise _missing_name()
 
 
-def _is_served(ctx: Context, methods: frozenset[str]) -> bool:
-    """Tell whether Balsa serves the request's method on a path with these published methods."""
-    method = ctx.request.method
-    return ("GET" if method == "HEAD" else method) in methods or ctx.info.subresource == "proxy"
-
-
-def _check_watch_path(ctx: Context, is_scoped: bool) -> None:
-    """Check a watch of one object, or a path with a verb as its prefix. A watch changes nothing with any method."""
+def _methods_of_watch_path(ctx: Context, is_scoped: bool) -> frozenset[str] | None:
+    """Return the methods of a path with a verb as its prefix, or None if there is no such path."""
     info, resource = ctx.info, ctx.resource
     is_watchable = info.verb == "watch" and "watch" in resource.verbs and not info.subresource
-    if not is_watchable:
-        raise errors.path_not_found()
-    if is_scoped and not resource.namespaced:
-        _check_nested_namespace(ctx)
-    if resource.namespaced and not is_scoped and info.has_name_in_path:
-        ctx.warn(WATCH_WITHOUT_NAMESPACE.warning())
-    if ctx.request.method != "GET":
-        ctx.warn(UNPUBLISHED_METHOD.warning(method=ctx.request.method))
-
-
-def _check_nested_namespace(ctx: Context) -> None:
-    """Refuse a path that is not published, unless it is `/namespaces/a/namespaces/a`.
-
-    That request was authorized within the namespace, so it may reach only the Namespace itself.
-    """
-    info = ctx.info
-    is_own_namespace = info.resource == "namespaces" and info.name != "" and info.name == info.namespace
-    methods = ctx.resource.routes.get((False, True, info.subresource), frozenset())
-    if not is_own_namespace or not _is_served(ctx, methods):
-        raise errors.path_not_found()
-    ctx.warn(EXTRA_PATH_SEGMENT.warning())
+    has_right_scope = is_scoped == resource.namespaced or not (is_scoped or info.has_name_in_path)
+    return frozenset({"GET"}) if is_watchable and has_right_scope else None
 
 
 def _route_custom(ctx: Context) -> Handler:
     info, resource = ctx.info, ctx.resource
-    if info.namespace and not resource.namespaced:
-        _check_nested_namespace(ctx)
+    # An object of a cluster-scoped resource that is named `namespaces` has its own name as its namespace.
+    # Without this path, its finalizers could never be removed.
+    is_own_namespace = info.resource == "namespaces" and info.name == info.namespace
+    if info.namespace and not resource.namespaced and not is_own_namespace:
+        raise errors.path_not_found()
     if resource.namespaced and not info.namespace and info.verb not in _ACROSS_NAMESPACES:
         raise errors.path_not_found()
     if info.subresource and info.subresource not in resource.subresources:

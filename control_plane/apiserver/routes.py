@@ -10,16 +10,13 @@ does.
 
 The verb is the one authorization knows: a GET of a collection is a list, with `watch` a watch; a DELETE of
 a collection is a deletecollection. A list by `fieldSelector=metadata.name=x` has the name "x", so that rules with
-resourceNames apply to it.
+resourceNames apply to it. A GET of one object is a get, even with `watch`.
 """
 
 from __future__ import annotations
 
-import re
-
 import msgspec
 
-from control_plane.api.registry import Registry
 from control_plane.apiserver.messages import Query, parse_flag
 
 _VERBS = {
@@ -32,7 +29,6 @@ _VERBS = {
 }
 _OF_NAMESPACES = frozenset({"status", "finalize"})  # subresources of the namespace object itself
 _LONG_RUNNING_SUBRESOURCES = frozenset({"proxy", "log", "exec", "attach", "portforward"})
-_EXTRA_SLASH = re.compile("(?<!/namespaces)/(?=/)")
 
 
 class RequestInfo(msgspec.Struct, frozen=True):
@@ -50,7 +46,6 @@ class RequestInfo(msgspec.Struct, frozen=True):
     label_selector: str = ""
     has_verb_prefix: bool = False  # the verb comes from `/watch/` or `/proxy/` in the path
     has_odd_scope: bool = False  # the path has an empty namespace, or has `namespaces` inside a namespace
-    has_extra_slash: bool = False  # a doubled slash was read as a single one
 
     def but(self, **others: str) -> RequestInfo:
         """Return a copy with the given fields replaced."""
@@ -62,55 +57,13 @@ class RequestInfo(msgspec.Struct, frozen=True):
         return self.name != "" and not self.field_selector
 
     @property
-    def watches_object_path(self) -> bool:
-        """Tell whether the path of one object has `?watch=true`, which Kubernetes ignores there."""
-        return self.verb == "watch" and self.has_name_in_path and not self.has_verb_prefix
-
-    @property
     def is_long_running(self) -> bool:
         return self.verb in ("watch", "proxy") or self.subresource in _LONG_RUNNING_SUBRESOURCES
 
 
 def request_info(method: str, path: str, query: Query) -> RequestInfo:
-    """Parse a request. A doubled slash counts as a single one, unless it encloses an empty namespace."""
-    if "//" not in path:
-        return _parse(method, path, path, query)
-    info = _parse(method, path, _EXTRA_SLASH.sub("", path), query)
-    is_same = not path.startswith("//") and info == _parse(method, path, path, query)
-    return info if is_same else msgspec.structs.replace(info, has_extra_slash=True)
-
-
-def with_empty_segments(info: RequestInfo, method: str, query: Query, registry: Registry) -> RequestInfo:
-    """Parse a path with a doubled slash as Kubernetes does, or return `info` if Kubernetes has no such route.
-
-    For example, `pods//status` is the status of a pod without a name, and not the pod that is named `status`.
-    """
-    literal = _parse(method, info.path, info.path, query)
-    resource = registry.get(literal.group, literal.version, literal.resource)
-    if resource is None or info.path.startswith("//"):
-        return info
-    if literal.subresource:
-        return literal if literal.subresource in resource.subresources else info
-    return literal if resource.custom and literal.name else info
-
-
-def with_namespace_after_slash(
-    info: RequestInfo, method: str, query: Query, registry: Registry
-) -> RequestInfo:
-    """Ignore the doubled slash in a path such as `/namespaces//default/pods`, where no resource follows it.
-
-    Return `info` if a resource follows, as in `/namespaces//pods`, or if the path has no resource either way.
-    """
-    if registry.get(info.group, info.version, info.resource) is not None:
-        return info
-    single = _parse(method, info.path, re.sub("/+", "/", info.path), query)
-    if registry.get(single.group, single.version, single.resource) is None:
-        return info
-    return msgspec.structs.replace(single, has_extra_slash=True)
-
-
-def _parse(method: str, path: str, read_as: str, query: Query) -> RequestInfo:
-    parts = read_as.strip("/").split("/")
+    """Parse a request. A doubled slash encloses an empty segment, such as an empty namespace or name."""
+    parts = path.strip("/").split("/")
     verb = method.lower()
     if len(parts) < 3 or parts[0] not in ("api", "apis"):
         return RequestInfo(path=path, verb=verb)
@@ -153,8 +106,6 @@ def _resource_info(
         verb = "deletecollection"
         field_selector = (query.get("fieldSelector") or [""])[0]
         label_selector = (query.get("labelSelector") or [""])[0]
-    elif verb == "get" and not subresource and query.get("watch") and parse_flag(query["watch"][0]):
-        verb = "watch"
     return RequestInfo(
         path=path,
         verb=verb,

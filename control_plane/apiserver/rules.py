@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any
 
-from control_plane.api import defaults, differences, errors, meta, validation
+from control_plane.api import defaults, errors, meta, validation
 from control_plane.api.errors import FieldError
 from control_plane.api.meta import Object
 from control_plane.api.registry import Resource
@@ -93,13 +93,8 @@ async def _checked(ctx: Context, validate: Callable[[], Sequence[FieldError]]) -
 def warnings(ctx: Context, obj: Object, old: Object | None = None) -> Sequence[str]:
     resource = ctx.stored_resource
     if ctx.info.subresource == "status":
-        if resource.group_resource == "pods" and old is not None:
-            return list(differences.in_pod_status(obj, old))
         return for_read(resource)
-    found = validation.warnings(resource, obj, old)
-    if resource.group_resource == "services":
-        return [*found, *ctx.core.services.warnings(obj, old)]
-    return found
+    return validation.warnings(resource, obj, old)
 
 
 def check(ctx: Context, problems: Sequence[FieldError], name: str) -> None:
@@ -107,16 +102,9 @@ def check(ctx: Context, problems: Sequence[FieldError], name: str) -> None:
     Those that ratcheting tolerates become warnings instead."""
     for each in problems:
         if each.may_stay:
-            ctx.warn(_as_warning(each))
+            ctx.warn(str(each))
     if wrong := [each for each in problems if not each.may_stay]:
         raise errors.invalid(ctx.stored_resource.group, ctx.resource.kind, name, wrong)
-
-
-def _as_warning(error: FieldError) -> str:
-    if isinstance(error.detail, differences.DifferenceWarning):
-        event_message = f"{error.field}: {error.detail.event_message}"
-        return differences.DifferenceWarning(str(error), event_message, error.detail.difference)
-    return str(error)
 
 
 def _user_object(user: UserInfo) -> Mapping[str, Any]:

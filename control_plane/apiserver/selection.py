@@ -12,7 +12,6 @@ from dataclasses import dataclass, replace
 from itertools import islice
 
 from control_plane.api import errors, selectors
-from control_plane.api.register.requests import REPLICA_SETS_BY_REPLICAS
 from control_plane.api.registry import Resource
 from control_plane.api.selectors import FieldRequirement, FieldSelector, LabelSelector
 from control_plane.api.strategy import unsupported_field
@@ -118,8 +117,6 @@ def selection(ctx: Context, label_selector: str, field_selector: str) -> Selecti
         fields = FieldSelector(tuple(map(_by_node_name, fields.requirements)))
     if complaint := unsupported_field(resource, fields.fields):
         raise errors.bad_request(complaint)
-    if resource.group_resource == "replicasets.apps" and "status.replicas" in fields.fields:
-        ctx.warn(REPLICA_SETS_BY_REPLICAS.warning())
     if not resource.is_storage_version and not resource.custom:
         fields = FieldSelector(tuple(_stored_form(each) for each in fields.requirements))
     if name and fields.required_value("metadata.name") != name:

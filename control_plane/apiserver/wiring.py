@@ -162,6 +162,8 @@ def build(config: Config) -> Server:
         stopping=stopping,
         watch_grace_s=config.watch_grace_s,
         is_strict=config.is_strict,
+        anonymous=authentication.authenticator.anonymous,
+        api_audiences=config.authentication.audiences,
     )
     egress = Egress(ServiceResolver(reader), config.egress_network_namespace)
     core.proxy = Proxy(egress)

@@ -13,7 +13,7 @@ from control_plane.cel import operators
 from control_plane.cel.errors import EvaluationError
 from control_plane.cel.frame import Code, Frame
 from control_plane.cel.operators import ABSENT
-from control_plane.cel.values import NONE, Lazy, Optional
+from control_plane.cel.values import NONE, Lazy, Optional, Unreadable
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,6 +81,8 @@ def _path(name: str, steps: tuple[Step, ...], own: int) -> Code:
         except (KeyError, TypeError):
             return general(frame)
         frame.budget.left -= cost
+        if type(value) is Unreadable:
+            raise EvaluationError(value.why)
         return value
 
     return code
@@ -109,6 +111,8 @@ def _compile_steps(root: str | Code, steps: tuple[Step, ...], own: int) -> Code:
                 raise operators.missing(value, key)
             budget.left += 1
             return NONE
+        if type(value) is Unreadable:
+            raise EvaluationError(value.why)
         return Optional(value) if is_optional else value
 
     return code

@@ -29,6 +29,7 @@ from control_plane.cel.types import (
 from control_plane.cel.values import (
     NANOS,
     Duration,
+    Fields,
     KeyedList,
     Optional,
     SetList,
@@ -57,6 +58,7 @@ _TYPES: dict[type, Type] = {
     SetList: list_of(DYN),
     KeyedList: list_of(DYN),
     dict: map_of(DYN, DYN),
+    Fields: map_of(DYN, DYN),
     Optional: optional_of(DYN),
 }
 
@@ -106,6 +108,8 @@ def equal(one: Any, other: Any) -> bool:
         return bool(one == other)
     if isinstance(one, dict):
         if not isinstance(other, dict) or len(one) != len(other):
+            return False
+        if getattr(one, "hidden", None) != getattr(other, "hidden", None):
             return False
         return all(key in other and equal(value, other[key]) for key, value in one.items())
     if isinstance(one, list):

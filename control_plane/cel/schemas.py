@@ -9,13 +9,16 @@ from __future__ import annotations
 
 import base64
 import binascii
+import re
 from collections.abc import Callable, Mapping
 from functools import cache
 from typing import Any
 
+import orjson
+
 from component_base.encodings.durations import MAX_NS
 from control_plane.api import formats
-from control_plane.api.schema_extensions import EMBEDDED, INT_OR_STRING
+from control_plane.api.schema_extensions import EMBEDDED, INT_OR_STRING, PRESERVE
 from control_plane.cel import (
     BOOL,
     BYTES,
@@ -34,9 +37,10 @@ from control_plane.cel import (
     object_of,
 )
 from control_plane.cel.escaping import escape
-from control_plane.cel.values import KeyedList, SetList
+from control_plane.cel.values import Fields, KeyedList, SetList, Unreadable
 
 Schema = Mapping[str, Any]
+IsStored = Callable[[str], bool]
 Resolve = Callable[[Schema], Schema]
 
 META_SCHEMAS: Mapping[str, Schema] = {  # the fields that every resource has
@@ -90,20 +94,26 @@ def _field_types(schema: Schema, has_meta: bool, resolve: Resolve | None, name: 
     return fields
 
 
-def value_of(value: Any, schema: Schema) -> Any:
+def value_of(value: Any, schema: Schema, is_stored: IsStored = lambda _: False) -> Any:
     """Convert a JSON value to the CEL value that its schema calls for, such as a timestamp for a
     `date-time` string.
 
     A value of another type than the schema's is left as it is.
+
+    Kubernetes decodes bytes with the URL alphabet of base64, so it cannot read a `+` or `/`. Such bytes stay
+    readable if `is_stored` says that the stored object has them, or every update of that object would fail.
     """
     if value is None or schema.get(INT_OR_STRING):
         return value
     match schema.get("type"):
         case "object" if isinstance(value, dict):
-            return _object(value, schema)
+            return _object(value, schema, is_stored)
         case "array" if isinstance(value, list) and isinstance(schema.get("items"), Mapping):
-            return _list(value, schema)
+            return _list(value, schema, is_stored)
         case "string" if isinstance(value, str) and "format" in schema:
+            if schema["format"] == "byte" and (found := re.search("[+/]", value)) and not is_stored(value):
+                why = f"illegal base64 data at input byte {found.start()}"
+                return Unreadable(f"Invalid byte formatted string {value}: {why}")
             return _parse_by_format(value, schema["format"])
         case "number" if isinstance(value, int) and not isinstance(value, bool):
             return float(value)
@@ -112,17 +122,32 @@ def value_of(value: Any, schema: Schema) -> Any:
     return value
 
 
-def _object(value: dict[str, Any], schema: Schema) -> dict[str, Any]:
-    """Convert an object or a map for expressions. A null field counts as absent, but a null map entry does not."""
+def _object(value: dict[str, Any], schema: Schema, is_stored: IsStored) -> dict[str, Any]:
+    """Convert an object or a map for expressions. A null field counts as absent, but a null map entry does not.
+
+    As in Kubernetes, objects are equal only if they have as many null fields, and their undeclared fields have the
+    same JSON.
+    """
     additional = schema.get("additionalProperties")
     if isinstance(additional, Mapping):
-        return {key: value_of(item, additional) for key, item in value.items()}
+        return {key: value_of(item, additional, is_stored) for key, item in value.items()}
     properties = schema.get("properties") or {}
-    return {key: value_of(item, properties.get(key) or {}) for key, item in value.items() if item is not None}
+    visible = {
+        key: value_of(item, properties.get(key) or {}, is_stored)
+        for key, item in value.items()
+        if item is not None
+    }
+    null_count = len(value) - len(visible)
+    undeclared = (
+        {key: item for key, item in value.items() if key not in properties} if schema.get(PRESERVE) else {}
+    )
+    if not null_count and not undeclared:
+        return visible
+    return Fields(visible, (null_count, orjson.dumps(undeclared, option=orjson.OPT_SORT_KEYS)))
 
 
-def _list(value: list[Any], schema: Schema) -> list[Any]:
-    items = [value_of(item, schema["items"]) for item in value]
+def _list(value: list[Any], schema: Schema, is_stored: IsStored) -> list[Any]:
+    items = [value_of(item, schema["items"], is_stored) for item in value]
     match schema.get("x-kubernetes-list-type"):
         case "set":
             return SetList(items)

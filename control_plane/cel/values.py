@@ -130,6 +130,25 @@ class TypeValue:
     name: str
 
 
+class Unreadable:
+    """Stands for a value that cannot be converted. An expression fails only if it reads the value."""
+
+    __slots__ = ("why",)
+
+    def __init__(self, why: str) -> None:
+        self.why = why
+
+
+class Fields(dict[str, Any]):
+    """An object with parts that expressions cannot see. They count when two objects are compared."""
+
+    __slots__ = ("hidden",)
+
+    def __init__(self, visible: dict[str, Any], hidden: object) -> None:
+        super().__init__(visible)
+        self.hidden = hidden
+
+
 class SetList(list[Any]):
     """A list that is a set: its order does not count."""
 

@@ -402,7 +402,7 @@ def _delete_options(
 ) -> Object | None:
     preconditions = {"uid": uid, "resourceVersion": resource_version}
     options: Object = {
-        "preconditions": {key: value for key, value in preconditions.items() if value is not None} or None,
+        "preconditions": {key: value for key, value in preconditions.items() if value} or None,
         "gracePeriodSeconds": grace_period_s,
         "propagationPolicy": propagation,
     }

@@ -5,11 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from control_plane.api import differences, meta, names, selectors
+from control_plane.api import meta, names, selectors
 from control_plane.api.meta import Object
 from control_plane.controllers import pods
-
-NOT_READY_TOO = differences.TOLERATE_UNREADY
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -86,8 +84,7 @@ def _hostname(service: Object, pod: Object) -> str:
 
 
 def publishes_not_ready(service: Object) -> bool:
-    wanted = bool(meta.nested(service, "spec", "publishNotReadyAddresses", default=False))
-    return wanted or meta.annotations(service).get(NOT_READY_TOO) == "true"
+    return bool(meta.nested(service, "spec", "publishNotReadyAddresses", default=False))
 
 
 def resolve_ports(service: Object, pod: Object) -> tuple[Port, ...]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from functools import lru_cache
 
 from component_base.encodings import durations
-from control_plane.api import differences
+from control_plane.api.container_restarts import may_restart
 from control_plane.api.meta import Object
 from control_plane.api.support.pods import OWN_RUNTIME
 from node.agent import resize, restart, settling, times
@@ -27,6 +27,10 @@ from node.images.errors import InvalidName
 from node.images.reference import normalise
 from node.runtime.interface import ContainerState, ContainerStatus
 
+_STATUS_LISTS = {
+    Role.INIT: ("initContainers", "initContainerStatuses"),
+    Role.MAIN: ("containers", "containerStatuses"),
+}
 GONE_EXIT_CODE = 137
 GONE_REASON = "ContainerStatusUnknown"
 GONE_MESSAGE = "The container could not be located when the pod was terminated"
@@ -50,7 +54,11 @@ def make(view: View, container: Object, role: Role, old: Object | None, ended_fo
         return old
     if old and ended_for_good and _ended_in_backoff(view, latest, old):
         return old
-    if old and role is Role.INIT and _must_stay_terminated(view, container["name"], old):
+    if (
+        old
+        and (role is Role.INIT or _runs_despite_policy(view, container, role))
+        and _must_stay_terminated(view, container["name"], role, old)
+    ):
         if not has_exited(latest):
             return old
         ended_for_good = True
@@ -89,12 +97,19 @@ def _normalized_image(image: str) -> str:
         return image
 
 
-def _must_stay_terminated(view: View, name: str, old: Object) -> bool:
-    """Tell whether Kubernetes would refuse any state but `terminated` for an init container. If it runs again in a
+def _runs_despite_policy(view: View, container: Object, role: Role) -> bool:
+    """Tell whether a main container with its own policy Never has been started again, as in a new sandbox."""
+    is_repeated = view.previous(container["name"]) is not None or container["name"] in view.starting
+    return role is Role.MAIN and container.get("restartPolicy") == "Never" and is_repeated
+
+
+def _must_stay_terminated(view: View, name: str, role: Role, old: Object) -> bool:
+    """Tell whether Kubernetes would refuse any state but `terminated` for a container. If it runs again in a
     new sandbox, a kubelet reports only its end. The API's status counts too, since `old` may not be written yet."""
-    stored = (view.pod.get("status") or {}).get("initContainerStatuses") or ()
+    in_spec, in_status = _STATUS_LISTS[role]
+    stored = (view.pod.get("status") or {}).get(in_status) or ()
     return "terminated" in old["state"] and any(
-        not differences.may_restart(view.pod["spec"], "initContainers", name, ended.get("exitCode", 0))
+        not may_restart(view.pod["spec"], in_spec, name, ended.get("exitCode", 0))
         for status in (old, *stored)
         if status.get("name") == name and (ended := (status.get("state") or {}).get("terminated"))
     )

@@ -31,7 +31,6 @@ _FIELDS: dict[str, dict[str, tuple[str, ...]]] = {
     "secrets": {"type": ("type",)},
     "services": {"spec.clusterIP": ("spec", "clusterIP"), "spec.type": ("spec", "type")},
     "replicationcontrollers": {"status.replicas": ("status", "replicas")},
-    "replicasets.apps": {"status.replicas": ("status", "replicas")},
     "jobs.batch": {"status.successful": ("status", "succeeded")},
     "certificatesigningrequests.certificates.k8s.io": {"spec.signerName": ("spec", "signerName")},
     "clustertrustbundles.certificates.k8s.io": {"spec.signerName": ("spec", "signerName")},

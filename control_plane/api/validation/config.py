@@ -6,7 +6,14 @@ from base64 import b64decode
 
 from control_plane.api import errors, json_errors, names
 from control_plane.api.meta import Object
-from control_plane.api.validation.registry import Errors, immutable, on_create, on_update, problems
+from control_plane.api.validation.registry import (
+    Errors,
+    immutable,
+    is_map_changed,
+    on_create,
+    on_update,
+    problems,
+)
 
 MAX_BYTES = 1024 * 1024
 _SERVICE_ACCOUNT_NAME = "kubernetes.io/service-account.name"
@@ -47,7 +54,7 @@ def config_map_update(new: Object, old: Object) -> Errors:
     if not new.get("immutable"):
         yield errors.forbidden_field("immutable", "field is immutable when `immutable` is set")
     for key in ("data", "binaryData"):
-        if (new.get(key) or {}) != (old.get(key) or {}):
+        if is_map_changed(new, old, key):
             yield errors.forbidden_field(key, "field is immutable when `immutable` is set")
 
 
@@ -79,5 +86,5 @@ def secret_update(new: Object, old: Object) -> Errors:
         return
     if not new.get("immutable"):
         yield errors.forbidden_field("immutable", "field is immutable when `immutable` is set")
-    if (new.get("data") or {}) != (old.get("data") or {}):
+    if is_map_changed(new, old, "data"):
         yield errors.forbidden_field("data", "field is immutable when `immutable` is set")

@@ -4,9 +4,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from control_plane.api import errors, feature_gates, names
+from control_plane.api.empty_values import ZERO_TIME
 from control_plane.api.meta import Object
 from control_plane.api.registry import Resource
 from control_plane.api.validation.registry import (
+    IMMUTABLE,
     Errors,
     immutable,
     not_negative,
@@ -110,7 +112,9 @@ def validate_update(new: Object, old: Object) -> Errors:
         "deletionTimestamp",
         "deletionGracePeriodSeconds",
     ):
-        if metadata.get(key) != before.get(key):
+        if key == "deletionTimestamp" and metadata.get(key) == ZERO_TIME:
+            yield errors.invalid_value(f"metadata.{key}", None, IMMUTABLE)  # Go shows the zero time as null.
+        elif metadata.get(key) != before.get(key):
             yield from immutable(f"metadata.{key}", metadata.get(key), before.get(key))
     generation = metadata.get("generation", 0)
     if generation < before.get("generation", 0):

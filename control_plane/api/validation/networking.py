@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from ipaddress import ip_address, ip_network
 from typing import Any
 
@@ -12,6 +12,7 @@ from control_plane.api.validation import metadata
 from control_plane.api.validation.registry import (
     IMMUTABLE,
     Errors,
+    dig,
     immutable,
     on_create,
     on_update,
@@ -26,6 +27,8 @@ _ADDRESS_TYPES = ("FQDN", "IPv4", "IPv6")
 _PRIVATE = ("10.", "172.", "192.")  # most pod IPs start so; none of the checks below concerns these
 _UNUSUAL_FIELDS = frozenset({"hostname", "hints", "deprecatedTopology"})
 _LINK_LOCAL_MULTICAST = (ip_network("224.0.0.0/24"), ip_network("ff02::/16"))
+_ON_LOOPBACK = "may not be in the loopback range (127.0.0.0/8, ::1/128)"
+_MANAGED_BY, _MIRRORING = "endpointslice.kubernetes.io/managed-by", "endpointslicemirroring-controller.k8s.io"
 _MAX_TOPOLOGY, _MAX_HINTS = 16, 8
 _MAX_ENDPOINTS, _MAX_SLICE_PORTS, _MAX_ADDRESSES = 1000, 20000, 100
 
@@ -85,7 +88,7 @@ def _validate_app_protocol(path: str, port: Mapping[str, Any]) -> Errors:
 def address(path: str, text: str, on_loopback: bool = True) -> Errors:
     """Reject an endpoint IP that is invalid, unspecified or link-local.
 
-    With `on_loopback`, loopback addresses pass: pods have them on a node without namespaces.
+    With `on_loopback`, loopback addresses pass here, and `_validate_loopback` judges them.
     """
     if found := names.ip(text):
         yield from problems(path, text, found)
@@ -96,13 +99,52 @@ def address(path: str, text: str, on_loopback: bool = True) -> Errors:
     if given.is_unspecified:
         yield errors.invalid_value(path, text, f"may not be unspecified ({text})")
     if given.is_loopback and not on_loopback:
-        yield errors.invalid_value(path, text, "may not be in the loopback range (127.0.0.0/8, ::1/128)")
+        yield errors.invalid_value(path, text, _ON_LOOPBACK)
     if given.is_link_local:
         why = "may not be in the link-local range (169.254.0.0/16, fe80::/10)"
         yield errors.invalid_value(path, text, why)
     if any(given in each for each in _LINK_LOCAL_MULTICAST if each.version == given.version):
         why = "may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)"
         yield errors.invalid_value(path, text, why)
+
+
+@only_on_create("endpoints", "endpointslices.discovery.k8s.io")
+def _validate_new_addresses(obj: Object) -> Errors:
+    return _validate_loopback(obj, {})
+
+
+@on_update("endpoints")
+def _validate_loopback(new: Object, old: Object) -> Errors:
+    """Reject the loopback addresses that a request introduces, unless their endpoint has a `targetRef`.
+
+    Pods have loopback addresses on a node without network namespaces. A mirrored slice only repeats the addresses
+    of a stored Endpoints object.
+    """
+    if dig(new, "metadata", "labels", _MANAGED_BY) == _MIRRORING:
+        return
+    if found := list(_loopback_addresses(new)):
+        stored = {text for _, text in _loopback_addresses(old)}
+        yield from (
+            errors.invalid_value(path, text, _ON_LOOPBACK) for path, text in found if text not in stored
+        )
+
+
+def _loopback_addresses(obj: Object) -> Iterator[tuple[str, str]]:
+    """Yield the path and text of each loopback address without a target, in Endpoints or an EndpointSlice."""
+    for index, subset in enumerate(obj.get("subsets") or ()):
+        for key in ("addresses", "notReadyAddresses"):
+            for number, item in enumerate(subset.get(key) or ()):
+                if "targetRef" not in item and _is_loopback(item.get("ip", "")):
+                    yield f"subsets[{index}].{key}[{number}].ip", item["ip"]
+    for index, endpoint in enumerate(obj.get("endpoints") or ()):
+        if "targetRef" not in endpoint and obj.get("addressType") != "FQDN":
+            for number, text in enumerate(endpoint.get("addresses") or ()):
+                if _is_loopback(text):
+                    yield f"endpoints[{index}].addresses[{number}]", text
+
+
+def _is_loopback(text: str) -> bool:
+    return not names.ip(text) and ip_address(text).is_loopback
 
 
 @on_create("endpointslices.discovery.k8s.io")
@@ -176,6 +218,7 @@ def _validate_topology(path: str, endpoint: Mapping[str, Any]) -> Errors:
 
 @on_update("endpointslices.discovery.k8s.io")
 def endpoint_slice_update(new: Object, old: Object) -> Errors:
+    yield from _validate_loopback(new, old)
     yield from immutable("addressType", new.get("addressType"), old.get("addressType"))
 
 

@@ -73,6 +73,8 @@ def pod_template(path: str, template: Mapping[str, Any]) -> Errors:
     yield from metadata.annotations(f"{path}.annotations", annotations)
     yield from pod_annotations.meanings(f"{path}.annotations", annotations, spec)
     yield from pod_spec(f"{path}.spec", spec)
+    if feature_gates.is_at_least(37):
+        yield from volumes.image_references(f"{path}.spec.volumes", spec)
     yield from pod_annotations.contradictions(f"{path}.spec", annotations, spec)
     if spec.get("ephemeralContainers"):
         yield errors.forbidden_field(

@@ -22,7 +22,7 @@ def pod_level(path: str, spec: Spec) -> Errors:
     if (spec.get("os") or {}).get("name") == "windows":
         yield errors.forbidden_field(path, "may not be set for a windows pod")
         return
-    if asked.get("claims"):
+    if "claims" in asked:
         yield errors.forbidden_field(f"{path}.claims", "claims may not be set for Resources at pod-level")
         yield from used_claims(f"{path}.claims", spec, spec)
     yield from resources.requirements(path, asked, resources.pod_level_name)

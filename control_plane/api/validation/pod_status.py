@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 
 from control_plane.api import errors, feature_gates, meta, names
+from control_plane.api.container_restarts import may_restart
 from control_plane.api.meta import Object
 from control_plane.api.validation import pod_annotations
 from control_plane.api.validation.registry import (
@@ -23,6 +24,11 @@ from control_plane.api.validation.registry import (
 _NOT_NEGATIVE = "must be a non-negative integer"
 _MAX_REPORTED_UID = 2**32 - 1
 _MAX_ID = 2**31 - 1
+_CONTAINER_LISTS = {
+    "containerStatuses": "containers",
+    "initContainerStatuses": "initContainers",
+    "ephemeralContainerStatuses": "ephemeralContainers",
+}
 _OWN_CONDITIONS = {"PodScheduled", "PodReadyToStartContainers", "Initialized", "ContainersReady", "Ready"}
 
 
@@ -36,12 +42,34 @@ def _validate_status(new: Object, old: Object) -> Errors:
     for key, value in status.items():
         if key in _RULES and value != before.get(key):
             yield from _RULES[key](f"status.{key}", status, spec_of(new))
+    for key in _CONTAINER_LISTS:
+        yield from _validate_transitions(key, status, before, spec_of(old))
     if before.get("qosClass") not in (None, status.get("qosClass")):
         yield errors.invalid_value("status.qosClass", status.get("qosClass", ""), IMMUTABLE)
     if (addresses := status.get("hostIPs")) and addresses[0].get("ip", "") != status.get("hostIP", ""):
         yield errors.invalid_value(
             "status.hostIPs[0].ip", addresses[0].get("ip", ""), "must be equal to `hostIP`"
         )
+
+
+def _validate_transitions(key: str, status: Object, before: Object, spec: Object) -> Errors:
+    """Check that no container of one list leaves the state `terminated`, unless it may be restarted."""
+    spec_key = _CONTAINER_LISTS[key]
+    always_restarts = spec.get("restartPolicy") == "Always" and spec_key != "ephemeralContainers"
+    if always_restarts and not feature_gates.is_switched_on("ContainerRestartRules"):
+        return
+    for index, earlier in enumerate(before.get(key) or ()):
+        if (ended := dig(earlier, "state", "terminated")) is None:
+            continue
+        name = earlier.get("name", "")
+        is_revived = any(
+            later.get("name", "") == name and dig(later, "state", "terminated") is None
+            for later in status.get(key) or ()
+        )
+        if is_revived and not may_restart(spec, spec_key, name, ended.get("exitCode", 0)):
+            yield errors.forbidden_field(
+                f"status.{key}[{index}].state", "may not be transitioned to non-terminated state"
+            )
 
 
 def _validate_conditions(path: str, status: Object, _: Object) -> Errors:

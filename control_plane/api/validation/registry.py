@@ -89,6 +89,11 @@ def immutable(path: str, new: Any, old: Any) -> Errors:
         yield errors.invalid_value(path, new, IMMUTABLE)
 
 
+def is_map_changed(new: Object, old: Object, key: str) -> bool:
+    """Tell whether an update changes a map. As in Go, an empty map in place of an unset one is a change."""
+    return new[key] != old.get(key) if key in new else bool(old.get(key))
+
+
 def one_of(path: str, value: str | None, valid: Iterable[str]) -> Errors:
     """Yield an error unless a value is one of `valid`. An unset value is an error too."""
     if value not in (known := list(valid)):

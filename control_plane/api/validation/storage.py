@@ -16,6 +16,7 @@ from control_plane.api.validation.registry import (
     Errors,
     dig,
     immutable,
+    is_map_changed,
     on_create,
     on_status,
     on_update,
@@ -249,7 +250,9 @@ def _validate_topology(path: str, key: str, values: Sequence[str]) -> Errors:
 
 @on_update("storageclasses.storage.k8s.io")
 def storage_class_update(new: Object, old: Object) -> Errors:
-    for key in ("parameters", "provisioner", "reclaimPolicy"):
+    if is_map_changed(new, old, "parameters"):
+        yield errors.forbidden_field("parameters", "updates to parameters are forbidden.")
+    for key in ("provisioner", "reclaimPolicy"):
         if (new.get(key) or None) != (old.get(key) or None):
             yield errors.forbidden_field(key, f"updates to {key} are forbidden.")
     yield from immutable("volumeBindingMode", new.get("volumeBindingMode"), old.get("volumeBindingMode"))

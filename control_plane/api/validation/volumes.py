@@ -228,6 +228,17 @@ def _trust(path: str, part: Mapping[str, Any]) -> Errors:
         yield from _target(f"{path}.path", part["path"])
 
 
+def image_references(path: str, spec: Mapping[str, Any]) -> Errors:
+    """Require a reference for each image volume of a pod template."""
+    for index, volume in enumerate(spec.get("volumes") or ()):
+        yield from _validate_image_reference(f"{path}[{index}]", volume)
+
+
+def _validate_image_reference(path: str, volume: Mapping[str, Any]) -> Errors:
+    if volume.keys() == {"name", "image"} and not volume["image"].get("reference"):
+        yield errors.required(f"{path}.image.reference")
+
+
 def only_in_pods(path: str, spec: Mapping[str, Any], pod: str) -> Errors:
     """Check the volume rules that depend on the pod's own name and service account, which a template lacks."""
     listed = spec.get("volumes") or []
@@ -237,8 +248,7 @@ def only_in_pods(path: str, spec: Mapping[str, Any], pod: str) -> Errors:
         if pod and claim in made:
             why = "must not reference a PVC that gets created for an ephemeral volume"
             yield errors.invalid_value(f"{where}.persistentVolumeClaim.claimName", claim, why)
-        if volume.keys() == {"name", "image"} and not volume["image"].get("reference"):
-            yield errors.required(f"{where}.image.reference")
+        yield from _validate_image_reference(where, volume)
         if pod and volume.get("ephemeral") is not None:
             name = f"{pod}-{volume.get('name', '')}"
             for problem in names.dns_subdomain(name):

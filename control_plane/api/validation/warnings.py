@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-from control_plane.api import differences, errors, feature_gates, formats, names
+from control_plane.api import errors, feature_gates, formats, names
 from control_plane.api.meta import Object
 from control_plane.api.pod_templates import TEMPLATES
 from control_plane.api.registry import Resource
@@ -56,7 +56,6 @@ def warnings(resource: Resource, obj: Object, old: Object | None = None) -> list
         if old is None or template != _object_at_path(old, path) or _is_new_generation(name, obj, old):
             where = ".".join(path)
             found += pod_warnings.of_pod(where, template.get("metadata") or {}, template.get("spec") or {})
-            found += differences.in_template(template, _object_at_path(old, path))
     if resource.custom_kind is not None:
         found += _finalizers(obj, old or {})
     if rule := _RULES.get(name):
@@ -115,7 +114,6 @@ def _service_warnings(obj: Object, _: Object | None) -> Iterator[str]:
     spec = obj.get("spec") or {}
     kind, external = spec.get("type"), spec.get("externalIPs")
     headless = kind == "ClusterIP" and spec.get("clusterIP") == "None"
-    yield from differences.in_service(obj)
     if _has_annotation(obj, _TOPOLOGY_HINTS):
         yield f"annotation {_TOPOLOGY_HINTS} is deprecated, please use service.kubernetes.io/topology-mode instead"
     if headless:
@@ -209,7 +207,6 @@ def _runtime_class_warnings(obj: Object, _: Object | None) -> Iterator[str]:
 
 def _node_warnings(obj: Object, _: Object | None) -> Iterator[str]:
     spec = obj.get("spec") or {}
-    yield from differences.in_node(obj)
     if spec.get("configSource") is not None:
         yield "spec.configSource: the feature is no longer supported"
     if spec.get("externalID"):
@@ -255,7 +252,6 @@ def _endpoints_warnings(obj: Object, _: Object | None) -> Iterator[str]:
     for index, subset in enumerate(obj.get("subsets") or ()):
         for key in ("addresses", "notReadyAddresses"):
             for number, each in enumerate(subset.get(key) or ()):
-                yield from differences.in_endpoint(each)
                 if ":" in each.get("ip", ""):
                     yield from pod_warnings.address(f"subsets[{index}].{key}[{number}].ip", each["ip"])
 
@@ -263,8 +259,6 @@ def _endpoints_warnings(obj: Object, _: Object | None) -> Iterator[str]:
 def _endpoint_slice_warnings(obj: Object, old: Object | None) -> Iterator[str]:
     if old is None and obj.get("addressType") == "FQDN":
         yield "spec.addressType: FQDN endpoints are deprecated"
-    for endpoint in obj.get("endpoints") or ():
-        yield from differences.in_endpoint(endpoint)
 
 
 def _capacity_warnings(obj: Object, _: Object | None) -> Iterator[str]:
@@ -280,8 +274,6 @@ def _crd_warnings(obj: Object, old: Object | None) -> Iterator[str]:
         return
     for name in sorted(unknown - _unknown_formats(old or {})):
         yield f"unrecognized format {errors.quote(name)}"
-    for version in obj["spec"]["versions"]:
-        yield from differences.in_defaults(_object_at_path(version, ("schema", "openAPIV3Schema")))
 
 
 def _unknown_formats(definition: Object) -> set[str]:

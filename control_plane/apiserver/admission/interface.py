@@ -14,7 +14,6 @@ from typing import Any, Protocol
 import orjson
 
 from control_plane.api.meta import Object
-from control_plane.api.register import difference
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.storage.parents import Parent
 
@@ -73,14 +72,14 @@ class AdmissionRequest:
     reinvocation: Reinvocation = field(default_factory=Reinvocation)
     # For a CREATE, the namespace that admitted it. The object is stored only if that still passes its check.
     namespace_parent: Parent | None = None
-    is_strict: bool = False
     verb: str = (
         ""  # This is the verb that was authorized. For example, it is `patch` if an apply creates the object.
     )
 
     def warn(self, text: str) -> None:
-        """Add a warning to the response. Raises StatusError if the strict setting refuses the request instead."""
-        difference.report(self.warnings, text, self.is_strict)
+        """Add a warning to the response, unless it has that warning already."""
+        if text not in self.warnings:
+            self.warnings.append(text)
 
     def snapshot(self) -> bytes:
         """Encode the object with sorted keys, so that a comparison shows whether it has changed."""

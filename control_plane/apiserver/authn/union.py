@@ -18,7 +18,7 @@ from control_plane.apiserver.messages import Connection, Request
 class UnionAuthenticator:
     def __init__(self, authenticators: Sequence[Authenticator], anonymous: AnonymousAuthenticator) -> None:
         self._authenticators = tuple(authenticators)
-        self._anonymous = anonymous
+        self.anonymous = anonymous
 
     async def authenticate(self, request: Request) -> UserInfo | None:
         refused: list[str] = []
@@ -32,10 +32,7 @@ class UnionAuthenticator:
                 return _completed(user, request.connection)
         if refused:
             raise Unauthenticated("; ".join(refused))
-        return await self._anonymous.authenticate(request)
-
-    def admits_anonymous(self, request: Request) -> bool:
-        return self._anonymous.config.admits(request.path)
+        return await self.anonymous.authenticate(request)
 
 
 def _completed(user: UserInfo, connection: Connection) -> UserInfo:

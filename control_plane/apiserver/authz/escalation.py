@@ -37,35 +37,34 @@ class EscalationCheck:
         self._reader = reader
 
     async def check(
-        self, user: UserInfo, resource: str, namespace: str, obj: Object, old: Object | None
+        self,
+        user: UserInfo,
+        resource: str,
+        namespace: str,
+        obj: Object,
+        old: Object | None,
+        is_posted: bool = False,
     ) -> None:
         """Raise StatusError Forbidden if writing a role or binding would escalate the user's privileges.
 
-        `resource` is one of ROLES or BINDINGS.
+        `resource` is one of ROLES or BINDINGS. The path of a POST has no name, so with `is_posted` a permission to
+        `escalate` that is limited to certain names does not count.
         """
         if PRIVILEGED_GROUP in user.groups:
             return  # Its members have every permission already.
         if old is not None and changes_only_owners(obj, old):
             return  # The garbage collector's changes grant nothing.
         if resource in ROLES:
-            await self._check_role(user, resource, namespace, obj, old)
+            name = "" if is_posted else meta.name_of(obj)
+            if not await self._is_authorized(user, "escalate", resource, namespace, name):
+                self._check_role(user, resource, namespace, obj, old)
         else:
             await self._check_binding(user, resource, namespace, obj)
 
-    async def relies_on_name(self, user: UserInfo, resource: str, namespace: str, role: Object) -> bool:
-        """Tell whether a new role passes `check` only because the user may `escalate` roles of that name."""
-        try:
-            await self.check(user, resource, namespace, {**role, "metadata": {}}, None)
-        except errors.StatusError:
-            return True
-        return False
-
-    async def _check_role(
+    def _check_role(
         self, user: UserInfo, resource: str, namespace: str, role: Object, old: Object | None
     ) -> None:
         name = meta.name_of(role)
-        if await self._is_authorized(user, "escalate", resource, namespace, name):
-            return
         self._check_rules(user, namespace, role.get("rules") or (), resource, name)
         if role.get("aggregationRule") or (old or {}).get("aggregationRule"):
             prefix = "must have cluster-admin privileges to use an aggregationRule: "

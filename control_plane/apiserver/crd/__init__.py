@@ -9,7 +9,6 @@ kind.py          one version of a custom resource, as the generic handlers use i
                  defaulting.py, objectmeta.py and numbers.py; validates with compiled.py, validate.py,
                  number_rules.py, listtypes.py and correlation.py; evaluates CEL with rules.py, rule.py, places.py
                  and field_paths.py; prints with columns.py and jsonpath.py; and scales with scale.py
-tolerated.py     finds the values that Kubernetes refuses, and that get only a warning here (pure)
 served.py        turns a definition into the resources that are served (pure)
 openapi.py       their OpenAPI documents (pure)
 schemas.py       their schemas, parsed while in use

@@ -35,6 +35,8 @@ def compiled(schema: Schema) -> Check:
 def _compile_object(schema: Schema, reference: Check) -> Check:
     properties, additional = schema.get("properties") or {}, schema.get("additionalProperties")
     of_others = compiled(additional) if isinstance(additional, Mapping) else _accept_anything
+    if additional is False:
+        return reference
     required, (least, most) = frozenset(schema.get("required") or ()), _size_bounds(schema, "Properties")
     known: dict[str, Check] = {}
 

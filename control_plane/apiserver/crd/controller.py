@@ -20,7 +20,7 @@ from control_plane.api import errors, field_order, meta
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
 from control_plane.api.registry import Resource
-from control_plane.apiserver import patch_schema
+from control_plane.apiserver import conversion, patch_schema
 from control_plane.apiserver.core import Core
 from control_plane.apiserver.crd import cleanup, naming
 from control_plane.apiserver.crd.follower import GROUP, RESOURCE, Follower
@@ -182,12 +182,15 @@ class Controller:
         """
         await self._core.freshness.caught_up()
         # Without a custom kind, each object is marked in the version in which it is stored. It keeps its fields
-        # for its finalizers, and the conversion webhook, which may be uninstalled already, is not needed.
+        # for its finalizers.
         resource, parent = replace(storage_resource(definition), custom_kind=None), _while_due(definition)
         cache = self._core.cache(resource)
         asked: dict[str, int] = {}
-        while len(cache) and _is_due(self._current(parent.name), resource.definition_uid):
+        while (len(cache) or cache.unreadable) and _is_due(
+            self._current(parent.name), resource.definition_uid
+        ):
             seen = cache.end
+            await self._check_listable(resource, cache)
             for item, entry in list(cache.entries()):
                 if asked.get(item) != entry.revision:
                     asked[item] = entry.revision
@@ -195,6 +198,18 @@ class Controller:
                     await self._delete_instance(resource, namespace, name, parent)
             if cache.end == seen:
                 await cache.wait(MAX_SILENCE_S)
+
+    async def _check_listable(self, resource: Resource, cache: ResourceCache) -> None:
+        """Raise StatusError if an object cannot be read, or cannot be converted to the storage version.
+
+        Kubernetes lists the objects before it deletes any, so a failing conversion webhook blocks the deletion.
+        """
+        for item in cache.unreadable:
+            cache.check_readable(item)
+        served = self._core.registry.find(resource.group, resource.resource)
+        if served is not None and served.custom_kind is not None:
+            stored = replace(resource, custom_kind=served.custom_kind.version(resource.api_version))
+            await conversion.working_entries(stored, [entry for _, entry in cache.entries()])
 
     async def _report_cleanup_failure(self, definition: Object, why: str) -> None:
         try:

@@ -5,17 +5,14 @@ from __future__ import annotations
 from collections.abc import Awaitable, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
-from itertools import islice
 from types import NoneType
 from typing import Any
 
 from control_plane.api import errors, native
 from control_plane.api.custom import CustomKind
 from control_plane.api.decode import Decoded
-from control_plane.api.differences import DifferenceWarning
 from control_plane.api.errors import FieldError, FieldErrorType
 from control_plane.api.meta import Object
-from control_plane.api.register.custom_resources import CUSTOM_VALUE
 from control_plane.api.registry import version_priority
 from control_plane.api.schema import Node
 from control_plane.apiserver.crd import (
@@ -24,7 +21,6 @@ from control_plane.apiserver.crd import (
     listtypes,
     numbers,
     objectmeta,
-    tolerated,
     validate,
 )
 from control_plane.apiserver.crd.columns import Columns
@@ -44,7 +40,6 @@ _BLOCKING = {
     FieldErrorType.TOO_MANY,
     FieldErrorType.TYPE_INVALID,
 }
-_MAX_WARNINGS = 10
 _UNCHECKED = (
     "some validation rules were not checked because the object was invalid; "
     "correct the existing errors to complete validation"
@@ -116,16 +111,6 @@ class CustomVersion:
     def cells(self, obj: Mapping[str, Any], now_s: float) -> list[Any]:
         return self._columns.cells(obj, now_s)
 
-    def warnings(self, obj: Object) -> list[str]:
-        if not (schema := self._parsed.with_tolerated):
-            return []
-        return [
-            DifferenceWarning(
-                f"{error}; {tolerated.WARNING}", f"{error.field}: {tolerated.WARNING}", CUSTOM_VALUE
-            )
-            for error in islice(tolerated.find(obj, schema), _MAX_WARNINGS)
-        ]
-
     def decode(self, obj: Object) -> Decoded:
         """Decode a custom object's metadata and prune its unknown fields, in place, and return it with a message
         for each of them. Raises DecodeError."""
@@ -159,9 +144,9 @@ class CustomVersion:
         metadata_errors: Sequence[FieldError] = (),
     ) -> Sequence[FieldError]:
         parsed = self._parsed
-        found = list(self._validate_against_schema(new, old, subresource))
-        if subresource != "status":  # as in Kubernetes
-            found += objectmeta.validate_embedded(new, parsed.with_embedded)
+        found = self._validate_values(new, old, subresource)
+        if found and old is not None:
+            found = _without_stored_errors(found, self._validate_values(old, None, subresource))
         # A list that had duplicates before may keep them, since they cannot all be repaired at once.
         doubles = list(listtypes.validate(new, parsed.with_keyed_lists))
         if doubles and (old is None or not any(listtypes.validate(old, parsed.with_keyed_lists))):
@@ -173,7 +158,7 @@ class CustomVersion:
             return [*found, errors.invalid_value("<nil>", None, _UNCHECKED)]
         return [*found, *rules.validate(new, old)]
 
-    def _validate_against_schema(self, new: Object, old: Object | None, subresource: str) -> list[FieldError]:
+    def _validate_values(self, new: Object, old: Object | None, subresource: str) -> list[FieldError]:
         parsed, found = self._parsed, list[FieldError]()
         if subresource == "status":
             status = (parsed.schema.get("properties") or {}).get("status")
@@ -184,6 +169,8 @@ class CustomVersion:
             found = validate.findings(new, parsed.schema, "", NEW if old is None else old)
         if self._scale is not None:
             found += self._scale.validate(new, subresource == "status")
+        if subresource != "status":  # as in Kubernetes
+            found += objectmeta.validate_embedded(new, parsed.with_embedded)
         return found
 
     def scale_of(self, obj: Object) -> Object:
@@ -205,6 +192,18 @@ class CustomVersion:
         """Convert a custom resource to the form in which it is stored."""
         numbers.shorten(obj)
         return self._converter.to_storage(obj)
+
+
+def _without_stored_errors(found: list[FieldError], stored: list[FieldError]) -> list[FieldError]:
+    """Drop the errors that the stored object has too, if it holds a value that Kubernetes would never have stored.
+
+    Ratcheting does not cover every such value, and the object must stay changeable and deletable. All its errors
+    are dropped, because the value also fails each `allOf`, `anyOf` and `oneOf` around it.
+    """
+    if not any(error.may_be_stored for error in stored):
+        return found
+    known = {str(error) for error in stored}
+    return [error for error in found if str(error) not in known]
 
 
 def _below_status(error: FieldError) -> FieldError:

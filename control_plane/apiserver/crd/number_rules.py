@@ -5,6 +5,7 @@ with the limit's whole part. A limit that does not fit the type is reported as a
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from decimal import Decimal
 from math import isfinite
 from typing import Any
@@ -58,17 +59,7 @@ def _validate_multiple_of(value: float, schema: Schema, path: str) -> Errors:
         yield errors.invalid_value(path, factor, words)
     elif not (value % factor == 0 if whole else _is_whole(_quotient(value, factor))):
         words = f"{path} in body should be a multiple of {number(factor, value)}"
-        yield errors.invalid_value(path, value, words)
-
-
-def is_tolerated_multiple(value: float, factor: float) -> bool:
-    """Tell whether a number passes `multipleOf` here, but not in Kubernetes.
-
-    That forgives a rounding error only just above a positive whole quotient, so 0.29 is no multiple of 0.01.
-    """
-    if factor <= 0 or not _is_whole(quotient := _quotient(value, factor)):
-        return False
-    return not quotient.is_integer() and not 0 < round(quotient) < quotient
+        yield replace(errors.invalid_value(path, value, words), may_be_stored=not whole)
 
 
 def _quotient(value: float, factor: float) -> float:
@@ -76,7 +67,14 @@ def _quotient(value: float, factor: float) -> float:
 
 
 def _is_whole(quotient: float) -> bool:
-    return isfinite(quotient) and abs(quotient - round(quotient)) <= _TOLERANCE * max(1.0, abs(quotient))
+    """Tell whether a quotient counts as whole.
+
+    Kubernetes forgives a rounding error only just above a positive whole number, so 0.29 is no multiple of 0.01.
+    """
+    if not isfinite(quotient):
+        return False
+    nearest = round(quotient)
+    return quotient == nearest or (0 < nearest < quotient and quotient - nearest <= _TOLERANCE * quotient)
 
 
 def _validate_minimum(value: float, schema: Schema, path: str) -> Errors:

@@ -120,16 +120,8 @@ def _validate_object_meta(embedded: Object, path: str) -> Iterator[FieldError]:
             yield errors.invalid_value(f"{where}.{key}", held[key], problem)
     yield from metadata.labels(f"{where}.labels", held.get("labels"))
     yield from metadata.annotations(f"{where}.annotations", held.get("annotations"))
-
-
-def tolerated_errors(embedded: Object, path: str) -> Iterator[FieldError]:
-    """Yield the errors in an embedded resource's namespace, owners and finalizers, which only cause warnings."""
-    try:
-        decoded = decode(_holder(), {"metadata": embedded.get("metadata")}).object.get("metadata", {})
-    except DecodeError:
-        return  # `coerce` refuses it.
-    for error in metadata.references(decoded):
-        yield replace(error, field=f"{path}.{error.field}")
+    for finding in metadata.references(held):
+        yield replace(finding, field=f"{path}.{finding.field}", may_be_stored=True)
 
 
 def is_valid_metadata(value: Any, fields: tuple[str, ...]) -> bool:
@@ -146,7 +138,6 @@ __all__ = [
     "coerce",
     "embedded_in",
     "is_valid_metadata",
-    "tolerated_errors",
     "unset_malformed_times",
     "validate_embedded",
 ]

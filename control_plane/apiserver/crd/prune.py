@@ -63,8 +63,8 @@ def _prune_object(value: dict[str, Any], schema: Schema, path: str, dropped: lis
         if child is not None:
             if type(item) not in _USUAL_SCALARS and isinstance(item, dict | list):
                 _prune(item, child, _child_path(path, key), dropped)
-        elif additional:
-            if isinstance(item, dict | list):
+        elif additional is not None:  # If it is false, validation refuses the field.
+            if isinstance(item, dict | list) and (additional or not keeps):
                 below = additional if isinstance(additional, Mapping) else None
                 _prune(item, below, _child_path(path, key), dropped)
         elif not keeps:

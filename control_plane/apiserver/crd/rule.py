@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
 
 from control_plane import cel
 from control_plane.api import errors
-from control_plane.api.differences import DifferenceWarning
 from control_plane.api.errors import FieldError
-from control_plane.api.register.custom_resources import CEL_RULE_VALUE
-from control_plane.apiserver.crd import field_paths, tolerated
+from control_plane.apiserver.crd import field_paths
 from control_plane.apiserver.crd.correlation import NEW
 from control_plane.apiserver.crd.costs import Sizes
 from control_plane.apiserver.crd.places import Place
@@ -38,8 +35,9 @@ class Finding:
 class Case:
     """A value that CEL rules validate. Its form for CEL is built only once."""
 
-    def __init__(self, place: Place) -> None:
+    def __init__(self, place: Place, is_stored: Callable[[str], bool]) -> None:
         self.place = place
+        self._is_stored = is_stored
         self.is_new = place.old is NEW or place.old is None
 
     def invalid(self, told: str) -> FieldError:
@@ -48,20 +46,11 @@ class Case:
     @cached_property
     def seen(self) -> Any:
         """Return the value as the rule sees it in `self`."""
-        return cel_types.value_of(self.place.value, self.place.schema)
+        return cel_types.value_of(self.place.value, self.place.schema, self._is_stored)
 
     @cached_property
     def seen_old(self) -> Any:
-        return None if self.is_new else cel_types.value_of(self.place.old, self.place.schema)
-
-    @cached_property
-    def strict(self) -> Case | None:
-        """Return this case as Kubernetes reads it, or None if that is the same."""
-        place = self.place
-        value, old = (tolerated.strict_value(side, place.schema) for side in (place.value, place.old))
-        return (
-            None if (value, old) == (place.value, place.old) else Case(replace(place, value=value, old=old))
-        )
+        return None if self.is_new else cel_types.value_of(self.place.old, self.place.schema, self._is_stored)
 
 
 class _CostExceeded(Exception):
@@ -95,7 +84,6 @@ class Rule:
             "oldSelf": optional_of(self_type) if self.optional else self_type,
         }
         self._compile()
-        self._may_differ = tolerated.affects_rule(schema, self.uses_old_self)
 
     def _compile(self) -> None:
         if not self.text.strip():
@@ -148,19 +136,6 @@ class Rule:
         except cel.EvaluationError as error:
             return Finding(case.invalid(self._evaluation_error(str(error))))
         return None if holds is True else self._failure_finding(case, budget)
-
-    def warning(self, case: Case, budget: cel.Budget) -> FieldError | None:
-        """Return a warning if this rule, which holds for the value, would fail in Kubernetes."""
-        if not self._may_differ or budget.left <= 0 or case.strict is None:
-            return None
-        # These exceptions mean that the rule has used the placeholder for bytes that Kubernetes cannot decode.
-        with suppress(TypeError, AttributeError):
-            finding = self.evaluate(case.strict, budget)
-            if finding is None or finding.stops:
-                return None
-        why = CEL_RULE_VALUE.text
-        detail = " ".join(f"failed rule: {self._message_or_text()}; {why}".split())
-        return replace(case.invalid(DifferenceWarning(detail, why, CEL_RULE_VALUE)), may_stay=True)
 
     def _evaluate(self, program: cel.Program, case: Case, budget: cel.Budget) -> Any:
         limit = min(cel.PER_CALL_LIMIT, budget.left)

@@ -9,7 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import cached_property
 from typing import TYPE_CHECKING, Any
+
+import orjson
 
 from control_plane.api import patterns
 from control_plane.api.errors import FieldError, forbidden_field
@@ -41,7 +44,7 @@ class Rules:
         """
         from control_plane.cel import Budget  # imported late: it loads the CEL compiler
 
-        walk = _Walk(self, Budget(RUNTIME_COST_BUDGET), warning_budget=Budget(RUNTIME_COST_BUDGET))
+        walk = _Walk(self, Budget(RUNTIME_COST_BUDGET), old)
         try:
             with patterns.Allowance():
                 walk.object(Place(new, NEW if old is None else old, self._schema))
@@ -101,10 +104,10 @@ class _Stop(Exception):
 class _Walk:
     """One pass that evaluates the rules on one object."""
 
-    def __init__(self, rules: Rules, budget: Budget, warning_budget: Budget | None = None) -> None:
+    def __init__(self, rules: Rules, budget: Budget, stored: Object | None = None) -> None:
         self._rules = rules
         self._budget = budget
-        self._warning_budget = warning_budget  # Without one, no warnings are looked for.
+        self._stored = stored
         self.found: list[FieldError] = []
 
     def object(self, place: Place, is_root: bool = True) -> None:
@@ -113,6 +116,14 @@ class _Walk:
             self._visit(place, is_root)
         except _Stop:
             return
+
+    def _is_stored(self, text: str) -> bool:
+        """Tell whether the stored object has this string anywhere."""
+        return orjson.dumps(text) in self._stored_json
+
+    @cached_property
+    def _stored_json(self) -> bytes:
+        return orjson.dumps(self._stored)
 
     def _visit(self, place: Place, is_root: bool = False) -> None:
         if place.value is None or not self._rules.reach(place.schema):
@@ -139,12 +150,10 @@ class _Walk:
             return
         from control_plane.apiserver.crd.rule import Case
 
-        case = Case(place)
+        case = Case(place, self._is_stored)
         for rule in rules:
             finding = rule.evaluate(case, self._budget)
             if finding is None:
-                if self._warning_budget is not None and (warning := rule.warning(case, self._warning_budget)):
-                    self.found.append(warning)
                 continue
             may_stay = finding.may_stay and place.is_unchanged()
             self.found.append(replace(finding.error, may_stay=may_stay))

@@ -264,7 +264,7 @@ def _defaults(schema: Schema, path: str, is_root: bool = False, fields: tuple[st
         if embedded := list(objectmeta.validate_embedded(held, holder)):
             yield from (replace(each, field=f"{path}.{each.field}") for each in embedded)
         else:
-            found = values.findings(default, schema)
+            found = values.default_findings(default, schema)
             yield from (replace(each, field=_below(f"{path}.default", each.field)) for each in found)
             if not found:
                 yield from Rules(schema).of_default(

@@ -17,7 +17,6 @@ import orjson
 
 from control_plane.api.schema import Node, from_openapi
 from control_plane.api.schema_extensions import EMBEDDED
-from control_plane.apiserver.crd import tolerated
 from control_plane.apiserver.crd.compiled import Check, compiled
 from control_plane.apiserver.crd.rules import Rules
 
@@ -69,10 +68,6 @@ class Parsed:
     @cached_property
     def with_embedded(self) -> Schema:
         return _leading_to(self.schema, lambda each: bool(each.get(EMBEDDED))) or {}
-
-    @cached_property
-    def with_tolerated(self) -> Schema:
-        return _leading_to(self.schema, tolerated.is_affected) or {}
 
     @cached_property
     def with_keyed_lists(self) -> Schema:

@@ -14,7 +14,7 @@ import orjson
 
 from control_plane.api import errors, formats, patterns
 from control_plane.api.errors import FieldError, FieldErrorType
-from control_plane.api.schema_extensions import INT_OR_STRING, PRESERVE
+from control_plane.api.schema_extensions import INT_OR_STRING
 from control_plane.apiserver.crd import number_rules
 from control_plane.apiserver.crd.correlation import NEW, equal, old_elements, value_of
 
@@ -22,6 +22,7 @@ Schema = Mapping[str, Any]
 Errors = Iterator[FieldError]
 
 _NUMBER_FORMATS = {"integer": ("int32", "int64"), "number": ("float", "double")}
+_KEEPS_FORMAT = "keeps format"  # marks a schema whose format counts although it is unknown
 _NATIVE_FORMATS = {"integer": "int64", "number": "float64"}
 
 
@@ -32,6 +33,30 @@ def findings(value: Any, schema: Schema, path: str = "", old: Any = NEW) -> list
     """
     distinct = {str(each): each for each in validate(value, schema, path, old)}.values()
     return [replace(error, field=error.field.removeprefix(".")) for error in distinct]
+
+
+def default_findings(default: Any, schema: Schema) -> list[FieldError]:
+    """Validate a schema's default.
+
+    Kubernetes removes the formats that it does not know from a schema only before it validates objects. A default
+    fails any format that has no type, unless it is a string or a list.
+    """
+    return findings(default, _with_untyped_formats(schema))
+
+
+def _with_untyped_formats(schema: Schema) -> Schema:
+    marked = dict(schema)
+    if schema.get("format") and not schema.get("type") and not schema.get(INT_OR_STRING):
+        marked[_KEEPS_FORMAT] = True
+    for key in ("items", "additionalProperties", "not"):
+        if isinstance(schema.get(key), Mapping):
+            marked[key] = _with_untyped_formats(schema[key])
+    for key in ("allOf", "anyOf", "oneOf"):
+        if schema.get(key):
+            marked[key] = [_with_untyped_formats(branch) for branch in schema[key]]
+    if properties := schema.get("properties"):
+        marked["properties"] = {name: _with_untyped_formats(child) for name, child in properties.items()}
+    return marked
 
 
 def validate(value: Any, schema: Schema, path: str = "", old: Any = NEW) -> Errors:
@@ -106,7 +131,8 @@ def _type(value: Any, kind: str, schema: Schema, path: str) -> Errors:
     expected: Sequence[str] = (schema["type"],) if schema.get("type") else ()
     if schema.get(INT_OR_STRING):
         expected = ("integer", "string")
-    if not expected and kind in ("integer", "number", "boolean", "object") and _has_format(schema):
+    has_format = "format" in schema and (_KEEPS_FORMAT in schema or _has_format(schema))
+    if not expected and kind in ("integer", "number", "boolean", "object") and has_format:
         expected = (schema["format"],)
     if not expected or kind in expected:
         return
@@ -118,7 +144,7 @@ def _type(value: Any, kind: str, schema: Schema, path: str) -> Errors:
     ):
         return
     shown, got = ",".join(expected), kind
-    if kind != "null" and _has_format(schema):
+    if kind != "null" and has_format:
         if kind == "array" and expected == ("string",):
             return
         if kind not in ("array", "string"):
@@ -145,16 +171,11 @@ def _validate_children(value: dict[str, Any], schema: Schema, path: str, old: An
             if key not in properties:
                 # At the root, Kubernetes' messages show this path with its leading dot.
                 yield from validate(item, additional, f"{path}.{key}", value_of(old, key))
-    elif additional is False and not schema.get("type") and not schema.get(PRESERVE):
-        # This is inside allOf, anyOf, oneOf or not. Elsewhere, `tolerated` only warns of such fields.
-        yield from forbidden_properties(value, schema, path)
-
-
-def forbidden_properties(value: dict[str, Any], schema: Schema, path: str) -> Errors:
-    """Yield an error for each field that `additionalProperties: false` forbids."""
-    for key in value:
-        if key not in (schema.get("properties") or ()):
-            yield errors.invalid_value(path, key, f"{path}.{key} in body is a forbidden property")
+    elif additional is False:
+        for key in value:
+            if key not in properties:
+                error = errors.invalid_value(path, key, f"{path}.{key} in body is a forbidden property")
+                yield replace(error, may_be_stored=True)
 
 
 def _validate_required(value: dict[str, Any], names: Sequence[str], schema: Schema, path: str) -> Errors:
@@ -205,9 +226,10 @@ def _format(value: str, name: str, path: str) -> Errors:
 
 
 def _validate_enum(value: Any, allowed: Sequence[Any], schema: Schema, path: str) -> Errors:
-    if not any(equal(value, each) or _converts_to(value, each) for each in allowed):
+    # In Kubernetes, null matches no value of an enum, not even null.
+    if value is None or not any(equal(value, each) or _converts_to(value, each) for each in allowed):
         shown = [each if isinstance(each, str) else _canonical_json(each) for each in allowed]
-        yield errors.not_supported(path, value, shown)
+        yield replace(errors.not_supported(path, value, shown), may_be_stored=value is None)
 
 
 def _converts_to(value: Any, allowed: Any) -> bool:

@@ -5,6 +5,7 @@ An apply to a name that does not exist creates the object, for which its author 
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 from typing import Any
 
@@ -14,7 +15,6 @@ from control_plane.api.copying import copied_unchecked
 from control_plane.api.decode import DecodeError, decode_error
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
-from control_plane.api.register.patches import LONG_APPLIED_KEY
 from control_plane.api.schema import Node
 from control_plane.api.strategy import strategy_for
 from control_plane.apiserver import conversion, patch_schema
@@ -25,10 +25,13 @@ from control_plane.apiserver.handlers.body import GVK
 from control_plane.apiserver.handlers.create import check_may_create, create_object
 from control_plane.apiserver.handlers.options import IGNORE, STRICT, WriteOptions
 from control_plane.apiserver.patch import apply as server_side
-from control_plane.apiserver.patch import strategic_errors, tolerated
+from control_plane.apiserver.patch import strategic_errors
 from control_plane.apiserver.patch.apply import declared
 from control_plane.apiserver.patch.apply.fields import NOTHING, Paths
 from control_plane.apiserver.patch.errors import MalformedPatch
+
+_MAX_KEY_CHARS = 1022  # YAML's limit of 1,024 includes the quotes.
+_STRING = re.compile(r'"(?P<text>(?:[^"\\]++|\\.)*+)"?(?P<colon>:?)')
 
 
 async def applied(ctx: Context, patch_body: bytes, live: Object | None, options: WriteOptions) -> Object:
@@ -39,8 +42,6 @@ async def applied(ctx: Context, patch_body: bytes, live: Object | None, options:
     """
     config, has_duplicates = _read(patch_body, ctx.resource.gvk)
     check_manager(options)
-    if tolerated.has_long_key(patch_body):
-        ctx.warn(LONG_APPLIED_KEY.warning())
     node = patch_schema.node_of(ctx.resource)
     _check_declared(ctx, config, node)
     if ctx.resource.custom:
@@ -57,7 +58,6 @@ async def applied(ctx: Context, patch_body: bytes, live: Object | None, options:
         conversion.shows(ctx.core.registry, ctx.resource),
         ctx.resource.custom,
         _unowned_paths(ctx),
-        ctx.warn,
     )
     if has_duplicates:
         _check_duplicates(ctx, patch_body, options)
@@ -106,6 +106,11 @@ def _check_declared(ctx: Context, config: Object, node: Node | None) -> None:
             _check_declared(ctx, config, node)
             return
         raise _undecodable_error(ctx, config, node, error) from error
+    check_structure(config, node, problems)
+
+
+def check_structure(config: Object, node: Node | None, problems: list[str]) -> None:
+    """Reject duplicate keys, and the unknown fields that decoding has reported. Raises StatusError."""
     unknown = [problem.removeprefix('unknown field "').removesuffix('"') for problem in problems]
     try:
         found = [*declared.undeclared(config, node, unknown), *declared.twice(config, node)]
@@ -154,6 +159,10 @@ def read(patch_body: bytes, gvk: GVK) -> Object:
 def _read(patch_body: bytes, gvk: GVK) -> tuple[Object, bool]:
     """Parse an apply configuration, and return it and whether it has a duplicate key.
     Raises StatusError BadRequest."""
+    if _has_long_key(patch_body):
+        raise errors.bad_request(
+            "error decoding YAML: error converting YAML to JSON: yaml: did not find expected ',' or '}'"
+        )
     try:
         config, duplicates = _parse(patch_body)
     except BodyError as error:
@@ -170,6 +179,19 @@ def _read(patch_body: bytes, gvk: GVK) -> tuple[Object, bool]:
     if config.get("kind") != kind:
         raise errors.bad_request(f"invalid object type: {group}/{version}, Kind={config.get('kind', '')}")
     return config, bool(duplicates)
+
+
+def _has_long_key(body: bytes) -> bool:
+    """Tell whether an applied JSON body has a key that is too long for Kubernetes, which parses it as YAML."""
+    # Such a key covers a whole block, so the search is needed only if some block has no quote.
+    block = _MAX_KEY_CHARS // 2
+    for start in range(0, len(body) - block, block):
+        if body.find(b'"', start, start + block) < 0:
+            return body.lstrip()[:1] == b"{" and any(
+                string["colon"] and len(string["text"]) > _MAX_KEY_CHARS
+                for string in _STRING.finditer(body.decode(errors="replace"))
+            )
+    return False
 
 
 def _parse(patch_body: bytes) -> tuple[Any, list[str]]:

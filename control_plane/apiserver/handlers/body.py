@@ -8,13 +8,15 @@ what is of the wrong type is always refused.
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 import orjson
 
-from control_plane.api import differences, empty_values, errors, nested_schemas
+from control_plane.api import empty_values, errors, feature_gates, meta, nested_schemas, newer_fields
 from control_plane.api.body import BodyError, as_strict_errors, load_json, strict_problems
 from control_plane.api.decode import DecodeError, WrongType, decode, decode_error, json_type, strict_error
+from control_plane.api.defaults.workloads import TEMPLATE_GENERATION
 from control_plane.api.meta import Object
 from control_plane.api.schema import Node, definition, lookup
 from control_plane.api.schema_types import Type
@@ -23,10 +25,13 @@ from control_plane.apiserver.core import Context
 from control_plane.apiserver.crd import numbers
 from control_plane.apiserver.handlers.options import IGNORE, STRICT
 from control_plane.apiserver.messages import MAX_BODY_SIZE_BYTES, BodyTooLarge
+from control_plane.apiserver.storage import keys
 
 SUMMARY_CHARS = 30
 _MISSPELLED_TYPE_KEYS = ('unknown field "apiversion"', 'unknown field "kind"')
 _BETA_EVICTION = ("policy/v1beta1", "Eviction")  # client-go's Evict sends this, which has the fields of v1.
+# These users may copy a newer field from a stored object, such as a pod template, and would not expect to lose it.
+_COMPONENTS = ("system:kube-", "system:node:", "system:serviceaccount:kube-system:")
 
 GVK = tuple[str, str, str]
 
@@ -71,7 +76,7 @@ def checked(
     except DecodeError as error:
         raise errors.bad_request(decode_error(gvk[1], gvk[2], str(error))) from error
     if unknown and any(problem.lower() in _MISSPELLED_TYPE_KEYS for problem in unknown):
-        _warn_of_type_keys(ctx, body, obj)
+        _check_type_keys(ctx, body, gvk)
     if unknown:
         problems = (
             strict_problems(body, problems, unknown, ctx.resource.custom) if body else [*problems, *unknown]
@@ -82,19 +87,18 @@ def checked(
     return obj
 
 
-def _warn_of_type_keys(ctx: Context, body: bytes, decoded: Object) -> None:
+def _check_type_keys(ctx: Context, body: bytes, gvk: GVK) -> None:
+    """Check keys such as `Kind` in a JSON body. Go finds the type by the last key that matches in any case."""
     is_json = codecs.BY_CONTENT_TYPE.get(ctx.request.content_type()) is codecs.DEFAULT
     if body and is_json and not ctx.resource.custom:
-        for warning in differences.in_type_keys(load_json(body), decoded):
-            ctx.warn(warning)
+        given = {key.lower(): value for key, value in load_json(body).items()}
+        _check_kind({"apiVersion": given.get("apiversion"), "kind": given.get("kind")}, gvk)
 
 
 def normalized(ctx: Context, obj: Object, gvk: GVK) -> tuple[Object, list[str]]:
     """Decode an object by its kind's schema, and return it with the unknown fields. Raises DecodeError."""
     custom = ctx.resource.custom_kind
     if custom is not None and gvk == ctx.resource.gvk:
-        for warning in custom.warnings(obj):
-            ctx.warn(warning)
         found = custom.decode(obj)
         found.object.setdefault("metadata", {})
         return found.object, found.unknown
@@ -104,23 +108,43 @@ def normalized(ctx: Context, obj: Object, gvk: GVK) -> tuple[Object, list[str]]:
         decoded = decode(node, obj)
         if gvk[2] == "CustomResourceDefinition":
             nested_schemas.decode_in(decoded.object)
+        elif gvk[2] == "DaemonSet":
+            _check_template_generation(decoded.object)
         elif gvk[2] == "Pod" and ctx.info.verb == "create":
             empty_values.restore_overhead(obj, decoded.object)
         empty_values.restore(gvk[2], obj, decoded.object)
-        for warning in differences.in_body(gvk[2], obj, ctx.info.verb == "create"):
-            ctx.warn(warning)
-        if not ctx.info.subresource:
-            for warning in differences.in_main_body(
-                ctx.resource.group_resource, obj, ctx.info.verb == "create"
-            ):
-                ctx.warn(warning)
-            if ctx.info.verb != "create":
-                empty_values.restore_managed_fields(obj, decoded.object)
+        if not ctx.info.subresource and ctx.info.verb != "create":
+            empty_values.restore_managed_fields(obj, decoded.object)
+        if ctx.core.is_strict and not ctx.user.name.startswith(_COMPONENTS):
+            decoded.unknown += _drop_newer_fields(ctx, node, decoded.object)
         obj, unknown = decoded.object, decoded.unknown
     elif not isinstance(obj.get("metadata", {}), dict):
         raise DecodeError("json: cannot unmarshal into Go struct field .metadata of type v1.ObjectMeta")
     obj.setdefault("metadata", {})
     return obj, unknown
+
+
+def _check_template_generation(daemon_set: Object) -> None:
+    """Raise DecodeError unless the annotation is a number. Kubernetes parses it while it decodes the object."""
+    text = meta.annotations(daemon_set).get(TEMPLATE_GENERATION, "0")
+    if not re.fullmatch("[+-]?[0-9]+", text):
+        raise DecodeError(f"strconv.ParseInt: parsing {errors.quote(text)}: invalid syntax")
+
+
+def _drop_newer_fields(ctx: Context, node: Node, obj: Object) -> list[str]:
+    """Remove the fields that the emulated release does not know, and return a message for each.
+
+    A field that the stored object has already stays, or an update might have to change what is immutable.
+    """
+    minor = feature_gates.emulated_minor()
+    if not (found := list(newer_fields.find(obj, node, minor))):
+        return []
+    stored = ctx.cache.object(keys.item(ctx.namespace, ctx.info.name)) if ctx.resource.persisted else None
+    kept = {each.identity for each in newer_fields.find(stored, node, minor)}
+    unknown = [each for each in found if each.identity not in kept]
+    for each in unknown:
+        del each.holder[each.name]
+    return [f"unknown field {errors.quote(each.path)}" for each in unknown]
 
 
 def converted(ctx: Context, obj: Object, gvk: GVK) -> tuple[Object, list[str]]:

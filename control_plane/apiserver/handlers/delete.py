@@ -12,13 +12,10 @@ from contextlib import ExitStack
 from dataclasses import replace
 
 from component_base.program.tasks import gather_all
-from control_plane.api import differences, errors, meta, namespace_precondition
+from control_plane.api import errors, meta, namespace_precondition
 from control_plane.api.copying import copied
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
-from control_plane.api.register.custom_resources import DELETION_WITH_UNREADABLE_OBJECTS
-from control_plane.api.register.requests import EMPTY_PRECONDITION
-from control_plane.api.register.routes import COLLECTION_VERSION_AS_PRECONDITION
 from control_plane.apiserver import hooks, rules
 from control_plane.apiserver.admission.interface import Operation
 from control_plane.apiserver.core import Context
@@ -32,7 +29,6 @@ from control_plane.apiserver.handlers.options import (
 )
 from control_plane.apiserver.messages import Response
 from control_plane.apiserver.negotiation import negotiate
-from control_plane.apiserver.storage import codec
 from control_plane.apiserver.storage.objects import Stored
 from control_plane.apiserver.storage.parents import Parent
 
@@ -74,8 +70,6 @@ async def delete(ctx: Context) -> Response:
     _require_namespace(ctx)
     if ctx.resource.group_resource == "jobs.batch" and not options.propagation:
         ctx.warn(_PODS_STAY)
-    if ctx.resource.group_resource == rules.DEFINITIONS:
-        _warn_of_stored_objects(ctx)
     outcome = await delete_object(ctx, options)
     if not outcome.removed:
         return respond.stored_object(ctx, outcome.object, 202 if options.explicitly_cascading else 200)
@@ -84,27 +78,10 @@ async def delete(ctx: Context) -> Response:
     return respond.plain_object(ctx, _success_status(ctx, outcome.object))
 
 
-def _warn_of_stored_objects(ctx: Context) -> None:
-    """Warn if the objects of the definition that is to be deleted would hold up Kubernetes."""
-    if (definition := ctx.cache.object(ctx.info.name)) is None:
-        return
-    for warning in differences.in_deleted_definition(definition):
-        ctx.warn(warning)
-    plural, _, group = ctx.info.name.partition(".")
-    if ctx.core.feed.cache(group, plural).unreadable:
-        ctx.warn(DELETION_WITH_UNREADABLE_OBJECTS.warning())
-
-
 async def read_options(ctx: Context) -> DeleteOptions:
     """Read DeleteOptions from the body or the query. Raises StatusError."""
     raw = await body.read_body(ctx)
-    if not raw.strip():
-        return delete_options(ctx.request, None)
-    fields = body.parse_delete_options(ctx, raw)
-    for name, value in (fields.get("preconditions") or {}).items():
-        if value == "":
-            ctx.warn(EMPTY_PRECONDITION.warning(name=name))
-    return delete_options(ctx.request, fields)
+    return delete_options(ctx.request, body.parse_delete_options(ctx, raw) if raw.strip() else None)
 
 
 def _require_namespace(ctx: Context) -> None:
@@ -200,7 +177,7 @@ def check_preconditions(ctx: Context, current: Stored, options: DeleteOptions) -
         ("UID", options.uid, meta.uid_of(current.object), "deleted and then recreated"),
         ("ResourceVersion", options.resource_version, str(current.revision), "modified"),
     ):
-        if not wanted or wanted == found:
+        if wanted in (None, found):
             continue
         if resource.group_resource in ("namespaces", rules.DEFINITIONS):  # upstream words these differently
             why = f"Precondition failed: {what} in precondition: {wanted}, {what} in object meta: {found}"
@@ -226,10 +203,6 @@ async def delete_collection(ctx: Context) -> Response:
     listing = list_options(ctx.request)
     check_list(listing, watch=False)
     page = await page_of(ctx, listing, selection_of(ctx, listing))
-    if options.resource_version and not (ctx.request.body or b"").strip():
-        if any(meta.resource_version_of(codec.decode(raw)) != options.resource_version for raw in page.raws):
-            ctx.warn(COLLECTION_VERSION_AS_PRECONDITION.warning())
-        options = replace(options, resource_version="")
     await _delete_until_refused(ctx, iter(page.items), options)
     target = negotiate(ctx.request.headers.get("Accept", ""), offer_transforms=False)
     return await answer(ctx, target, page, listing)

@@ -7,7 +7,6 @@ is no older than N.
 from __future__ import annotations
 
 from control_plane.api import errors
-from control_plane.api.register.routes import EXPORT_PARAMETER
 from control_plane.apiserver import conversion
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers import respond
@@ -19,7 +18,7 @@ from control_plane.apiserver.storage import codec, keys
 async def get(ctx: Context) -> Response:
     target = respond.target_of(ctx)  # answer 406 before doing any work
     if "export" in ctx.request.query and parse_flag(ctx.request.first("export")):
-        ctx.warn(EXPORT_PARAMETER.warning())
+        raise errors.bad_request("the export parameter, deprecated since v1.14, is no longer supported")
     return respond.raw_object(ctx, await read_raw(ctx, ctx.request.first("resourceVersion")), target=target)
 
 

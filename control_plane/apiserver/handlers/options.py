@@ -10,12 +10,6 @@ import msgspec
 
 from control_plane.api import errors
 from control_plane.api.errors import FieldError, StatusError
-from control_plane.api.register.routes import (
-    EMPTY_ORPHAN_OPTION_WITH_POLICY,
-    EMPTY_PROPAGATION_POLICY,
-    FORCE_WITHOUT_APPLY,
-    MALFORMED_NUMBER,
-)
 from control_plane.apiserver.messages import Request, parse_flag
 from control_plane.apiserver.patch.dispatch import APPLY_YAML
 
@@ -52,17 +46,17 @@ class DeleteOptions:
     dry_run: bool = False
     grace_period_s: int | None = None
     propagation: str = ""  # "" when the client did not say
-    uid: str = ""
-    resource_version: str = ""
+    uid: str | None = None
+    resource_version: str | None = None
     explicitly_cascading: bool = False  # the older `orphanDependents: false`
 
     def as_object(self) -> dict[str, Any]:
         found: dict[str, Any] = {"kind": "DeleteOptions", "apiVersion": f"{META_GROUP}/v1"}
         if self.grace_period_s is not None:
             found["gracePeriodSeconds"] = self.grace_period_s
-        if self.uid:
+        if self.uid is not None:
             found["preconditions"] = {"uid": self.uid}
-        if self.resource_version:
+        if self.resource_version is not None:
             found.setdefault("preconditions", {})["resourceVersion"] = self.resource_version
         if self.propagation:
             found["propagationPolicy"] = self.propagation
@@ -85,6 +79,7 @@ class ListOptions:
     include_object: str = "Metadata"
 
 
+_MATCH_WITH_CONTINUE = "resourceVersionMatch is forbidden when continue is provided"
 _INTEGER = re.compile(r"[+-]?[0-9]{1,40}", re.ASCII)
 
 
@@ -102,9 +97,9 @@ def write_options(request: Request, kind: str) -> WriteOptions:
     validation = request.first("fieldValidation")
     if validation not in ("", STRICT, WARN, IGNORE):
         problems.append(errors.not_supported("fieldValidation", validation, sorted((IGNORE, STRICT, WARN))))
-    _raise_if_invalid(kind, problems)
     if "force" in request.query and request.method == "PATCH" and request.content_type() != APPLY_YAML:
-        request.warn(FORCE_WITHOUT_APPLY.warning())
+        problems.insert(0, errors.forbidden_field("force", "may not be specified for non-apply patch"))
+    _raise_if_invalid(kind, problems)
     return WriteOptions(
         dry_run="All" in request.query.get("dryRun", []),
         field_manager=request.first("fieldManager"),
@@ -119,17 +114,15 @@ def delete_options(request: Request, body: dict[str, Any] | None) -> DeleteOptio
     fields = dict(body) if body is not None else _delete_fields(request)
     dry_run = fields.get("dryRun") or []
     problems = _dry_run_problems(dry_run if isinstance(dry_run, list) else [str(dry_run)])
-    propagation = fields.get("propagationPolicy") or ""
+    propagation = fields.get("propagationPolicy")
     orphan = fields.get("orphanDependents")
-    if propagation and orphan is not None:
+    if propagation is not None and orphan is not None:
         detail = "orphanDependents and deletionPropagation cannot be both set"
         problems.append(errors.invalid_value("propagationPolicy", propagation, detail))
-    if propagation not in ("", ORPHAN, BACKGROUND, FOREGROUND):
+    if propagation not in (None, ORPHAN, BACKGROUND, FOREGROUND):
         known = (FOREGROUND, BACKGROUND, ORPHAN, "nil")
         problems.append(errors.not_supported("propagationPolicy", propagation, known))
     _raise_if_invalid("DeleteOptions", problems)
-    if fields.get("propagationPolicy") == "":
-        request.warn(EMPTY_PROPAGATION_POLICY.warning())
     if orphan is not None:
         propagation = ORPHAN if orphan else BACKGROUND
     grace = fields.get("gracePeriodSeconds")
@@ -139,25 +132,24 @@ def delete_options(request: Request, body: dict[str, Any] | None) -> DeleteOptio
     return DeleteOptions(
         dry_run="All" in dry_run,
         grace_period_s=grace,
-        propagation=propagation,
-        uid=preconditions.get("uid") or "",
-        resource_version=preconditions.get("resourceVersion") or "",
+        propagation=propagation or "",
+        uid=preconditions.get("uid"),
+        resource_version=preconditions.get("resourceVersion"),
         explicitly_cascading=orphan is False,
     )
 
 
 def _delete_fields(request: Request) -> dict[str, Any]:
     fields: dict[str, Any] = {
-        "gracePeriodSeconds": _query_integer(request, "gracePeriodSeconds"),
-        "preconditions": {name: request.first(name) for name in ("uid", "resourceVersion")},
+        "gracePeriodSeconds": query_integer(request, "gracePeriodSeconds"),
+        "preconditions": {
+            name: request.first(name) for name in ("uid", "resourceVersion") if name in request.query
+        },
     }
     if propagation := request.query.get("propagationPolicy"):
         fields["propagationPolicy"] = propagation[0]
     if orphan := request.query.get("orphanDependents"):
-        if not orphan[0] and fields.get("propagationPolicy"):
-            request.warn(EMPTY_ORPHAN_OPTION_WITH_POLICY.warning())
-        else:
-            fields["orphanDependents"] = parse_flag(orphan[0])
+        fields["orphanDependents"] = parse_flag(orphan[0])
     if dry_run := request.query.get("dryRun"):
         fields["dryRun"] = dry_run
     return fields
@@ -165,7 +157,7 @@ def _delete_fields(request: Request) -> dict[str, Any]:
 
 def list_options(request: Request) -> ListOptions:
     initial = request.query.get("sendInitialEvents")
-    limit = _query_integer(request, "limit") or 0
+    limit = query_integer(request, "limit") or 0
     return ListOptions(
         label_selector=request.first("labelSelector"),
         field_selector=request.first("fieldSelector"),
@@ -173,7 +165,7 @@ def list_options(request: Request) -> ListOptions:
         resource_version_match=request.first("resourceVersionMatch"),
         limit=max(limit, 0),
         continue_token=request.first("continue"),
-        timeout_s=_query_integer(request, "timeoutSeconds"),
+        timeout_s=query_integer(request, "timeoutSeconds"),
         allow_bookmarks=_query_flag(request, "allowWatchBookmarks"),
         send_initial_events=parse_flag(initial[0]) if initial else None,
         include_object=request.first("includeObject") or "Metadata",
@@ -198,14 +190,16 @@ def check_list(options: ListOptions, watch: bool) -> None:
         problems.append(forbidden("resourceVersionMatch", why))
     elif match:
         problems.extend(_match_problems(match, version, options.continue_token))
+    # A watch without a version begins with the existing objects, so its match defaults to NotOlderThan.
+    if watch and options.continue_token and (match or version in ("", "0")):
+        problems.append(forbidden("resourceVersionMatch", _MATCH_WITH_CONTINUE))
     _raise_if_invalid("ListOptions", problems)
 
 
 def _match_problems(match: str, version: str, token: str) -> list[FieldError]:
     problems = []
     if token:
-        why = "resourceVersionMatch is forbidden when continue is provided"
-        problems.append(errors.forbidden_field("resourceVersionMatch", why))
+        problems.append(errors.forbidden_field("resourceVersionMatch", _MATCH_WITH_CONTINUE))
     if not version:
         why = "resourceVersionMatch is forbidden unless resourceVersion is provided"
         problems.append(errors.forbidden_field("resourceVersionMatch", why))
@@ -239,10 +233,6 @@ def is_resource_version(text: str) -> bool:
     return text.isascii() and text.isdigit() and len(text) <= 20 and int(text) < 2**64
 
 
-def is_int64(text: str) -> bool:
-    return _INTEGER.fullmatch(text) is not None and -(2**63) <= int(text) < 2**63
-
-
 def _dry_run_problems(values: list[str]) -> list[FieldError]:
     if not values or set(values) == {"All"}:
         return []
@@ -270,25 +260,13 @@ def _query_flag(request: Request, name: str) -> bool:
     return parse_flag(values[0])
 
 
-def _query_integer(request: Request, name: str) -> int | None:
-    values = request.query.get(name)
-    if not values:
+def query_integer(request: Request, name: str) -> int | None:
+    """Parse a query parameter as Go's ParseInt does for 64 bits. Raises StatusError BadRequest."""
+    if name not in request.query:
         return None
-    if not values[0]:
-        request.warn(MALFORMED_NUMBER.warning(name=name))
-        return None
-    return _integer(name, values[0])
-
-
-def _integer(name: str, text: str) -> int:
-    """Parse an integer as Go's ParseInt does for 64 bits."""
+    text = request.first(name)
     if not _INTEGER.fullmatch(text):
-        raise _bad_integer(name, text)
-    number = int(text)
-    if not -(2**63) <= number < 2**63:
-        raise errors.bad_request(f'{name}: strconv.ParseInt: parsing "{text}": value out of range')
-    return number
-
-
-def _bad_integer(name: str, text: str) -> StatusError:
-    return errors.bad_request(f'{name}: strconv.ParseInt: parsing "{text}": invalid syntax')
+        raise errors.bad_request(f"strconv.ParseInt: parsing {errors.quote(text)}: invalid syntax")
+    if not -(2**63) <= int(text) < 2**63:
+        raise errors.bad_request(f"strconv.ParseInt: parsing {errors.quote(text)}: value out of range")
+    return int(text)

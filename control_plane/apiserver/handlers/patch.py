@@ -7,15 +7,15 @@ A patch names no resourceVersion as a rule, so a lost race is tried again on the
 from __future__ import annotations
 
 import re
+from typing import NoReturn
 
 import orjson
 
-from control_plane.api import errors
+from control_plane.api import empty_values, errors
 from control_plane.api.body import json_patch_problems, parse_json
 from control_plane.api.decode import DecodeError
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
-from control_plane.api.register.patches import PATCH_REMOVES_API_VERSION
 from control_plane.apiserver import conversion, patch_schema, rules
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers import apply as server_side
@@ -25,7 +25,7 @@ from control_plane.apiserver.handlers.managers import is_apply
 from control_plane.apiserver.handlers.options import IGNORE, STRICT, WriteOptions, write_options
 from control_plane.apiserver.handlers.update import Prepare
 from control_plane.apiserver.messages import Response
-from control_plane.apiserver.patch import strategic_errors, tolerated
+from control_plane.apiserver.patch import strategic_errors
 from control_plane.apiserver.patch.dispatch import STRATEGIC_MERGE_PATCH, apply_patch
 from control_plane.apiserver.storage.objects import Stored
 
@@ -64,18 +64,19 @@ async def patched(ctx: Context, patch_body: bytes, stored: Object, options: Writ
     resource = ctx.resource
     served = conversion.to_version(stored, resource)
     if is_apply(ctx):
-        result = await server_side.applied(ctx, patch_body, served, options)
-        body.fill_kind(result, resource.gvk)
-        update.warn_if_immutable(ctx, result, served)
-        result = body.checked(ctx, result, resource.gvk, IGNORE, [])
+        given = await server_side.applied(ctx, patch_body, served, options)
+        body.fill_kind(given, resource.gvk)
+        result = body.checked(ctx, given, resource.gvk, IGNORE, [])
     else:
-        content_type = ctx.request.content_type()
-        result = apply_patch(content_type, patch_body, served, patch_schema.of_resource(resource, ctx.warn))
-        if not result.get("apiVersion") and content_type != STRATEGIC_MERGE_PATCH:
-            ctx.warn(PATCH_REMOVES_API_VERSION.warning())
-        _check_kind(result, resource.gvk)
-        update.warn_if_immutable(ctx, result, served)
-        result = checked(ctx, result, resource.gvk, _untouched(ctx, result, served), patch_body, options)
+        given = apply_patch(
+            ctx.request.content_type(), patch_body, served, patch_schema.of_resource(resource)
+        )
+        if not given.get("apiVersion"):
+            _refuse_without_version(ctx, given, options)
+        _check_kind(given, resource.gvk)
+        result = checked(ctx, given, resource.gvk, _untouched(ctx, given, served), patch_body, options)
+    if not ctx.info.subresource:
+        empty_values.restore_in_update(resource.group_resource, given, result, served)
     update.check_name(ctx, result)
     rules.default(resource, result, is_apply(ctx))
     return write.to_storage_version(ctx, result)
@@ -91,8 +92,6 @@ def checked(
     sent, problems = parse_json(patch_body)  # parsed again to find duplicate fields
     if isinstance(sent, list) and (problems or not all(_OPERATION_FIELDS.issuperset(each) for each in sent)):
         problems = json_patch_problems(patch_body)
-    for warning in tolerated.warnings(ctx.request.content_type(), patch_body, sent):
-        ctx.warn(warning)
     is_strategic = ctx.request.content_type() == STRATEGIC_MERGE_PATCH
     decode = body.converted if is_strategic or is_apply(ctx) else body.normalized
     try:
@@ -130,6 +129,17 @@ def _in_json_patch_order(unknown: list[str], operations: list[Object]) -> list[s
         ]
 
     return sorted(unknown, key=position)
+
+
+def _refuse_without_version(ctx: Context, result: Object, options: WriteOptions) -> NoReturn:
+    """Refuse a patch that removes `apiVersion`. Kubernetes then recognises no field of a built-in kind."""
+    if ctx.resource.custom:
+        raise errors.internal("Object 'apiVersion' is missing in 'object has no apiVersion field'")
+    unknown = [f"unknown field {errors.quote(key)}" for key in sorted(result.keys() - {"apiVersion", "kind"})]
+    if options.field_validation == STRICT:
+        raise _invalid_patch_error(result, "strict decoding error: " + ", ".join(unknown))
+    body.warn_of(ctx, unknown, options.field_validation)
+    raise update.missing_name_error(ctx)
 
 
 def _check_kind(result: Object, gvk: body.GVK) -> None:

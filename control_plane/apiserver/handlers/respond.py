@@ -10,14 +10,12 @@ import orjson
 
 from control_plane.api.errors import StatusError, bad_request, invalid_value
 from control_plane.api.meta import Object
-from control_plane.api.register.routes import UNKNOWN_INCLUDE_OBJECT
 from control_plane.apiserver import codecs, conversion, tables
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.messages import Response
 from control_plane.apiserver.negotiation import Target, negotiate
 
 _INCLUDED = ("None", "Metadata", "Object")
-_OF_COLLECTIONS = frozenset({"list", "watch", "deletecollection"})
 
 
 def target_of(ctx: Context, lists: bool = False) -> Target:
@@ -30,11 +28,9 @@ def target_of(ctx: Context, lists: bool = False) -> Target:
             406, "NotAcceptable", f"you requested {target.transform}, but the requested object is {what}"
         )
     if target.transform == "Table" and ctx.request.first("includeObject") not in ("", *_INCLUDED):
-        if ctx.info.verb in _OF_COLLECTIONS:
-            why = "must be 'Metadata', 'Object', 'None', or empty"
-            problem = invalid_value("includeObject", ctx.request.first("includeObject"), why)
-            raise bad_request(f"Unable to convert to Table as requested: {problem}")
-        ctx.warn(UNKNOWN_INCLUDE_OBJECT.warning())
+        why = "must be 'Metadata', 'Object', 'None', or empty"
+        problem = invalid_value("includeObject", ctx.request.first("includeObject"), why)
+        raise bad_request(f"Unable to convert to Table as requested: {problem}")
     return target
 
 

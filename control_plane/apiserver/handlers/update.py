@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from control_plane.api import differences, errors, field_order, nulls
+from control_plane.api import empty_values, errors, field_order, nulls
 from control_plane.api.copying import copied
 from control_plane.api.errors import FieldError, StatusError
 from control_plane.api.meta import Object
@@ -37,10 +37,12 @@ async def update(ctx: Context) -> Response:
 async def _update_once(ctx: Context) -> Response:
     options = write_options(ctx.request, "UpdateOptions")
     respond.target_of(ctx)
-    obj = await body.read_object(ctx, ctx.resource.gvk, options.field_validation)
+    raw = await body.read_body(ctx)
+    given, duplicates = body.parse(ctx, raw, ctx.resource.gvk)
+    obj = body.checked(ctx, given, ctx.resource.gvk, options.field_validation, duplicates, raw)
     check_name(ctx, obj)
     try:
-        outcome = await replace(ctx, obj, options)
+        outcome = await replace(ctx, obj, options, given)
     except StatusError as error:
         if not _may_create(ctx, error):
             raise
@@ -54,34 +56,31 @@ async def _update_once(ctx: Context) -> Response:
 def check_name(ctx: Context, obj: Object) -> None:
     """Check the object's name against the URL. Raises StatusError BadRequest."""
     if not obj["metadata"].get("name"):
-        raise errors.bad_request(
-            f"the name of the object ({ctx.info.name} based on URL) was undeterminable: name must be provided"
-        )
+        raise missing_name_error(ctx)
     write.check_identity(ctx, obj)
 
 
+def missing_name_error(ctx: Context) -> StatusError:
+    return errors.bad_request(
+        f"the name of the object ({ctx.info.name} based on URL) was undeterminable: name must be provided"
+    )
+
+
 async def replace(
-    ctx: Context, obj: Object, options: WriteOptions, prepare: Prepare | None = None
+    ctx: Context, obj: Object, options: WriteOptions, given: Object | None = None
 ) -> write.Outcome:
     """Update the stored object to `obj`, which is in the request's version, with defaults,
-    admission and validation."""
+    admission and validation. `given` is the object before it was decoded."""
     rules.default(ctx.resource, obj)
     new = write.to_storage_version(ctx, obj)
 
     async def change(current: Stored) -> write.Plan:
-        if "immutable" in current.object:
-            sent, _ = body.parse(ctx, await body.read_body(ctx), ctx.resource.gvk)
-            warn_if_immutable(ctx, sent, current.object)
-        return await plan(ctx, copied(new), current, options, prepare)
+        wanted = copied(new)
+        if given is not None:
+            empty_values.restore_in_update(ctx.resource.group_resource, given, wanted, current.object)
+        return await plan(ctx, wanted, current, options)
 
     return await write.guaranteed_update(ctx, change, options.dry_run)
-
-
-def warn_if_immutable(ctx: Context, given: Object, old: Object) -> None:
-    """Warn of an empty map in the undecoded `given` that Kubernetes counts as a change of an immutable object."""
-    if old.get("immutable"):
-        for warning in differences.in_immutable(ctx.resource.group_resource, given, old):
-            ctx.warn(warning)
 
 
 async def plan(

@@ -23,7 +23,6 @@ from component_base.program.ticks import until_tick
 from control_plane.api import errors
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
-from control_plane.api.register.routes import CONTINUE_IN_WATCH
 from control_plane.apiserver import codecs, conversion, metrics, tables, websocket
 from control_plane.apiserver.authn import old_tokens
 from control_plane.apiserver.core import Context
@@ -78,8 +77,6 @@ async def watch(ctx: Context) -> Response:
     options = list_options(ctx.request)
     check_list(options, watch=True)
     version = parse_resource_version(options.resource_version)
-    if options.continue_token and (not version or options.resource_version_match):
-        ctx.warn(CONTINUE_IN_WATCH.warning())
     chosen = selection_of(ctx, options)
     encoder = Encoder(ctx, target, options)
     try:

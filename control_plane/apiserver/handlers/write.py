@@ -123,8 +123,7 @@ def admission_request(
     options: dict[str, Any] | None = None,
     name: str = "",
 ) -> AdmissionRequest:
-    """Describe a write for admission, and note its object as the subject of the request's warnings."""
-    ctx.request.subject = None if dry_run else old or obj
+    """Describe a write for admission."""
     return AdmissionRequest(
         operation=operation,
         group=ctx.resource.group,
@@ -140,7 +139,6 @@ def admission_request(
         dry_run=dry_run,
         options=options or {},
         warnings=ctx.warnings,
-        is_strict=ctx.core.is_strict,
         verb=ctx.info.verb,
         annotations=ctx.request.audit_annotations,
     )

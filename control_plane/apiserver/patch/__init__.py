@@ -4,7 +4,6 @@ dispatch                 chooses the kind of patch by the content type
 json_patch, merge_patch  RFC 6902 and RFC 7386
 strategic                strategic merge patch, with strategic_lists, strategic_errors and meta (the schema's patch
                          metadata)
-tolerated                warnings about patches that only Balsa accepts
 apply/                   server-side apply
 values                   equality and type names of JSON values
 errors                   the error tree

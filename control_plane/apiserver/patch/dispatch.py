@@ -52,7 +52,9 @@ def apply_patch(content_type: str, body: bytes, current: Object, schema: PatchSc
     if apply is None:
         raise api_errors.unsupported_media_type([*functions, APPLY_YAML])
     try:
-        patched = apply(current, _parse(body), schema)
+        patched = apply(current, patch := _parse(body), schema)
+        if kind == JSON_PATCH:
+            _check_escapes(body, patch)
     except PatchError as error:
         raise _to_status_error(error) from error
     except RecursionError as error:
@@ -68,6 +70,19 @@ def _parse(body: bytes) -> Any:
         return load_json(body)
     except orjson.JSONDecodeError as error:
         raise MalformedPatch("invalid JSON patch") from error
+
+
+def _check_escapes(body: bytes, operations: list[Object]) -> None:
+    """Fail a `test` whose value has `<`, `>` or `&` without an escape. Raises PatchDoesNotApply.
+
+    Kubernetes compares the JSON text of strings, and its own text has Unicode escapes for these characters.
+    """
+    stripped = body.translate(None, b"<>&")
+    if len(stripped) == len(body):
+        return
+    for sent, without in zip(operations, _parse(stripped), strict=True):
+        if sent["op"] == "test" and sent.get("value") != without.get("value"):
+            raise PatchDoesNotApply(f"testing value {sent['path']} failed: test failed")
 
 
 def _apply_json(current: Object, patch: Any, _: PatchSchema | None) -> Any:

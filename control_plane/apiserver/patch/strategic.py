@@ -148,8 +148,10 @@ def _merge_ordered_lists(result: Map, patch: Map, schema: PatchSchema | None) ->
     for directive in [key for key in patch if key.startswith(SET_ELEMENT_ORDER_PREFIX)]:
         order = patch.pop(directive)
         key = _directive_target(directive, BAD_ELEMENT_ORDER)
-        if (key in patch and patch[key] is None) or (key not in patch and result.get(key) is None):
-            continue  # the ordinary merge deletes a list that is null, so there is nothing to order
+        if key in patch and patch[key] is None:
+            raise MergeFailed("expected a []interface {}, but received a %!s(<nil>)")
+        if key not in patch and result.get(key) is None:
+            continue
         original, patched = result.get(key) or [], patch.pop(key, [])
         for value in (order, original, patched):
             if not isinstance(value, list):

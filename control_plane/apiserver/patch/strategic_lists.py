@@ -6,6 +6,7 @@ has keep theirs; the two are interleaved so that a server-only item stays before
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Sequence
 from typing import Any
 
@@ -57,17 +58,30 @@ def find(items: Sequence[Any], merge_key: str, value: Any) -> int | None:
 
 
 def check_order(patch: list[Any], order: list[Any], merge_key: str) -> None:
-    """Raise MergeFailed unless the patch's items occur in `$setElementOrder`, in the same relative order."""
+    """Raise MergeFailed unless the patch's items occur in `$setElementOrder`, in the same relative order.
+
+    As in Kubernetes, a directive other than `delete` must not follow the last ordered item.
+    """
     if not order or not patch:
         return
-    wanted = [item for item in patch if not (isinstance(item, dict) and DIRECTIVE in item)]
-    remaining = iter([key_of(item, merge_key) for item in order])
-    for item in wanted:
-        key = key_of(item, merge_key)
-        if not any(same(key, candidate) for candidate in remaining):
+    remaining = deque(key_of(item, merge_key) for item in order)
+    for item in patch:
+        if isinstance(item, dict) and DIRECTIVE in item:
+            is_in_order = item[DIRECTIVE] == "delete" or bool(remaining)
+        else:
+            is_in_order = _skip_past(key_of(item, merge_key), remaining)
+        if not is_in_order:
             raise MergeFailed(
                 f"The order in patch list:\n{shown(patch)}\n doesn't match $setElementOrder list:\n{shown(order)}\n"
             )
+
+
+def _skip_past(key: Any, remaining: deque[Any]) -> bool:
+    """Remove the keys up to and including `key`, and tell whether it was among them."""
+    while remaining:
+        if same(key, remaining.popleft()):
+            return True
+    return False
 
 
 def places_after_deletion(original: list[Any], patch: list[Any], merge_key: str) -> list[Any]:

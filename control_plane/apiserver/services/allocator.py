@@ -9,14 +9,13 @@ says what is free; when it is behind, the transaction fails and the choice is ma
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from random import Random
 
 from control_plane.api import errors, meta
 from control_plane.api.errors import FieldError
 from control_plane.api.meta import Object
-from control_plane.api.register.requests import NODE_PORT_OUTSIDE_RANGE, RESERVED_CLUSTER_IP
 from control_plane.apiserver.services import families
 from control_plane.apiserver.services.fields import (
     HEADLESS,
@@ -73,6 +72,7 @@ class ServiceAllocator:
         if not settled:
             self._choose_addresses(service, held_addresses)
         self._choose_ports(service, held_ports)
+        _check_health_check_port(service, old)
         return self._difference(service, held_addresses, held_ports)
 
     def check_addresses(self, service: Object, old: Object | None) -> None:
@@ -83,22 +83,6 @@ class ServiceAllocator:
         families.complete(trial, old, [f"IPv{network.version}" for network in self.networks])
         if old is None:
             self._choose_addresses(trial, set())
-
-    def warnings(self, service: Object, old: Object | None) -> Iterator[str]:
-        """Warn of newly requested addresses and ports that Balsa allocates and Kubernetes does not."""
-        spec = service["spec"]
-        for text in cluster_ips(spec):
-            if text not in ("", HEADLESS) and not (old and text in cluster_ips(old["spec"])):
-                address = ipaddress.ip_address(text)
-                networks = [
-                    network for network in self._ranges(f"IPv{address.version}") if address in network
-                ]
-                if networks and all(address in _reserved_addresses(network) for network in networks):
-                    yield RESERVED_CLUSTER_IP.warning(address=text)
-        if spec.get("allocateLoadBalancerNodePorts") is False:
-            for port in _held_ports(service):
-                if port not in self.ports and port not in _held_ports(old or {}):
-                    yield NODE_PORT_OUTSIDE_RANGE.warning(port=port, ports=self.ports)
 
     def held(self, service: Object) -> set[str]:
         """Return a service's addresses and node ports, by the names of their allocation records."""
@@ -155,6 +139,8 @@ class ServiceAllocator:
         if not inside:
             why = f"the provided IP ({address}) is not in the valid range. "
             why += f"The range of valid IPs is {_format_networks(networks)}"
+        elif _is_reserved(address, networks):
+            why = "the provided network does not match the current range"
         elif (name := _canonical(address)) not in held and name in self._addresses:
             why = "provided IP is already allocated"
         else:
@@ -178,7 +164,7 @@ class ServiceAllocator:
                 chosen.add(wanted)
         else:
             for index, port in enumerate(spec.get("ports") or []):
-                if str(port.get("nodePort")) in self._ports:
+                if port.get("nodePort"):
                     self._check_port(service, f"spec.ports[{index}].nodePort", port["nodePort"], held)
         if needs_health_check_port(spec):
             wanted = spec.get("healthCheckNodePort") or 0
@@ -300,10 +286,26 @@ def _held_addresses(service: Object) -> list[str]:
     return [] if is_external(spec) else [_canonical(ip) for ip in cluster_ips(spec) if ip and ip != HEADLESS]
 
 
-def _reserved_addresses(network: Network) -> list[ipaddress.IPv4Address | ipaddress.IPv6Address]:
-    if network.version == 6:
-        return [network.network_address]
-    return [network.network_address, network.broadcast_address]
+def _is_reserved(text: str, networks: Sequence[Network]) -> bool:
+    """Tell whether an address is the network address or the IPv4 broadcast address of all its ranges."""
+    address = ipaddress.ip_address(text)
+    return all(
+        address == network.network_address or (network.version == 4 and address == network.broadcast_address)
+        for network in networks
+        if address in network
+    )
+
+
+def _check_health_check_port(service: Object, old: Object | None) -> None:
+    """Raise StatusError if a request makes a Service's health check port also the node port of one of its ports."""
+    port = service["spec"].get("healthCheckNodePort")
+    if _held_ports(service).count(port) < 2 or _held_ports(old or {}).count(port) > 1:
+        return
+    why = "provided port is already allocated"
+    if old is None or old["spec"].get("healthCheckNodePort") != port:
+        raise errors.internal(f"failed to allocate requested HealthCheck NodePort {port}: {why}")
+    index = [each.get("nodePort") for each in service["spec"]["ports"]].index(port)
+    raise _invalid_service(service, [errors.invalid_value(f"spec.ports[{index}].nodePort", port, why)])
 
 
 def _format_networks(networks: Sequence[Network]) -> str:

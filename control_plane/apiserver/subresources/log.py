@@ -3,34 +3,28 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
 from dataclasses import replace
 
 from control_plane.api import errors, meta
 from control_plane.api.meta import Object
-from control_plane.api.register.requests import LOG_STREAM_OPTION, NO_CONTAINER_NAMED
-from control_plane.api.register.routes import MALFORMED_NUMBER
 from control_plane.apiserver import kubelet, websocket
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers.get import read_raw
-from control_plane.apiserver.handlers.options import is_int64
+from control_plane.apiserver.handlers.options import query_integer
 from control_plane.apiserver.messages import Request, Response, parse_flag
 from control_plane.apiserver.storage import codec, keys
 
-_PASSED_ON = ("follow", "previous", "timestamps", "stream")
+_PASSED_ON = ("follow", "previous", "timestamps")
 _NUMBERS = ("sinceSeconds", "tailLines", "limitBytes")
 _KINDS = ("initContainers", "containers", "ephemeralContainers")
 _LAST_TIME_S = 253_402_300_799  # the end of the year 9999
-_STREAMS = ("All", "Stderr", "Stdout")
 _TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)")
 
 
 async def get(ctx: Context) -> Response:
     query = log_query(ctx.request, ctx.info.name)
     pod = codec.decode(await read_raw(ctx))
-    container = chosen_container(pod, ctx.request.first("container"), ctx.warn)
-    if "stream" in query:
-        ctx.warn(LOG_STREAM_OPTION.warning())
+    container = chosen_container(pod, ctx.request.first("container"))
     node_name = (pod.get("spec") or {}).get("nodeName")
     if not node_name:
         return Response(204, b"", "text/plain", warnings=ctx.warnings)
@@ -64,34 +58,24 @@ def log_query(request: Request, pod: str) -> dict[str, str]:
     """Convert a log request's options to the query that the node agent takes. Raises StatusError."""
     query: dict[str, str] = {}
     for name in _PASSED_ON:
-        value = request.first(name)
-        if name == "stream" and value:
-            query[name] = value
-        elif value or name in request.query:
-            query[name] = "true" if parse_flag(value) else "false"
+        if name in request.query:
+            query[name] = "true" if parse_flag(request.first(name)) else "false"
     problems = []
     for name in _NUMBERS:
-        text = request.first(name)
-        if name in request.query and not is_int64(text):
-            request.warn(MALFORMED_NUMBER.warning(name=name))
-        if not text:
+        if (number := query_integer(request, name)) is None:
             continue
-        try:
-            number = int(text)
-        except ValueError:
-            raise errors.bad_request(f'{name}: strconv.ParseInt: parsing "{text}": invalid syntax') from None
         lowest = 0 if name == "tailLines" else 1
         if number < lowest:
             words = "greater than or equal to 0" if lowest == 0 else "greater than 0"
             problems.append(errors.invalid_value(name, number, f"must be {words}"))
-        query[name] = text
+        query[name] = str(number)
     if since := request.first("sinceTime"):
         query["sinceTime"] = _whole_seconds(since)
         if "sinceSeconds" in query:
             why = "at most one of `sinceTime` or `sinceSeconds` may be specified"
             problems.append(errors.forbidden_field("", why))
-    if query.get("stream", "All") not in _STREAMS:
-        problems.append(errors.not_supported("stream", query["stream"], _STREAMS))
+    if "stream" in request.query:
+        problems.append(errors.forbidden_field("stream", "may not be specified"))
     if problems:
         raise errors.invalid("", "PodLogOptions", pod, problems)
     return query
@@ -105,8 +89,8 @@ def _whole_seconds(text: str) -> str:
     return meta.rfc3339(min(max(seconds, 0), _LAST_TIME_S))
 
 
-def chosen_container(pod: Object, name: str, warn: Callable[[str], None] = lambda _: None) -> str:
-    """Return the requested container's name or, if none was given, that of the only or the annotated one.
+def chosen_container(pod: Object, name: str) -> str:
+    """Return the requested container's name or, if none was given, that of the only one.
 
     Raises StatusError.
     """
@@ -119,11 +103,6 @@ def chosen_container(pod: Object, name: str, warn: Callable[[str], None] = lambd
         raise errors.bad_request(f"container {name} is not valid for pod {pod_name}")
     if len(known["containers"]) == 1:
         return str(known["containers"][0])
-    annotations = pod["metadata"].get("annotations") or {}
-    default = annotations.get("kubectl.kubernetes.io/default-container")
-    if default in known["containers"]:
-        warn(NO_CONTAINER_NAMED.warning())
-        return str(default)
     choices = " ".join(each for names in known.values() for each in names)
     raise errors.bad_request(
         f"a container name must be specified for pod {pod_name}, choose one of: [{choices}]"

@@ -18,7 +18,6 @@ from urllib.parse import quote, unquote, urlsplit
 
 from control_plane.api import errors
 from control_plane.api.meta import Object
-from control_plane.api.register.requests import ENCODED_SLASH_IN_PROXY
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.egress import preferred_endpoints
 from control_plane.apiserver.handlers.get import read_raw
@@ -57,8 +56,7 @@ async def connect(ctx: Context) -> Response:
     where = _of_pod(found, scheme, port) if resource == "pods" else _of_service(ctx, found, scheme, port)
     if is_redirected:
         return _to_root(ctx, prefix)
-    if "%2f" in path.lower():
-        ctx.warn(ENCODED_SLASH_IN_PROXY.warning())
+    path = re.sub("%2[fF]", "/", path)  # Kubernetes decodes the path, and does not encode slashes again.
     response = await _pass(ctx, Target(where, (path or "/") + query, prefix))
     response.warnings += ctx.warnings
     return response

@@ -9,12 +9,6 @@ from dataclasses import replace
 from control_plane.api import errors, meta, schema, strategy
 from control_plane.api.decode import DecodeError
 from control_plane.api.meta import Object
-from control_plane.api.register.patches import (
-    APPLIED_CUSTOM_SCALE,
-    APPLIED_SCALE_WITH_UNKNOWN_FIELDS,
-    RENAMED_SCALE,
-)
-from control_plane.api.register.routes import MALFORMED_SCALE_VERSION
 from control_plane.api.registry import Resource
 from control_plane.apiserver import patch_schema
 from control_plane.apiserver.core import Context
@@ -24,7 +18,7 @@ from control_plane.apiserver.handlers import patch as patching
 from control_plane.apiserver.handlers import update as updating
 from control_plane.apiserver.handlers.get import read_raw
 from control_plane.apiserver.handlers.managers import is_apply
-from control_plane.apiserver.handlers.options import WriteOptions, is_resource_version, write_options
+from control_plane.apiserver.handlers.options import WriteOptions, write_options
 from control_plane.apiserver.messages import Response
 from control_plane.apiserver.patch.apply import apply as apply_configuration
 from control_plane.apiserver.patch.apply import scale as scaling
@@ -51,11 +45,7 @@ def from_scale(resource: Resource, obj: Object, scale: Object) -> Object:
 
 
 async def get(ctx: Context) -> Response:
-    version = ctx.request.first("resourceVersion")
-    if version and not is_resource_version(version):
-        ctx.warn(MALFORMED_SCALE_VERSION.warning())
-        version = ""
-    return _respond(ctx, codec.decode(await read_raw(ctx, version)))
+    return _respond(ctx, codec.decode(await read_raw(ctx, ctx.request.first("resourceVersion"))))
 
 
 def _respond(ctx: Context, obj: Object) -> Response:
@@ -88,8 +78,7 @@ async def patch(ctx: Context) -> Response:
         given = apply_patch(ctx.request.content_type(), patch_body, before, patch_schema.of_kind(SCALE_GVK))
         body.fill_kind(given, SCALE_GVK)
         given = patching.checked(ctx, given, SCALE_GVK, {}, patch_body, options)
-        if meta.name_of(given) != ctx.info.name:
-            ctx.warn(RENAMED_SCALE.warning())
+        updating.check_name(ctx, given)
         return await _plan_rescale(ctx, given, current, options)
 
     outcome = await write.guaranteed_update(ctx, change, options.dry_run)
@@ -101,12 +90,10 @@ async def _apply_scale(ctx: Context, patch_body: bytes, options: WriteOptions) -
     server_side.check_manager(options)
     write.check_identity(ctx, {"metadata": {**config.get("metadata", {})}})
     sent_spec = config.get("spec")
-    unknown: list[str] = []
     with suppress(DecodeError):  # `checked` reports it.
         _, unknown = body.converted(ctx, config, SCALE_GVK)
+        server_side.check_structure(config, schema.lookup(*SCALE_GVK), unknown)
     config = body.checked(ctx, config, SCALE_GVK, options.field_validation, [])
-    if unknown:
-        ctx.warn(APPLIED_SCALE_WITH_UNKNOWN_FIELDS.warning())
     if sent_spec and sent_spec.get("replicas") == 0:
         config["spec"] = {"replicas": 0}  # Decoding has dropped it as an empty value.
 
@@ -128,7 +115,12 @@ async def _apply_scale(ctx: Context, patch_body: bytes, options: WriteOptions) -
         if ctx.resource.custom and (
             applied.get("spec") != live["spec"] or not live["metadata"]["managedFields"]
         ):
-            ctx.warn(APPLIED_CUSTOM_SCALE.warning())
+            # Kubernetes tries to convert the Scale with the custom resource's converter.
+            raise errors.unclassified(
+                f"failed to convert new object ({meta.namespace_of(config)}/{ctx.info.name}; "
+                "autoscaling/v1, Kind=Scale) to proper version: "
+                "request to convert CR to an invalid group/version: autoscaling/v1"
+            )
         owners = applied["metadata"].get("managedFields") or []
         managed = scaling.carried_over(entries, owners, replicas, obj["apiVersion"])
         return await _plan_rescale(ctx, applied, current, options, managed)

@@ -3,10 +3,6 @@
 from __future__ import annotations
 
 from control_plane.api import defaults, errors, field_order, meta, nulls, schema
-from control_plane.api.register.requests import (
-    TOKEN_REQUEST_WITH_OTHER_NAME,
-    TOKEN_REQUEST_WITH_OTHER_NAMESPACE,
-)
 from control_plane.apiserver.admission.interface import Operation
 from control_plane.apiserver.authz.node import node_name_of
 from control_plane.apiserver.core import Context
@@ -22,12 +18,12 @@ TOKEN_REQUEST_GVK = ("authentication.k8s.io", "v1", "TokenRequest")
 async def create(ctx: Context) -> Response:
     options = write_options(ctx.request, "CreateOptions")
     wanted = await body.read_object(ctx, TOKEN_REQUEST_GVK, options.field_validation)
-    if meta.namespace_of(wanted) not in ("", ctx.namespace):
-        ctx.warn(TOKEN_REQUEST_WITH_OTHER_NAMESPACE.warning())
-    if meta.name_of(wanted) not in ("", ctx.info.name):
-        ctx.warn(TOKEN_REQUEST_WITH_OTHER_NAME.warning())
+    write.check_namespace(ctx, wanted)
+    if (name := meta.name_of(wanted)) not in ("", ctx.info.name):
+        why = "must match the service account name if specified"
+        group, _, kind = TOKEN_REQUEST_GVK
+        raise errors.invalid(group, kind, ctx.info.name, [errors.invalid_value("metadata.name", name, why)])
     wanted["metadata"]["name"] = ctx.info.name
-    wanted["metadata"]["namespace"] = ctx.namespace
     defaults.apply(*TOKEN_REQUEST_GVK, wanted)
     managers.record_create(ctx, wanted, options, schema.lookup(*TOKEN_REQUEST_GVK))
     field_order.put_in_order(wanted)

@@ -41,7 +41,7 @@ async def connect(ctx: Context) -> Response:
         path: Sequence[str] = ("portForward", ctx.namespace, ctx.info.name)
         query = [("port", str(port)) for port in options.get("ports", ())]
     else:
-        container = chosen_container(pod, options.get("container", ""), ctx.warn)
+        container = chosen_container(pod, options.get("container", ""))
         path = (what, ctx.namespace, ctx.info.name, container)
         query = [(theirs, "1") for ours, theirs in _STREAMS.items() if options.get(ours)]
         query += [("command", word) for word in options.get("command") or ()]
@@ -99,7 +99,6 @@ async def admit(ctx: Context, kind: str, options: Object) -> Object:
         old_object=None,
         user=ctx.user,
         warnings=ctx.warnings,
-        is_strict=ctx.core.is_strict,
         annotations=ctx.request.audit_annotations,
     )
     await ctx.core.admission.mutate(request)

@@ -174,8 +174,8 @@ def test_a_question_names_the_namespaces_unless_there_is_only_the_default(projec
 
 
 def test_a_warning_of_the_api_server_is_shown_once_with_its_object(project):
-    subsets = [{"addresses": [{"ip": "127.0.0.1"}], "ports": [{"port": 80}]}]
+    subsets = [{"addresses": [{"ip": "10.0.0.1"}], "ports": [{"port": 80}]}]
     for _ in range(2):
         project.up(project.make("Endpoints", "a", subsets=subsets))
-    [warning] = [each for each in project.warnings if "Kubernetes refuses" in each]
-    assert warning.startswith("endpoints/a: Kubernetes refuses")
+    [warning] = [each for each in project.warnings if "deprecated" in each]
+    assert warning.startswith("endpoints/a: v1 Endpoints is deprecated")

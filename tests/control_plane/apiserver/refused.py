@@ -1,17 +1,18 @@
-"""One request for each registered difference that Kubernetes refuses, by the ID of the difference.
+"""Unusual requests that Kubernetes refuses, each with the status and a part of the message of its answer.
 
 A case gets an API server and a new namespace, sets up what it needs, and returns the request.
-`test_strict.py` sends the requests to Balsa, and `tests/peers/api/test_refusals.py` to kube-apiserver.
+`test_refusals.py` sends the requests to Balsa, and `tests/peers/api/test_refusals.py` to kube-apiserver.
 """
 
 import itertools
 import json
+from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from tests.control_plane.apiserver import tolerated
 from tests.support.waiting import until
 
 APPLY, MERGE = "application/apply-patch+yaml", "application/merge-patch+json"
+JSON_PATCH, STRATEGIC = "application/json-patch+json", "application/strategic-merge-patch+json"
 TABLE = "application/json;as=Table;g=meta.k8s.io;v=v1"
 ADMISSION = "/apis/admissionregistration.k8s.io/v1"
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
@@ -84,43 +85,109 @@ class Site:
         return {"metadata": {"name": "a", **dict(metadata)}, "spec": {"containers": [CONTAINER], **spec}}
 
 
-def case(function):
-    CASES[function.__name__.replace("_", "-")] = function
-    return function
+class Case(NamedTuple):
+    prepare: Callable[[Site], Request]
+    status: int
+    words: str
 
 
-def _patch_case(words):
-    def prepare(site):
-        collection, obj, patch_type, patch = tolerated.CASES[words]
-        path = site.create(collection.replace("/default/", f"/{site.name}/"), site.name, **obj)
-        return Request("PATCH", path, patch, f"application/{patch_type}-patch+json")
+def case(status, words):
+    def register(prepare):
+        CASES[prepare.__name__.replace("_", "-")] = Case(prepare, status, words)
 
-    return prepare
+    return register
 
 
-CASES |= {
-    "patch-removes-api-version": _patch_case("removes apiVersion"),
-    "unescaped-patch-test": _patch_case("Unicode escapes"),
-    "merge-into-free-form-field": _patch_case("free-form field"),
-    "order-of-deleted-list": _patch_case("deletes and orders"),
-    "directive-after-ordered-items": _patch_case("last ordered item"),
-    "loopback-endpoint": _patch_case("an endpoint"),
-    "empty-class-parameters": _patch_case("parameters"),
-    "empty-immutable-data": _patch_case("`data: {}`"),
-    "zero-deletion-timestamp": _patch_case("zero time"),
-    "empty-pod-claims": _patch_case("whole pod"),
-    "node-port-outside-range": _patch_case("outside the range"),
-}
+@case(400, "was undeterminable: name must be provided")
+def patch_removes_api_version(site):
+    return Request("PATCH", site.create(f"{site.core}/configmaps"), {"apiVersion": None}, MERGE)
 
 
-@case
+@case(422, "the server rejected our request")
+def unescaped_patch_test(site):
+    path = site.create(f"{site.core}/configmaps", data={"a": "x&y"})
+    return Request("PATCH", path, [{"op": "test", "path": "/data/a", "value": "x&y"}], JSON_PATCH)
+
+
+@case(500, 'unable to find api field in struct RawExtension for the json field "a"')
+def merge_into_free_form_field(site):
+    path = site.create(f"{site.apps}/controllerrevisions", revision=1, data={"a": {"b": 1}})
+    return Request("PATCH", path, {"data": {"a": {"b": 1}}}, STRATEGIC)
+
+
+def _ordered_secrets(site, secrets):
+    path = site.create(f"{site.core}/serviceaccounts", secrets=[{"name": "a"}])
+    return Request(
+        "PATCH", path, {"secrets": secrets, "$setElementOrder/secrets": [{"name": "a"}]}, STRATEGIC
+    )
+
+
+@case(500, "expected a []interface {}, but received a %!s(<nil>)")
+def order_of_deleted_list(site):
+    return _ordered_secrets(site, None)
+
+
+@case(500, "[map[name:a] map[$patch:replace]]\n doesn't match $setElementOrder list")
+def directive_after_ordered_items(site):
+    return _ordered_secrets(site, [{"name": "a"}, {"$patch": "replace"}])
+
+
+@case(422, 'subsets[0].addresses[0].ip: Invalid value: "127.0.0.1": may not be in the loopback range')
+def loopback_endpoints(site):
+    endpoints = {"metadata": {"name": "a"}, "subsets": [{"addresses": [{"ip": "127.0.0.1"}]}]}
+    return Request("POST", f"{site.core}/endpoints", endpoints)
+
+
+@case(422, 'endpoints[0].addresses[0]: Invalid value: "::1": may not be in the loopback range')
+def loopback_endpoint_slice(site):
+    path = site.create(f"/apis/discovery.k8s.io/v1/namespaces/{site.name}/endpointslices", addressType="IPv6")
+    return Request("PATCH", path, {"endpoints": [{"addresses": ["::1"]}]}, MERGE)
+
+
+@case(422, "parameters: Forbidden: updates to parameters are forbidden.")
+def empty_class_parameters(site):
+    path = site.create("/apis/storage.k8s.io/v1/storageclasses", site.name, provisioner="a.io/b")
+    return Request("PATCH", path, {"parameters": {}}, MERGE)
+
+
+@case(422, "data: Forbidden: field is immutable when `immutable` is set")
+def empty_immutable_data(site):
+    path = site.create(f"{site.core}/secrets", immutable=True)
+    return Request("PUT", path, {"metadata": {"name": "a"}, "immutable": True, "data": {}})
+
+
+@case(422, "binaryData: Forbidden: field is immutable when `immutable` is set")
+def empty_immutable_binary_data(site):
+    return Request("PATCH", site.create(f"{site.core}/configmaps", immutable=True), {"binaryData": {}}, MERGE)
+
+
+@case(422, "metadata.deletionTimestamp: Invalid value: null: field is immutable")
+def zero_deletion_timestamp(site):
+    patch = {"metadata": {"deletionTimestamp": "0001-01-01T00:00:00Z"}}
+    return Request("PATCH", site.create(f"{site.core}/configmaps"), patch, MERGE)
+
+
+@case(422, "template.spec.resources.claims: Forbidden: claims may not be set")
+def empty_pod_claims(site):
+    path = site.create(f"{site.core}/podtemplates", template=TEMPLATE)
+    return Request("PATCH", path, {"template": {"spec": {"resources": {"claims": []}}}}, MERGE)
+
+
+@case(422, "spec.ports[0].nodePort: Invalid value: 80: provided port is not in the valid range")
+def node_port_outside_range(site):
+    spec = {"type": "LoadBalancer", "allocateLoadBalancerNodePorts": False, "ports": [{"port": 1}]}
+    path = site.create(f"{site.core}/services", spec=spec)
+    return Request("PATCH", path, {"spec": {"ports": [{"port": 1, "nodePort": 80}]}}, MERGE)
+
+
+@case(400, 'cannot be handled as a DaemonSet: strconv.ParseInt: parsing "x"')
 def template_generation_not_a_number(site):
     metadata = {"name": "a", "annotations": {"deprecated.daemonset.template.generation": "x"}}
     spec = {"selector": {"matchLabels": LABELS}, "template": TEMPLATE}
     return Request("POST", f"{site.apps}/daemonsets", {"metadata": metadata, "spec": spec})
 
 
-@case
+@case(500, "failed to allocate requested HealthCheck NodePort")
 def shared_health_check_port(site):
     port = 31000 + next(_numbers)
     spec = {"type": "LoadBalancer", "externalTrafficPolicy": "Local", "healthCheckNodePort": port}
@@ -128,34 +195,25 @@ def shared_health_check_port(site):
     return Request("POST", f"{site.core}/services", {"metadata": {"name": "a"}, "spec": spec})
 
 
-@case
+@case(422, "the provided network does not match the current range")
 def reserved_cluster_ip(site):
     (cidr, *_) = site.api.get("/apis/networking.k8s.io/v1/servicecidrs/kubernetes")["spec"]["cidrs"]
     spec = {"clusterIP": cidr.partition("/")[0], "ports": [{"port": 1}]}
     return Request("POST", f"{site.core}/services", {"metadata": {"name": "a"}, "spec": spec})
 
 
-@case
-def node_without_swap_capacity(site):
-    path = site.create("/api/v1/nodes", site.name)
-    Request("PATCH", f"{path}/status", {"status": {"nodeInfo": {"swap": {"capacity": 0}}}}, MERGE).send(
-        site.api
-    )
-    return Request("PATCH", path, {"spec": {"unschedulable": True}}, MERGE)
-
-
-@case
+@case(422, "template.spec.volumes[0].image.reference: Required value")
 def image_volume_without_reference(site):
     template = {"spec": {"containers": [CONTAINER], "volumes": [{"name": "v", "image": {}}]}}
     return Request("POST", f"{site.core}/podtemplates", {"metadata": {"name": "a"}, "template": template})
 
 
-@case
+@case(400, "v9")
 def misspelled_type_key(site):
     return Request("POST", f"{site.core}/secrets", {"metadata": {"name": "a"}, "Apiversion": "v9"})
 
 
-@case
+@case(422, "status.containerStatuses[0].state: Forbidden: may not be transitioned")
 def revived_container(site):
     site.api.create(f"{site.core}/pods", site.pod(restartPolicy="Never"))
 
@@ -167,17 +225,17 @@ def revived_container(site):
     return report({"running": {}})
 
 
-@case
+@case(400, '"status.replicas" is not a known field selector')
 def replica_sets_by_replicas(site):
     return Request("GET", f"{site.apps}/replicasets?fieldSelector=status.replicas=0")
 
 
-@case
+@case(409, "the UID in the precondition () does not match")
 def empty_precondition(site):
     return Request("DELETE", site.create(f"{site.core}/configmaps"), {"preconditions": {"uid": ""}})
 
 
-@case
+@case(400, "a container name must be specified for pod a, choose one of: [c d]")
 def no_container_named(site):
     metadata = {"annotations": {"kubectl.kubernetes.io/default-container": "c"}}
     site.api.create(
@@ -186,7 +244,7 @@ def no_container_named(site):
     return Request("GET", f"{site.core}/pods/a/log")
 
 
-@case
+@case(422, "stream: Forbidden: may not be specified")
 def log_stream_option(site):
     site.api.create(f"{site.core}/pods", site.pod())
     return Request("GET", f"{site.core}/pods/a/log?stream=Stdout")
@@ -197,7 +255,7 @@ def _runtime_class(site):
     site.create("/apis/node.k8s.io/v1/runtimeclasses", site.name, handler="h", overhead=overhead)
 
 
-@case
+@case(403, "minimum cpu usage per Pod is 1, but request is 500m")
 def overhead_meets_limit_range(site):
     _runtime_class(site)
     site.create(f"{site.core}/limitranges", spec={"limits": [{"type": "Pod", "min": {"cpu": "1"}}]})
@@ -211,7 +269,7 @@ def overhead_meets_limit_range(site):
     return create("500m", runtimeClassName=site.name)
 
 
-@case
+@case(403, 'seccompProfile (forbidden annotation seccomp.security.alpha.kubernetes.io/pod="unconfined")')
 def unconfined_seccomp_annotation(site):
     prefix = "pod-security.kubernetes.io/enforce"
     patch = {"metadata": {"labels": {prefix: "baseline", f"{prefix}-version": "v1.18"}}}
@@ -221,7 +279,7 @@ def unconfined_seccomp_annotation(site):
     return Request("POST", f"{site.core}/pods", site.pod(metadata))
 
 
-@case
+@case(422, "failed to configure policy: failed to find resource referenced by paramKind: '/v1, Kind=Nothing'")
 def unknown_param_kind(site):
     def enforce(name, resource, expression, **spec):
         rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": [resource]}
@@ -241,7 +299,7 @@ def unknown_param_kind(site):
     return Request("POST", f"{site.core}/configmaps", {"metadata": {"name": "a"}})
 
 
-@case
+@case(400, "error decoding YAML: error converting YAML to JSON")
 def long_applied_key(site):
     config = {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": site.name}}
     config |= {"provisioner": "a.io/b", "parameters": {"k" * 1023: "v"}}
@@ -250,7 +308,7 @@ def long_applied_key(site):
     )
 
 
-@case
+@case(409, 'conflict with "first": .rules')
 def shared_empty_list(site):
     role = {
         "apiVersion": "rbac.authorization.k8s.io/v1",
@@ -263,7 +321,7 @@ def shared_empty_list(site):
     return Request("PATCH", f"{path}second", role, APPLY)
 
 
-@case
+@case(409, "using v1: .data.a")
 def last_applied_of_other_version(site):
     config = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}, "data": {"a": "1"}}
     annotations = {
@@ -273,7 +331,7 @@ def last_applied_of_other_version(site):
     return Request("PATCH", f"{path}?fieldManager=kubectl", config | {"data": {"a": "2"}}, APPLY)
 
 
-@case
+@case(500, ".set: element 0: associative list without keys has an element that's a map type")
 def applied_set_of_maps(site):
     item = {"type": "object", "x-kubernetes-map-type": "atomic", "properties": {"a": {"type": "string"}}}
     collection, empty = site.define(
@@ -282,20 +340,20 @@ def applied_set_of_maps(site):
     return Request("PATCH", f"{collection}/a?fieldManager=m", empty | {"set": [{"a": "1"}]}, APPLY)
 
 
-@case
+@case(400, "the name of the object (b) does not match the name on the URL (a)")
 def renamed_scale(site):
     return Request(
         "PATCH", f"{site.deployment()}/scale", {"metadata": {"name": "b"}, "spec": {"replicas": 2}}, MERGE
     )
 
 
-@case
+@case(500, "Kind=Scale): .spec.unknown: field not declared in schema")
 def applied_scale_with_unknown_fields(site):
     scale = SCALE | {"spec": {"replicas": 2, "unknown": 1}}
     return Request("PATCH", f"{site.deployment()}/scale?fieldManager=m&force=true", scale, APPLY)
 
 
-@case
+@case(500, "request to convert CR to an invalid group/version: autoscaling/v1")
 def applied_custom_scale(site):
     paths = {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
     spec = {"type": "object", "properties": {"replicas": {"type": "integer"}}}
@@ -305,19 +363,19 @@ def applied_custom_scale(site):
     return Request("PATCH", path, SCALE | {"spec": {"replicas": 2}}, APPLY)
 
 
-@case
+@case(422, 'default: Invalid value: "int64":  in body must be of type int32: "int64"')
 def default_with_untyped_format(site):
     count = {"type": "integer", "default": 1, "allOf": [{"format": "int32"}]}
     return Request("POST", DEFINITIONS, site.definition({"count": count}))
 
 
-@case
+@case(422, "price: Invalid value: 0.29: price in body should be a multiple of 0.01")
 def custom_value(site):
     collection, empty = site.define({"price": {"type": "number", "multipleOf": 0.01}})
     return Request("POST", collection, empty | {"price": 0.29})
 
 
-@case
+@case(422, "Invalid byte formatted string c2Vj+mV0: illegal base64 data at input byte 4 evaluating rule")
 def cel_rule_value(site):
     rules = [{"rule": "size(self) > 0"}]
     collection, empty = site.define(
@@ -326,66 +384,66 @@ def cel_rule_value(site):
     return Request("POST", collection, empty | {"key": "c2Vj+mV0"})
 
 
-@case
+@case(404, "the server could not find the requested resource")
 def extra_slash(site):
     return Request("DELETE", site.create(f"{site.core}/configmaps").replace("/configmaps/", "/configmaps//"))
 
 
-@case
+@case(404, "the server could not find the requested resource")
 def extra_path_segment(site):
     return Request("PATCH", f"{site.deployment()}/status/extra", {"status": {"replicas": 1}}, MERGE)
 
 
-@case
+@case(404, "the server could not find the requested resource")
 def watch_without_namespace(site):
     return Request("GET", "/api/v1/watch/configmaps/a?timeoutSeconds=1")
 
 
-@case
+@case(405, "the server does not allow this method")
 def unpublished_method(site):
     return Request("POST", f"/api/v1/watch/namespaces/{site.name}/configmaps?timeoutSeconds=1")
 
 
-@case
+@case(400, 'strconv.ParseInt: parsing "": invalid syntax')
 def malformed_number(site):
     return Request("DELETE", site.create(f"{site.core}/configmaps") + "?gracePeriodSeconds=")
 
 
-@case
+@case(422, "force: Forbidden: may not be specified for non-apply patch")
 def force_without_apply(site):
     return Request(
         "PATCH", site.create(f"{site.core}/configmaps") + "?force=true", {"data": {"a": "b"}}, MERGE
     )
 
 
-@case
+@case(422, 'propagationPolicy: Unsupported value: ""')
 def empty_propagation_policy(site):
     return Request("DELETE", site.create(f"{site.core}/configmaps") + "?propagationPolicy=")
 
 
-@case
+@case(422, "orphanDependents and deletionPropagation cannot be both set")
 def empty_orphan_option_with_policy(site):
     query = "?orphanDependents=&propagationPolicy=Background"
     return Request("DELETE", site.create(f"{site.core}/configmaps") + query)
 
 
-@case
+@case(400, 'includeObject: Invalid value: "All"')
 def unknown_include_object(site):
     scale = {"spec": {"replicas": 3}}
     return Request("PATCH", f"{site.deployment()}/scale?includeObject=All", scale, MERGE, accept=TABLE)
 
 
-@case
+@case(400, "unable to parse requirement: found 'b'")
 def malformed_component_selector(_):
     return Request("GET", "/api/v1/componentstatuses?labelSelector=a%20b")
 
 
-@case
+@case(422, "resourceVersionMatch is forbidden when continue is provided")
 def continue_in_watch(site):
     return Request("GET", f"{site.core}/configmaps?watch=true&continue=x&timeoutSeconds=1")
 
 
-@case
+@case(409, "the ResourceVersion in the precondition (0) does not match")
 def collection_version_as_precondition(site):
     site.create(f"{site.core}/configmaps")
     path = f"{site.core}/configmaps?resourceVersion=0"
@@ -393,37 +451,37 @@ def collection_version_as_precondition(site):
     return Request("DELETE", path)
 
 
-@case
+@case(500, 'strconv.ParseUint: parsing "x": invalid syntax')
 def malformed_scale_version(site):
     return Request("GET", f"{site.deployment()}/scale?resourceVersion=x")
 
 
-@case
+@case(401, "Unauthorized")
 def probe_with_invalid_credentials(site):
     return Request("GET", "/healthz", token="invalid", user="")
 
 
-@case
+@case(403, 'User "system:anonymous" cannot get path "/readyz/ping"')
 def probe_without_permission(site):
     return Request("GET", "/readyz/ping", user="")
 
 
-@case
+@case(400, "the export parameter, deprecated since v1.14, is no longer supported")
 def export_parameter(site):
     return Request("GET", site.create(f"{site.core}/configmaps") + "?export=true")
 
 
-@case
+@case(422, "must match the service account name if specified")
 def token_request_with_other_name(site):
     return Request("POST", f"{site.core}/serviceaccounts/default/token", {"metadata": {"name": "other"}})
 
 
-@case
+@case(400, "the namespace of the provided object does not match")
 def token_request_with_other_namespace(site):
     return Request("POST", f"{site.core}/serviceaccounts/default/token", {"metadata": {"namespace": "other"}})
 
 
-@case
+@case(403, "is attempting to grant RBAC permissions not currently held")
 def escalate_by_name_on_create(site):
     group = "rbac.authorization.k8s.io"
     base, on_roles = (

@@ -95,7 +95,7 @@ def api(tmp_path_factory):
         for service, port in (("a", 1), ("s", 8080), ("z", 2)):
             found = {
                 "addressType": "IPv4",
-                "endpoints": [{"addresses": [POD_IP]}],
+                "endpoints": [{"addresses": [POD_IP], "targetRef": {"kind": "Pod"}}],
                 "ports": [{"name": "web", "port": port}],
             }
             metadata = {"name": service, "labels": {"kubernetes.io/service-name": service}}
@@ -122,14 +122,8 @@ LOGS = "https://127.0.0.1:10250/containerLogs/default"
             f"{LOGS}/one/c?follow=true&previous=false&timestamps=true",
         ),
         (
-            "one/log?stream=All&tailLines=0&limitBytes=1",
-            f"{LOGS}/one/c?stream=All&tailLines=0&limitBytes=1",
-        ),
-        ("one/log?stream=Stderr", f"{LOGS}/one/c?stream=Stderr"),
-        (
-            "one/log?stream=x",
-            '422 PodLogOptions "one" is invalid: stream: Unsupported value: "x": '
-            'supported values: "All", "Stderr", "Stdout"',
+            "one/log?tailLines=0&limitBytes=1",
+            f"{LOGS}/one/c?tailLines=0&limitBytes=1",
         ),
         ("one/log?sinceTime=2026-01-01T01:00:00.9%2B01:00", f"{LOGS}/one/c?sinceTime=2026-01-01T00:00:00Z"),
         (
@@ -140,7 +134,7 @@ LOGS = "https://127.0.0.1:10250/containerLogs/default"
         ("two/log?container=i", f"{LOGS}/two/i"),
         ("two/log", "400 a container name must be specified for pod two, choose one of: [i a b]"),
         ("lost/log", '404 nodes "gone" not found'),
-        ("one/log?tailLines=x", '400 tailLines: strconv.ParseInt: parsing "x": invalid syntax'),
+        ("one/log?tailLines=x", '400 strconv.ParseInt: parsing "x": invalid syntax'),
         (
             "one/log?tailLines=-1",
             '422 PodLogOptions "one" is invalid: tailLines: Invalid value: -1: must be greater than or equal to 0',
@@ -153,33 +147,6 @@ LOGS = "https://127.0.0.1:10250/containerLogs/default"
 )
 def test_logs(api, path: str, expected: str) -> None:
     assert outcome(api, f"{PODS}/{path}") == expected
-
-
-@pytest.mark.parametrize(("query", "warnings"), [("", 0), ("stream=Stderr", 1)])
-def test_choosing_a_stream_of_a_log_gets_a_warning(api, query: str, warnings: int) -> None:
-    assert len(api.request("GET", f"{PODS}/one/log?{query}").warnings) == warnings
-
-
-@pytest.mark.parametrize(("query", "warnings"), [("container=b", 0), ("", 1)])
-def test_relying_on_the_default_container_gets_a_warning(api, query: str, warnings: int) -> None:
-    def annotate(name: str | None) -> None:
-        api.patch(
-            f"{PODS}/two", {"metadata": {"annotations": {"kubectl.kubernetes.io/default-container": name}}}
-        )
-
-    async def upgrade_warnings(path: str) -> list[str]:
-        async with api.session().ws_connect(api.url(f"{PODS}/two/{path}{query}")) as socket:
-            await socket.send_str("hello")
-            await socket.receive()
-            return socket._response.headers.getall("Warning", [])
-
-    annotate("b")
-    try:
-        assert len(api.request("GET", f"{PODS}/two/log?{query}").warnings) == warnings
-        assert len(api.run(upgrade_warnings("exec?command=x&"))) == warnings
-        assert len(api.run(upgrade_warnings("log?"))) == warnings
-    finally:
-        annotate(None)
 
 
 def test_the_log_of_a_pod_without_a_node_is_empty(api) -> None:
@@ -219,7 +186,7 @@ def test_a_kubelets_refusal_is_handed_on(api, status: int, text: str, reason: st
     ("path", "expected"),
     [
         (f"{PODS}/one/proxy/", f"http://{POD_IP}/"),
-        (f"{PODS}/https:one:/proxy/a%2Fb?c=%20", f"https://{POD_IP}/a%2Fb?c=%20"),
+        (f"{PODS}/https:one:/proxy/a%2Fb?c=%20", f"https://{POD_IP}/a/b?c=%20"),
         (f"{PODS}/two/proxy/x", f"http://{POD_IP}:8080/x"),
         (f"{PODS}/two:65535/proxy/x", f"http://{POD_IP}:65535/x"),
         (
@@ -423,10 +390,6 @@ def test_an_encoded_subresource_does_not_change_the_backend(api, path: str) -> N
 
 def test_an_encoded_slash_before_the_proxied_path_is_refused(api) -> None:
     assert api.request("GET", f"{PODS}/one%2Fproxy/proxy@{POD_IP}:8080/x").status == 404
-
-
-def test_an_encoded_slash_in_the_proxied_path_gets_a_warning(api) -> None:
-    assert "decodes %2F" in api.request("GET", f"{PODS}/one/proxy/a%2Fb").warnings[0]
 
 
 @pytest.mark.parametrize("collection", ["nodes", "namespaces/default/pods"])

@@ -161,8 +161,7 @@ def test_a_namespace_ends_when_it_is_finalized(api: Harness) -> None:
 
 
 @pytest.mark.parametrize("field", ["uid", "resourceVersion"])
-def test_an_empty_precondition_is_ignored_with_a_warning(api: Harness, namespace: str, field: str) -> None:
+def test_an_empty_precondition_does_not_hold(api: Harness, namespace: str, field: str) -> None:
     api.create(path_of(namespace), config_map("a"))
     answer = api.request("DELETE", path_of(namespace, name="a"), {"preconditions": {field: ""}})
-    assert answer.status == 200
-    assert f"preconditions.{field} is empty" in answer.headers["warning"]
+    assert answer.status == 409

@@ -226,9 +226,6 @@ def test_a_malformed_continue_token_is_reported_before_a_resource_version(api: H
         ("fieldSelector=metadata.name=etcd-0", 1),
         ("fieldSelector=metadata.name=scheduler", 0),
         ("fieldSelector=metadata.name!=etcd-0", 0),
-        ("labelSelector=a%20b", 1),
-        ("fieldSelector=a", 1),
-        ("fieldSelector=status=Healthy", 1),
     ],
 )
 def test_component_statuses_can_be_selected(api: Harness, query: str, count: int) -> None:

@@ -67,14 +67,6 @@ def apply_role(api, name, manager, rules):
     return api.request("PATCH", f"{ROLES}/{name}?fieldManager={manager}", role | {"rules": rules}, headers)
 
 
-def test_two_managers_share_an_empty_list_with_a_warning(api):
-    apply_role(api, "shared", "first", [])
-    answer = apply_role(api, "shared", "second", [])
-    assert answer.status == 200
-    assert {entry["manager"] for entry in answer.body["metadata"]["managedFields"]} == {"first", "second"}
-    assert "Kubernetes stores it as null" in answer.headers["warning"]
-
-
 def test_an_empty_list_conflicts_with_the_items_of_another_manager(api):
     apply_role(api, "filled", "first", [{"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]}])
     assert apply_role(api, "filled", "second", []).status == 409

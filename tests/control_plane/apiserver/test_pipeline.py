@@ -20,7 +20,7 @@ from control_plane.apiserver.audit.policy import Level, Policy, Verdict
 from control_plane.apiserver.authn.anonymous import AnonymousAuthenticator, AnonymousConfig
 from control_plane.apiserver.authn.interface import Unauthenticated
 from control_plane.apiserver.authn.union import UnionAuthenticator
-from control_plane.apiserver.authn.user import ANONYMOUS, UserInfo
+from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.authz.interface import Attributes, Decision
 from control_plane.apiserver.limits import InFlight, Limits
 from control_plane.apiserver.messages import BodyTooLarge, Connection, Response, request_of
@@ -51,7 +51,6 @@ class Server:
             aggregator=None,
             custom=None,
             handle=self.handle,
-            is_strict=False,
         )
         if has_started:
             self.started.set()
@@ -127,68 +126,21 @@ async def test_a_request_without_a_good_credential_gets_no_further(user, anonymo
 
 
 @pytest.mark.parametrize(
-    ("path", "anonymous", "status"),
+    ("method", "path", "user", "has_started", "status"),
     [
-        ("/healthz", True, 200),
-        ("/livez", True, 200),
-        ("/readyz/etcd", True, 200),
-        ("/readyz", False, 401),
-        ("/readyzz", True, 403),
-        ("/version", True, 403),
-        ("/api/v1/namespaces/readyz", True, 403),
+        ("GET", "/readyz", "", True, 403),
+        ("GET", "/readyz", "forged", True, 401),
+        ("GET", "/readyz", "", False, 200),
+        ("GET", "/readyz", "forged", False, 401),
+        ("GET", "/readyz/etcd", "", False, 403),
+        ("POST", "/readyz", "", False, 503),
+        ("GET", "/readyzz", "", False, 503),
     ],
 )
-async def test_only_probes_need_no_permission_where_anonymous_requests_are_let_in(path, anonymous, status):
-    server = Server(anonymous=anonymous)
-    server.decide = lambda _: Decision.DENY
-    assert (await server.send(path, user="")).status == status
-    assert server.handled == ([(ANONYMOUS, "path")] if status == 200 else [])
-
-
-async def test_only_a_read_is_a_probe():
-    server = Server(anonymous=True)
-    server.decide = lambda _: Decision.DENY
-    assert (await server.send("/healthz", "HEAD", user="")).status == 200
-    assert (await server.send("/healthz", "POST", user="")).status == 403
-
-
-@pytest.mark.parametrize(
-    ("user", "decision", "has_started", "status"),
-    [
-        ("ann", Decision.ALLOW, True, 200),
-        ("ann", Decision.DENY, True, 403),
-        ("forged", Decision.ALLOW, True, 401),
-        ("forged", Decision.DENY, False, 200),
-    ],
-)
-async def test_the_strict_setting_checks_probes_once_the_roles_exist(user, decision, has_started, status):
+async def test_a_health_check_needs_permission_once_the_roles_exist(method, path, user, has_started, status):
     server = Server(anonymous=True, has_started=has_started)
-    server.core.is_strict, server.decide = True, lambda _: decision
-    assert (await server.send("/readyz/etcd", user=user)).status == status
-
-
-@pytest.mark.parametrize(
-    ("target", "name", "has_warning"),
-    [(f"{PODS}/a", "a", False), (f"{PODS}//a", "a", True), (f"{PODS}//status", "", False)],
-)
-async def test_a_doubled_slash_is_read_before_authorization(target, name, has_warning):
-    server = Server()
-    answer = await server.send(target)
-    assert ([each.name for each in server.asked], bool(answer.warnings)) == ([name], has_warning)
-
-
-@pytest.mark.parametrize(
-    ("target", "namespace", "resource"),
-    [
-        ("/api/v1/namespaces//ns/pods", "ns", "pods"),
-        ("/api/v1/namespaces//pods", "", "pods"),
-        ("/apis/apps/v1/namespaces//status/deployments", "", "namespaces"),
-    ],
-)
-async def test_a_doubled_slash_before_a_namespace_is_read_before_authorization(target, namespace, resource):
-    server = Server()
-    await server.send(target)
-    assert [(each.namespace, each.resource) for each in server.asked] == [(namespace, resource)]
+    server.decide = lambda _: Decision.DENY
+    assert (await server.send(path, method, user=user)).status == status
 
 
 @pytest.mark.parametrize(
@@ -201,12 +153,9 @@ async def test_json_is_indented_on_request_unless_it_comes_from_a_backend(target
     assert (await server.send(target)).body == (b'{\n  "a": 1\n}' if is_indented else b'{"a":1}')
 
 
-@pytest.mark.parametrize(
-    ("tail", "is_strict", "verb"), [("/a", True, "get"), ("/a", False, "watch"), ("", True, "watch")]
-)
-async def test_the_strict_setting_ignores_the_watch_option_for_one_object(tail, is_strict, verb):
+@pytest.mark.parametrize(("tail", "verb"), [("/a", "get"), ("", "watch")])
+async def test_the_watch_option_is_ignored_for_one_object(tail, verb):
     server = Server()
-    server.core.is_strict = is_strict
     await server.send(f"{PODS}{tail}?watch=true")
     assert [each.verb for each in server.asked] == [verb]
 

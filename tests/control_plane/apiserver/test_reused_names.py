@@ -127,7 +127,7 @@ def test_a_local_api_service_does_not_get_the_verdict_on_an_earlier_server(api, 
     endpoints = {
         "metadata": {"name": "api", "labels": {"kubernetes.io/service-name": "api"}},
         "addressType": "IPv4",
-        "endpoints": [{"addresses": ["127.0.0.1"]}],
+        "endpoints": [{"addresses": ["127.0.0.1"], "targetRef": {"kind": "Pod"}}],
         "ports": [{"name": "", "port": port}],
     }
     api.create("/apis/discovery.k8s.io/v1/namespaces/tenant/endpointslices", endpoints)

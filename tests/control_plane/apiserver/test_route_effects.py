@@ -41,7 +41,7 @@ def test_the_routes_are_those_that_openapi_publishes():
         ("DELETE", "/api/v1/secrets", 405),
         ("DELETE", "/api/v1/secrets/", 405),
         ("DELETE", "/api/v1/namespaces//secrets", 400),
-        ("DELETE", "//api/v1/namespaces//secrets", 400),
+        ("DELETE", "//api/v1/namespaces//secrets", 404),
         ("DELETE", "/api/v1/namespaces//secrets/a", 400),
         ("DELETE", "/api/v1/namespaces//{namespace}/unknown", 404),
         ("DELETE", "/api/v1/proxy/namespaces/{namespace}/secrets/a", 404),
@@ -65,16 +65,6 @@ def test_a_precondition_in_the_query_can_be_met(api, site, field):
     assert api.request("DELETE", f"{secret}?{field}={api.get(secret)['metadata'][field]}").status == 200
 
 
-@pytest.mark.parametrize("slashes", ["//", "///"])
-@pytest.mark.parametrize("tail", ["", "/secrets", "/secrets/a"])
-def test_a_doubled_slash_before_a_namespace_is_ignored_with_a_warning(api, site, slashes, tail):
-    site.create(f"{site.core}/secrets")
-    answer = api.request("GET", f"/api/v1/namespaces{slashes}{site.name}{tail}")
-    expected = api.get(f"{site.core}{tail}")
-    assert answer.body.get("items", answer.body) == expected.get("items", expected)
-    assert "extra slash" in "".join(answer.warnings)
-
-
 def test_an_empty_namespace_lists_all_namespaces(api, site):
     answer = api.request("GET", "/api/v1/namespaces//serviceaccounts")
     assert site.name in [each["metadata"]["namespace"] for each in answer.body["items"]]
@@ -91,12 +81,6 @@ def test_an_empty_name_is_not_filled_from_the_rest_of_the_request(api, site, tai
 def test_an_empty_orphan_option_orphans(api, site):
     answer = api.request("DELETE", site.create(f"{site.core}/secrets") + "?orphanDependents=")
     assert answer.body["metadata"]["finalizers"] == ["orphan"]
-
-
-def test_an_empty_orphan_option_does_not_override_a_propagation_policy(api, site):
-    path = site.create(f"{site.core}/secrets")
-    api.request("DELETE", f"{path}?orphanDependents=&propagationPolicy=Foreground")
-    assert api.get(path)["metadata"]["finalizers"] == ["foregroundDeletion"]
 
 
 @pytest.mark.parametrize("subresource", ["scale", "finalize"])
@@ -139,11 +123,6 @@ def test_an_unchanged_csi_node_is_not_written(api, site):
     assert api.request("PUT", f"{path}?fieldManager=other", stored).body == stored
 
 
-def test_the_watch_option_watches_one_object_with_a_warning(api, site):
-    answer = api.request("GET", f"{site.core}?watch=true&timeoutSeconds=1")
-    assert (answer.body["type"], len(answer.warnings)) == ("ADDED", 1)
-
-
 @pytest.mark.parametrize(
     ("path", "headers", "status"),
     [
@@ -152,7 +131,7 @@ def test_the_watch_option_watches_one_object_with_a_warning(api, site):
         ("{core}?resourceVersion=x", {}, 500),
         ("{core}/secrets?includeObject=x", {}, 200),
         ("{core}/secrets?includeObject=x", TABLE, 400),
-        ("{core}?includeObject=x", TABLE, 200),
+        ("{core}?includeObject=x", TABLE, 400),
         ("{core}/pods/%25", {}, 400),
         ("{core}/pods/a/log", {}, 204),
         ("{core}/pods/absent/proxy", {}, 404),
@@ -167,25 +146,26 @@ def test_the_status_of_a_read(api, site, path, headers, status):
 
 
 @pytest.mark.parametrize(
-    ("method", "path", "status", "has_warning"),
+    ("method", "path", "status"),
     [
-        ("POST", "/healthz", 200, False),
-        ("POST", "/apis", 200, False),
-        ("POST", "/version", 405, False),
-        ("POST", "/apis/apps/v1", 405, False),
-        ("POST", "/nothing", 404, False),
-        ("HEAD", "/apis", 200, False),
-        ("HEAD", "/api", 200, True),
-        ("HEAD", "/api/v1/namespaces", 200, True),
-        ("GET", "/api/", 200, False),
-        ("GET", "//api", 200, True),
-        ("GET", "/healthz/", 200, True),
-        ("GET", "/api/v1/namespaces/default/namespaces/default", 200, True),
+        ("POST", "/healthz", 200),
+        ("POST", "/apis", 200),
+        ("POST", "/version", 405),
+        ("POST", "/apis/apps/v1", 405),
+        ("POST", "/nothing", 404),
+        ("HEAD", "/apis", 200),
+        ("HEAD", "/api", 405),
+        ("HEAD", "/api/v1/namespaces", 405),
+        ("GET", "/api/", 200),
+        ("GET", "//api", 404),
+        ("GET", "/apis//v1/pods", 404),
+        ("GET", "/healthz/", 404),
+        ("GET", "/api/v1/namespaces//default/pods", 404),
+        ("GET", "/api/v1/namespaces/default/namespaces/default", 404),
     ],
 )
-def test_methods_and_slashes(api, method, path, status, has_warning):
-    answer = api.request(method, path)
-    assert (answer.status, bool(answer.warnings)) == (status, has_warning)
+def test_methods_and_slashes(api, method, path, status):
+    assert api.request(method, path).status == status
 
 
 @pytest.mark.parametrize("path", ["/api/v1/namespaces", "/api/v1/namespaces/default", "/api/v1", "/api/v1/x"])

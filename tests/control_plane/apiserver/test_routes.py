@@ -79,7 +79,7 @@ APPS = {"is_resource": True, "group": "apps", "version": "v1"}
         ("GET /api/v1/pods?watch=0", {**CORE, "verb": "list", "resource": "pods"}),
         ("GET /api/v1/watch/pods", {**CORE, "verb": "watch", "resource": "pods", "has_verb_prefix": True}),
         ("GET /api/v1/namespaces//pods", {**CORE, "verb": "list", "resource": "pods", "has_odd_scope": True}),
-        ("GET //api/v1/pods", {**CORE, "verb": "list", "resource": "pods", "has_extra_slash": True}),
+        ("GET //api/v1/pods", {**CORE, "verb": "list", "resource": "pods"}),
         ("GET /api/v1/pods//", {**CORE, "verb": "list", "resource": "pods"}),
         (
             "GET /api/v1/pods?fieldSelector=metadata.name%3Dp",

@@ -188,18 +188,6 @@ def test_a_budget_refuses_evictions(api: Harness, pods: str, namespace: str) -> 
 # --- tokens
 
 
-@pytest.mark.parametrize("field", ["name", "namespace"])
-def test_a_token_request_that_names_another_account_gets_a_warning(
-    api: Harness, namespace: str, field: str
-) -> None:
-    path = f"/api/v1/namespaces/{namespace}/serviceaccounts/default/token"
-    own = {"name": "default", "namespace": namespace}
-    assert api.request("POST", path, {"metadata": own}).warnings == []
-    issued = api.request("POST", path, {"metadata": own | {field: "other"}})
-    assert issued.body["metadata"][field] == own[field]
-    assert f"metadata.{field} does not match" in issued.warnings[0]
-
-
 def test_a_token_authenticates_its_service_account(api: Harness, namespace: str) -> None:
     path = f"/api/v1/namespaces/{namespace}/serviceaccounts/default/token"
     made = api.create(path, {"spec": {"expirationSeconds": 600}})

@@ -1,16 +1,18 @@
-"""kube-apiserver refuses each registered request with the status that the register gives."""
+"""kube-apiserver refuses each unusual request with the status and the words that Balsa's tests expect."""
 
 import pytest
 
 from tests.control_plane.apiserver import refused
-from tests.packaging import difference_table
 
-STATUSES = {each.id: each.refusal for _, each in difference_table.registered()}
 SINCE_MINOR = {"image-volume-without-reference": 37}
 
 
-@pytest.mark.parametrize("id", refused.CASES)
-def test_kubernetes_refuses_with_the_registered_status(sides, id):
-    is_refused = int(sides.real.get("/version")["minor"]) >= SINCE_MINOR.get(id, 0)
-    answer = refused.CASES[id](refused.Site(sides.real)).send(sides.real)
-    assert answer.status == (STATUSES[id] if is_refused else 201), answer.raw
+@pytest.mark.parametrize("name", refused.CASES)
+def test_kubernetes_refuses_the_request(sides, name):
+    prepare, status, words = refused.CASES[name]
+    answer = prepare(refused.Site(sides.real)).send(sides.real)
+    if int(sides.real.get("/version")["minor"]) < SINCE_MINOR.get(name, 0):
+        assert answer.status == 201, answer.raw
+    else:
+        assert answer.status == status, answer.raw
+        assert words in answer.body["message"]

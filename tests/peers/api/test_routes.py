@@ -1,4 +1,4 @@
-"""Under the strict setting, each request gets kube-apiserver's status and answer, and has the same effect."""
+"""Each request gets kube-apiserver's status and answer, and has the same effect."""
 
 import re
 import shutil
@@ -31,7 +31,7 @@ def servers(tmp_path_factory):
     if not shutil.which("kube-apiserver"):
         pytest.skip("kube-apiserver is not installed")
     real = SharedKubernetes(tmp_path_factory.mktemp("kubernetes"), *ROUTE_FLAGS, store="balsa")
-    ours = SharedHarness(tmp_path_factory.mktemp("balsa"), *ROUTE_FLAGS, "--strict", store="balsa")
+    ours = SharedHarness(tmp_path_factory.mktemp("balsa"), *ROUTE_FLAGS, store="balsa")
     with ExitStack() as stack:
         for server in (real, ours):
             prepare(stack.enter_context(server))

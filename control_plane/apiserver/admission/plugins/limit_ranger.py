@@ -8,7 +8,6 @@ from control_plane.api import meta, pod_resources
 from control_plane.api.meta import Object
 from control_plane.api.pod_resources import Resources
 from control_plane.api.quantity import Quantity
-from control_plane.api.register.requests import OVERHEAD_MEETS_LIMIT_RANGE
 from control_plane.apiserver.admission.interface import AdmissionRequest, Operation
 from control_plane.apiserver.admission.plugin import CLAIMS, PODS, Dependencies, Plugin, forbidden
 
@@ -36,13 +35,8 @@ class LimitRanger(Plugin):
             return
         obj = request.object or {}
         without_overhead = {**obj, "spec": {**(obj.get("spec") or {}), "overhead": {}}}
-        violation = _first_refusal(request.resource, without_overhead, limit_ranges)
-        if not violation:
-            return
-        # Release 0.6.0 counted the overhead, so a pod that meets all bounds with it is still accepted.
-        if _first_refusal(request.resource, obj, limit_ranges):
+        if violation := _first_refusal(request.resource, without_overhead, limit_ranges):
             raise forbidden(request, violation)
-        request.warn(OVERHEAD_MEETS_LIMIT_RANGE.warning(violation=violation))
 
 
 def _first_refusal(resource: str, obj: Object, limit_ranges: Iterable[Object]) -> str:

@@ -7,12 +7,11 @@ later. Raising the enforced level of a namespace returns warnings about the exis
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 
-from control_plane.api import errors, feature_gates, meta, profiles, releases
+from control_plane.api import errors, feature_gates, meta, releases
 from control_plane.api.meta import Object
-from control_plane.api.register.requests import UNCONFINED_SECCOMP_ANNOTATION
 from control_plane.apiserver.admission.interface import AdmissionRequest, Operation
 from control_plane.apiserver.admission.plugin import PODS, Dependencies, Plugin, forbidden
 from control_plane.apiserver.admission.pod_security_standards import levels, wording
@@ -89,8 +88,6 @@ class PodSecurity(Plugin):
             found = policy.findings(pod)
             if found:
                 raise forbidden(request, f'violates PodSecurity "{policy}": {levels.describe(found)}')
-            for warning in _seccomp_annotation_warnings(policy, *pod):
-                request.warn(warning)
         for mode in ("audit", "warn"):
             found = policies[mode].findings(pod)
             if not found:
@@ -166,17 +163,6 @@ def is_version(text: str) -> bool:
     digits = text[3:]
     is_minor = digits.isascii() and digits.isdigit() and len(digits) < 6
     return text == "latest" or (text.startswith("v1.") and is_minor)
-
-
-def _seccomp_annotation_warnings(policy: Policy, metadata: Object, spec: Object) -> Iterator[str]:
-    """Warn of the annotations that the standards before v1.19 forbid, and that release 0.6.0 accepted."""
-    if policy.level == levels.PRIVILEGED or policy.version == "latest" or int(policy.version[3:]) >= 19:
-        return
-    annotations = metadata.get("annotations") or {}
-    keys = [profiles.SECCOMP_PREFIX + container.get("name", "") for container in wording.containers(spec)]
-    for key in (profiles.SECCOMP_POD, *keys):
-        if annotations.get(key) == "unconfined":
-            yield UNCONFINED_SECCOMP_ANNOTATION.warning(key=key, policy=policy)
 
 
 def _is_stricter(new: Policy, old: Policy) -> bool:

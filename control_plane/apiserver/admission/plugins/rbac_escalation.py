@@ -5,7 +5,6 @@ Always in the chain; kube-apiserver has the same check in the storage of these r
 
 from __future__ import annotations
 
-from control_plane.api.register.requests import ESCALATE_BY_NAME_ON_CREATE
 from control_plane.apiserver.admission.interface import AdmissionRequest, Operation
 from control_plane.apiserver.admission.plugin import Dependencies, Plugin
 from control_plane.apiserver.authz.escalation import BINDINGS, ROLES
@@ -28,10 +27,10 @@ class RBACEscalation(Plugin):
             return
         if request.resource in ROLES or request.resource in BINDINGS:
             await self._check.check(
-                request.user, request.resource, request.namespace, request.object, request.old_object
+                request.user,
+                request.resource,
+                request.namespace,
+                request.object,
+                request.old_object,
+                is_posted=request.verb == "create",
             )
-        is_posted_role = request.resource in ROLES and request.verb == "create"
-        if is_posted_role and await self._check.relies_on_name(
-            request.user, request.resource, request.namespace, request.object
-        ):
-            request.warn(ESCALATE_BY_NAME_ON_CREATE.warning())

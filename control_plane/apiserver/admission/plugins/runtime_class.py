@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from control_plane.api import quantity
 from control_plane.api.meta import Object
-from control_plane.api.register.requests import OVERHEAD_DIFFERS_FROM_CLASS
 from control_plane.apiserver.admission.interface import AdmissionRequest, Operation
 from control_plane.apiserver.admission.plugin import PODS, Dependencies, Plugin, forbidden, is_resource
+
+_OTHER_OVERHEAD = "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead"
 
 
 class RuntimeClass(Plugin):
@@ -26,9 +27,7 @@ class RuntimeClass(Plugin):
         overhead = (found.get("overhead") or {}).get("podFixed") or {}
         if overhead:
             if spec.get("overhead") and not _same_quantities(spec["overhead"], overhead):
-                raise forbidden(
-                    request, "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead"
-                )
+                raise forbidden(request, _OTHER_OVERHEAD)
             spec["overhead"] = dict(overhead)
         _merge_scheduling(request, spec, found.get("scheduling") or {})
 
@@ -39,7 +38,7 @@ class RuntimeClass(Plugin):
         found = await self._get_runtime_class(request, spec)
         defined = ((found or {}).get("overhead") or {}).get("podFixed")
         if defined and not _same_quantities(spec.get("overhead") or {}, defined):
-            request.warn(OVERHEAD_DIFFERS_FROM_CLASS.warning())
+            raise forbidden(request, _OTHER_OVERHEAD)
         if spec.get("overhead") is not None and not defined:
             raise forbidden(
                 request, "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead"

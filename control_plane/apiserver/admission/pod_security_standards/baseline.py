@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from control_plane.api import profiles
 from control_plane.api.meta import Object
 from control_plane.apiserver.admission.pod_security_standards.wording import (
     CheckFunction,
@@ -186,6 +187,26 @@ def selinux(allowed: frozenset[str]) -> CheckFunction:
         return "seLinuxOptions", detail
 
     return check
+
+
+def seccomp_annotations(metadata: Object, spec: Object) -> Finding:
+    """Check the annotations that chose a seccomp profile before v1.19."""
+    annotations = metadata.get("annotations") or {}
+    keys = {
+        profiles.SECCOMP_POD,
+        *(profiles.SECCOMP_PREFIX + each.get("name", "") for each in containers(spec)),
+    }
+    forbidden = [
+        f'{key}="{value}"'
+        for key, value in sorted(annotations.items())
+        if key in keys
+        and value not in ("runtime/default", "docker/default")
+        and not value.startswith("localhost/")
+    ]
+    if not forbidden:
+        return None
+    noun = "annotation" if len(forbidden) == 1 else "annotations"
+    return "seccompProfile", f"forbidden {noun} {', '.join(forbidden)}"
 
 
 def seccomp_baseline(_: Object, spec: Object) -> Finding:

@@ -80,6 +80,7 @@ CHECKS: tuple[Check, ...] = (
         baseline.selinux(baseline.SELINUX_TYPES | {"container_engine_t"}),
         since=31,
     ),
+    Check("seccompProfile_baseline", BASELINE, baseline.seccomp_annotations),
     Check("seccompProfile_baseline", BASELINE, baseline.seccomp_baseline, since=19),
     *(Check("sysctls", BASELINE, baseline.sysctls(since), since=since) for since, _ in baseline.SAFE_SYSCTLS),
     Check("windowsHostProcess", BASELINE, baseline.host_process),

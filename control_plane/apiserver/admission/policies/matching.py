@@ -10,7 +10,6 @@ from typing import Any
 
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
-from control_plane.api.register.requests import UNKNOWN_PARAM_KIND
 from control_plane.apiserver.admission import resource_rules, scoping
 from control_plane.apiserver.admission.interface import AdmissionRequest, Reader
 from control_plane.apiserver.admission.policies import params
@@ -51,27 +50,23 @@ class Matcher:
         except StatusError as error:
             yield Misconfigured(None, f"failed to configure policy: {error}")
             return
-        if view is None:
+        if view is None or not policy.bindings:
+            return
+        try:
+            param_resource = params.resource_of(policy.param_kind, self._versions.registry)
+        except params.BadParams as error:
+            yield Misconfigured(None, f"failed to configure policy: {error}")
             return
         for binding in policy.bindings:
             try:
                 if not await self._applies(binding.match, request):
                     continue
-                found = await params.collect(
-                    policy.param_kind, binding.param_ref, request, self._reader, self._versions.registry
-                )
+                found = await params.collect(param_resource, binding.param_ref, request, self._reader)
             except (StatusError, params.BadParams) as error:
                 yield Misconfigured(binding, f"failed to configure binding: {error}")
                 continue
-            if binding.param_ref is None and not policy.ignore_failure:
-                self._warn_of_unknown_kind(policy, request)
             for param in found:
                 yield Invocation(binding, view, param)
-
-    def _warn_of_unknown_kind(self, policy: Policy[Any], request: AdmissionRequest) -> None:
-        kind, registry = policy.param_kind, self._versions.registry
-        if kind and registry.by_api_version(kind.get("apiVersion", ""), kind.get("kind", "")) is None:
-            request.warn(UNKNOWN_PARAM_KIND.warning(policy=policy.name))
 
     async def _view(self, match: Match, request: AdmissionRequest) -> View | None:
         """Return the API version in which a policy sees the request's object, or None if the policy does not match.

@@ -10,11 +10,10 @@ from copy import deepcopy
 from typing import Any
 
 from control_plane import cel
-from control_plane.api import errors
+from control_plane.api import errors, meta
 from control_plane.api.decode import DecodeError, decode
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
-from control_plane.api.register.requests import POLICY_CHANGES_TYPE
 from control_plane.api.schema import lookup
 from control_plane.apiserver import patch_schema
 from control_plane.apiserver.admission import resource_rules
@@ -145,7 +144,7 @@ class MutatingAdmissionPolicy(Plugin):
         try:
             changed = patched(shown, mutation.patch_type, result, schema)
             if mutation.patch_type == JSON_PATCH:
-                _restore_type(changed, shown, request)
+                _refuse_other_type(changed, view)
                 _refuse_unknown_fields(changed, view)
             await self._versions.put_back(deepcopy(changed), request, view)
         except DecodeError as error:
@@ -177,12 +176,20 @@ def denial(request: AdmissionRequest, problems: list[str]) -> StatusError:
     return error
 
 
-def _restore_type(changed: Object, original: Object, request: AdmissionRequest) -> None:
-    """Undo a patch's change of apiVersion or kind, since clients could not decode the stored object."""
-    for key in ("apiVersion", "kind"):
-        if changed.get(key) and key in original and changed[key] != original[key]:
-            changed[key] = original[key]
-            request.warn(POLICY_CHANGES_TYPE.warning(key=key))
+def _refuse_other_type(obj: Object, view: View) -> None:
+    """Reject a patch's change of apiVersion or kind, whatever the failurePolicy. Raises StatusError."""
+    group, version, kind = view.gvk
+    expected = meta.api_version(group, version)
+    new_version, new_kind = obj.get("apiVersion") or expected, obj.get("kind") or kind
+    if (new_version, new_kind) == (expected, kind):
+        return
+    if new_version == expected and view.resource is not None and view.resource.custom:
+        problem = errors.invalid_value("kind", new_kind, f"must be {kind}")
+        raise errors.invalid(group, new_kind, meta.name_of(obj), [problem])
+    raise errors.internal(
+        f"failed to convert object: converting ({new_version}.{new_kind}) to ({expected}.{kind}): "
+        "unknown conversion"
+    )
 
 
 def _refuse_unknown_fields(obj: Object, view: View) -> None:

@@ -22,23 +22,26 @@ class BadParams(Exception):
     """The binding's parameter objects cannot be found or used. The failurePolicy decides what follows."""
 
 
+def resource_of(kind: Mapping[str, str] | None, registry: Registry) -> Resource | None:
+    """Return the resource of a policy's paramKind, or None if it has no paramKind. Raises BadParams."""
+    if kind is None:
+        return None
+    api_version, name = kind.get("apiVersion", ""), kind.get("kind", "")
+    if (resource := registry.by_api_version(api_version, name)) is None:
+        group, _, version = api_version.rpartition("/")
+        raise BadParams(f"failed to find resource referenced by paramKind: '{group}/{version}, Kind={name}'")
+    return resource
+
+
 async def collect(
-    kind: Mapping[str, str] | None,
-    ref: Mapping[str, Any] | None,
-    request: AdmissionRequest,
-    reader: Reader,
-    registry: Registry,
+    resource: Resource | None, ref: Mapping[str, Any] | None, request: AdmissionRequest, reader: Reader
 ) -> list[Object | None]:
     """Return the parameter objects of a binding, with each of which the policy is evaluated once.
 
     The result is [None] if it takes no parameters. Raises BadParams.
     """
-    if kind is None or ref is None:
+    if resource is None or ref is None:
         return [None]
-    resource = registry.by_api_version(kind.get("apiVersion", ""), kind.get("kind", ""))
-    if resource is None:
-        known = f"&ParamKind{{APIVersion:{kind.get('apiVersion', '')},Kind:{kind.get('kind', '')},}}"
-        raise BadParams(f"paramKind kind `{known}` not known")
     namespace = _params_namespace(resource.namespaced, ref, request)
     stored = resource.storage_group, resource.resource
     if ref.get("name"):

@@ -7,7 +7,6 @@ What an administrator added stays; what is missing is put back, unless the objec
 from __future__ import annotations
 
 import asyncio
-import inspect
 from collections.abc import Sequence
 from typing import Protocol
 
@@ -77,21 +76,13 @@ async def _ensure_once(storage: Storage, resource: str, wanted: Object) -> None:
     if meta.annotations(existing).get(policy.AUTO_UPDATE) == "false":
         return
     if "roleRef" in wanted and existing.get("roleRef") != wanted["roleRef"]:
-        await _delete_if_unchanged(storage, resource, existing)
+        version = meta.resource_version_of(existing)
+        await storage.delete(GROUP, resource, meta.namespace_of(existing), meta.name_of(existing), version)
         await storage.create(GROUP, resource, wanted)
         return
     changed = extended(existing, wanted)
     if changed is not None:
         await storage.update(GROUP, resource, changed)
-
-
-async def _delete_if_unchanged(storage: Storage, resource: str, binding: Object) -> None:
-    namespace, name = meta.namespace_of(binding), meta.name_of(binding)
-    if "version" in inspect.signature(storage.delete).parameters:
-        await storage.delete(GROUP, resource, namespace, name, meta.resource_version_of(binding))
-    else:
-        # A `Storage` that was written for release 0.6.0 takes no precondition.
-        await storage.delete(GROUP, resource, namespace, name)
 
 
 def extended(existing: Object, wanted: Object) -> Object | None:

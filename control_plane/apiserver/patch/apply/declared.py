@@ -19,6 +19,10 @@ from control_plane.apiserver.patch.values import type_name
 
 _STEP = re.compile(r"\[(\d+)\]|\.?([^.\[]+)")
 _NOT_DECLARED = "field not declared in schema"
+_NOT_IN_SETS = {
+    dict: "associative list without keys has an element that's a map type",
+    list: "not supported: associative list with lists as elements",
+}
 _NUMERIC = ("numeric (int or float)", {"number"})
 _EXPECTED = {
     "object": ("map", {"object"}),
@@ -159,6 +163,8 @@ def _find_duplicate_keys(
         return found
     seen: set[str] = set()
     for index, element in enumerate(value):
+        if node.list_type == "set" and isinstance(element, CONTAINERS):
+            raise MalformedPatch(f"{show(path)}: element {index}: {_NOT_IN_SETS[type(element)]}")
         try:
             key = element_key(element, node) if node.is_keyed else f"i:{index}"
         except MalformedPatch as error:

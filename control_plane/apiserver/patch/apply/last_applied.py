@@ -29,12 +29,12 @@ MAX_ANNOTATION_BYTES = 256 * 1024  # the limit for all annotations; a longer con
 
 def applied_before(live: Object, manager: str, node: Node | None) -> Paths:
     """Return the fields in kubectl's last-applied annotation that still have the value given there, or none if the
-    manager is not kubectl."""
+    manager is not kubectl or the annotation is of another API version."""
     if manager != KUBECTL:
         return NOTHING
     try:
         config = orjson.loads(meta.annotations(live).get(ANNOTATION, ""))
-        if not isinstance(config, dict):
+        if not isinstance(config, dict) or config.get("apiVersion") != live.get("apiVersion"):
             return NOTHING
         numbers.shorten(config)  # 1.0 is stored as 1, which is not a change by somebody else.
         applied, current = flatten_differences(config, live, node)
@@ -43,11 +43,6 @@ def applied_before(live: Object, manager: str, node: Node | None) -> Paths:
         return (frozenset(flatten(config, node)) - changed) | free_form_maps
     except (orjson.JSONDecodeError, MalformedPatch):
         return NOTHING
-
-
-def is_of_other_version(live: Object) -> bool:
-    """Tell whether the last-applied annotation, which must be a JSON object, names another API version."""
-    return bool(orjson.loads(meta.annotations(live)[ANNOTATION]).get("apiVersion") != live.get("apiVersion"))
 
 
 def keep(new: Object, config: Object, manager: str) -> Object:

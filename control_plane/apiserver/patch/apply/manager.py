@@ -8,18 +8,12 @@ without bookkeeping holds belongs, at its first apply, to `before-first-apply`.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from control_plane.api import errors, meta, nulls
-from control_plane.api.copying import copied_unchecked
+from control_plane.api import errors, meta
 from control_plane.api.meta import Object
-from control_plane.api.register.patches import (
-    APPLIED_SET_OF_MAPS,
-    LAST_APPLIED_OF_OTHER_VERSION,
-    SHARED_EMPTY_LIST,
-)
 from control_plane.api.schema import Node
 from control_plane.apiserver.patch.apply import fields, last_applied
 from control_plane.apiserver.patch.apply.fields import NOTHING, Path, Paths
@@ -69,7 +63,6 @@ async def apply(
     show: Show | None = None,
     schema_changes: bool = False,
     unowned: Paths = NOTHING,
-    warn: Callable[[str], None] = lambda _: None,
 ) -> Object:
     """Perform a server-side apply of `config` to the object `live`, and return the new object with
     its managedFields.
@@ -94,10 +87,8 @@ async def apply(
         if schema_changes and node is not None:
             # A free-form map of a custom object is owned itself, so that replacing it by a value is a conflict.
             wanted |= _paths_outside(unowned, fields.undeclared_maps(config, node))
-            if any(path[-1].startswith(("v:{", "v:[")) for path in wanted):
-                warn(APPLIED_SET_OF_MAPS.warning())
         return await _apply_and_prune(
-            live or {}, config, wanted, node, manager, force, now, managers, versions, schema_changes, warn
+            live or {}, config, wanted, node, manager, force, now, managers, versions, schema_changes
         )
     except MalformedPatch as error:
         raise errors.bad_request(f"error decoding patch: {error}") from error
@@ -116,11 +107,12 @@ async def _apply_and_prune(
     managers: Managers,
     versions: Versions,
     is_custom: bool,
-    warn: Callable[[str], None],
 ) -> Object:
     last = managers.owned.get(manager, Owned(NOTHING))
     merged = merge(unmanaged(present), config, node)
-    managers.take(manager, wanted, config.get("apiVersion", ""), now)
+    managers.take(manager, wanted, config.get("apiVersion", ""))
+    if not present:
+        managers.owned[manager] = replace(managers.owned[manager], time=now)
     pruned = await prune(merged, last, managers, versions)
     if present:
         pairs = await versions.pairs(unmanaged(present), pruned, managers.by_version())
@@ -131,13 +123,7 @@ async def _apply_and_prune(
         if conflicts and not force:
             allowed = last_applied.applied_before(present, manager.name, node)
             if refused := _without_allowed(conflicts, allowed):
-                real = await _conflicts_as_stored(present, pruned, manager, managers, versions)
-                if any(paths & real.get(other, NOTHING) for other, paths in refused.items()):
-                    raise _conflict_error(refused)
-                warn(SHARED_EMPTY_LIST.warning())
-                conflicts = {other: paths & allowed for other, paths in conflicts.items()}
-            elif last_applied.is_of_other_version(present):
-                warn(LAST_APPLIED_OF_OTHER_VERSION.warning())
+                raise _conflict_error(refused)
         for other, paths in conflicts.items():
             managers.give_up(other, paths)
         _forget_missing(managers, differences)
@@ -145,18 +131,6 @@ async def _apply_and_prune(
         pruned = without_emptied(pruned, keeps=is_custom)
         pruned = with_nulls(pruned, config, node) if is_custom else pruned
     return _with_managers(last_applied.keep(pruned, config, manager.name), managers)
-
-
-async def _conflicts_as_stored(
-    present: Object, applied: Object, manager: Manager, managers: Managers, versions: Versions
-) -> dict[Manager, Paths]:
-    """Return the conflicts that remain once the applied object has null for its empty lists, as in the store."""
-    stored = copied_unchecked(applied)
-    if stored.keys() >= {"apiVersion", "kind"}:
-        nulls.fill(stored)
-    pairs = await versions.pairs(unmanaged(present), stored, managers.by_version())
-    differences = {version: _Difference.of(*pair) for version, pair in pairs.items()}
-    return _find_conflicts(differences, managers, manager)
 
 
 async def _load_managers(live: Object, versions: Versions, schema_changes: bool) -> Managers:

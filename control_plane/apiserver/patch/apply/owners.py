@@ -69,14 +69,12 @@ class Managers:
             found[owned.api_version] = found.get(owned.api_version, NOTHING) | owned.paths
         return found
 
-    def take(self, manager: Manager, paths: Paths, api_version: str, now: str) -> None:
-        """Set the paths that a manager owns. Only a new manager gets the time `now`.
-
-        Kubernetes gives a new manager no time unless it changes a value. But a server of 0.6.0 refuses to apply to
-        an object with such an entry, and may run beside this one during an upgrade.
-        """
+    def take(self, manager: Manager, paths: Paths, api_version: str) -> None:
+        """Set the paths that a manager owns. As in Kubernetes, it gets a time only when it changes a value."""
         before = self.owned.get(manager)
-        self.owned[manager] = Owned(paths, api_version, now if before is None else before.time)
+        self.owned[manager] = (
+            Owned(paths, api_version) if before is None else Owned(paths, api_version, before.time)
+        )
 
     def follow_schema(self, api_version: str, obj: Object, node: Node | None) -> None:
         """Give each manager that owns part of a field that is now atomic the whole field.

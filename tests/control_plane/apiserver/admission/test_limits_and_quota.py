@@ -82,12 +82,10 @@ class TestLimitRanger:
         ],
         ids=["minimum", "ratio"],
     )
-    async def test_a_bound_met_only_through_overhead_gets_a_warning(
-        self, bound: Object, violation: str
-    ) -> None:
+    async def test_a_bound_met_only_through_overhead_is_violated(self, bound: Object, violation: str) -> None:
         creation = request("pods", pod(container("c", {"cpu": "1"}, {"cpu": "3"}), overhead={"cpu": "1"}))
-        await ranger({"type": "Pod", **bound}).validate(creation)
-        assert creation.warnings == [f"Kubernetes does not count overhead, and refuses this pod: {violation}"]
+        with pytest.raises(StatusError, match=violation):
+            await ranger({"type": "Pod", **bound}).validate(creation)
 
     async def test_a_minimum_missed_even_with_overhead_is_enforced(self) -> None:
         creation = request("pods", pod(container("c", {"cpu": "1"}, {"cpu": "3"}), overhead={"cpu": "1"}))

@@ -359,14 +359,15 @@ async def test_pods_are_looked_at_only_if_the_level_may_ask_for_more(
 @pytest.mark.parametrize(
     "key", ["seccomp.security.alpha.kubernetes.io/pod", "container.seccomp.security.alpha.kubernetes.io/c"]
 )
-@pytest.mark.parametrize(("version", "is_warned"), [("v1.18", True), ("v1.19", False)])
-async def test_old_standards_warn_of_an_unconfined_seccomp_annotation(
-    key: str, version: str, is_warned: bool
-) -> None:
-    reader = FakeReader(namespaces=[namespace(enforce="baseline", enforce_version=version)])
-    creation = request("pods", builders.pod(annotations={key: "unconfined"}))
-    await PodSecurity(dependencies(reader)).validate(creation)
-    assert any(key in warning for warning in creation.warnings) is is_warned
+async def test_only_old_standards_refuse_an_unconfined_seccomp_annotation(key: str) -> None:
+    async def validate(version: str) -> None:
+        reader = FakeReader(namespaces=[namespace(enforce="baseline", enforce_version=version)])
+        creation = request("pods", builders.pod(annotations={key: "unconfined"}))
+        await PodSecurity(dependencies(reader)).validate(creation)
+
+    await validate("v1.19")
+    with pytest.raises(StatusError, match=key):
+        await validate("v1.18")
 
 
 @pytest.mark.parametrize(

@@ -282,12 +282,10 @@ class TestRuntimeClass:
         return RuntimeClass(dependencies(reader))
 
     @pytest.mark.parametrize("spec", [{}, {"overhead": {"cpu": "1m"}}])
-    async def test_an_overhead_that_a_webhook_changed_gets_a_warning(self, spec: Object) -> None:
+    async def test_an_overhead_that_a_webhook_changed_is_refused(self, spec: Object) -> None:
         creation = request("pods", pod(runtimeClassName="vm", **spec))
-        await self.plugin().validate(creation)
-        assert creation.warnings == [
-            "Kubernetes refuses a pod whose overhead differs from that of its RuntimeClass"
-        ]
+        with pytest.raises(StatusError, match="Overhead doesn't match"):
+            await self.plugin().validate(creation)
 
     async def test_the_overhead_of_the_class_gets_no_warning(self) -> None:
         creation = request("pods", pod(runtimeClassName="vm", overhead={"cpu": "0.25"}))

@@ -61,7 +61,7 @@ def endpoints(port: int) -> Object:
     return {
         "metadata": {"name": "api-1", "labels": {"kubernetes.io/service-name": "api"}},
         "addressType": "IPv4",
-        "endpoints": [{"addresses": ["127.0.0.1"]}],
+        "endpoints": [{"addresses": ["127.0.0.1"], "targetRef": {"kind": "Pod"}}],
         "ports": [{"name": "", "port": port}],
     }
 

@@ -190,7 +190,7 @@ def test_a_changed_file_counts_unless_it_is_bad(tmp_path) -> None:
     for raw, admits in ((document(anonymous={}), False), (b"{", False), (document(), True)):
         (tmp_path / "config").write_bytes(raw)
         built.structured.reloading.check()
-        assert built.authenticator.admits_anonymous(request()) is admits
+        assert built.authenticator.anonymous.config.admits("/") is admits
 
 
 def test_an_issuer_that_is_no_mapping_is_reported() -> None:

@@ -273,7 +273,6 @@ def test_who_counts_as_authenticated(name: str, groups: tuple, added: tuple) -> 
 async def test_where_requests_may_be_anonymous(config: AnonymousConfig, admitted: list[str]) -> None:
     union = UnionAuthenticator([], AnonymousAuthenticator(config))
     requests = [replace(request(), path=each) for each in ("/livez", "/api")]
-    assert [each.path for each in requests if union.admits_anonymous(each)] == admitted
     assert [each.path for each in requests if await union.authenticate(each) == ANONYMOUS_USER] == admitted
 
 

@@ -36,7 +36,7 @@ class FakeStorage:
             raise errors.conflict(group, resource, obj["metadata"]["name"])
         return self._write(resource, obj)
 
-    async def delete(self, group: str, resource: str, namespace: str, name: str) -> None:
+    async def delete(self, group: str, resource: str, namespace: str, name: str, version: str = "") -> None:
         del self.objects[(resource, namespace, name)]
 
     def _write(self, resource: str, obj: Object) -> Object:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
+
 import pytest
 
 from control_plane.api.errors import StatusError
@@ -83,7 +85,7 @@ async def test_who_may_write_a_role_or_a_binding(held, resource: str, new: dict,
 
 
 @pytest.mark.parametrize(
-    ("held", "verb", "is_warned"),
+    ("held", "verb", "is_refused"),
     [
         ([f"escalate | {GROUP} | roles | r"], "create", True),
         ([f"escalate | {GROUP} | roles | r"], "patch", False),
@@ -91,14 +93,12 @@ async def test_who_may_write_a_role_or_a_binding(held, resource: str, new: dict,
         ([f"escalate | {GROUP} | roles"], "create", False),
     ],
 )
-async def test_escalating_by_name_in_a_post_gets_a_warning(
-    held: list[str], verb: str, is_warned: bool
-) -> None:
+async def test_escalating_by_name_in_a_post_is_refused(held: list[str], verb: str, is_refused: bool) -> None:
     plugin = RBACEscalation(dependencies(escalation=build_authorizer(["RBAC"], cluster(*held)).escalation))
     asked = request(f"roles.{GROUP}", role("r", SECRETS), user=ANN)
     asked.verb = verb
-    await plugin.validate(asked)
-    assert any("does not apply to a POST" in each for each in asked.warnings) is is_warned
+    with pytest.raises(StatusError, match="not currently held") if is_refused else nullcontext():
+        await plugin.validate(asked)
 
 
 async def test_a_refusal_lists_what_is_missing() -> None:

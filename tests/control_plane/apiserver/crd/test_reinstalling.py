@@ -295,8 +295,27 @@ def test_a_watcher_that_has_seen_all_events_lists_again_for_a_new_default(api):
     assert api.run(watch(api, meta.resource_version_of(api.get(WIDGETS)))) == []
 
 
-def test_deleting_a_definition_with_an_unreadable_object_gets_a_warning(api):
+def test_a_definition_stays_while_one_of_its_objects_is_unreadable(api):
     install(api)
     api.run(api.store.put(b"/registry/example.test/widgets/default/a", b"damaged"))
     api.wait(1)
-    assert "cannot be read" in " ".join(api.request("DELETE", CRD).warnings)
+    api.request("DELETE", CRD)
+    api.until(lambda: "cannot be read" in str(api.get(CRD)["status"]["conditions"]))
+    api.run(api.store.delete(b"/registry/example.test/widgets/default/a"))
+    api.until(lambda: api.request("GET", CRD).status == 404)
+
+
+def test_a_failing_conversion_webhook_blocks_the_deletion_until_it_is_removed(api):
+    install(api)
+    api.create(WIDGETS, widget("a"))
+    (first,) = api.get(CRD)["spec"]["versions"]
+    webhook = {"conversionReviewVersions": ["v1"], "clientConfig": {"url": "https://127.0.0.1:1/convert"}}
+    versions = [first | {"storage": False}, first | {"name": "v2"}]
+    api.patch(
+        CRD, {"spec": {"versions": versions, "conversion": {"strategy": "Webhook", "webhook": webhook}}}
+    )
+    api.wait(1)
+    api.request("DELETE", CRD)
+    api.until(lambda: "conversion webhook" in str(api.get(CRD)["status"]["conditions"]))
+    api.patch(CRD, {"spec": {"conversion": {"strategy": "None", "webhook": None}}})
+    api.until(lambda: api.request("GET", CRD).status == 404)

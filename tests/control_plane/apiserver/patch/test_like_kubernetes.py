@@ -33,32 +33,12 @@ def apply_client_side(api, name, version):
     return config
 
 
-@pytest.mark.parametrize(("version", "warning_count"), [("v1", 0), ("v2", 1)])
-def test_a_last_applied_annotation_of_another_version_gets_a_warning(api, version, warning_count):
-    config = apply_client_side(api, version, version)
-    answer = apply(api, f"{CORE}/configmaps/{version}", config | {"data": {"a": "2"}})
-    assert len(answer.warnings) == warning_count
-
-
 def test_the_last_applied_annotation_leaves_out_null_annotations(api):
     config = apply_client_side(api, "nulled", "v1")
     answer = apply(
         api, f"{CORE}/configmaps/nulled", config | {"metadata": {"name": "nulled", "annotations": None}}
     )
     assert json.loads(answer.body["metadata"]["annotations"][ANNOTATION]) == config
-
-
-def test_a_scale_with_another_name_or_an_unknown_field_gets_a_warning(api):
-    template = {"metadata": {"labels": {"a": "b"}}, "spec": POD_SPEC}
-    api.create(f"{CORE}/replicationcontrollers", {"metadata": {"name": "a"}, "spec": {"template": template}})
-    path = f"{CORE}/replicationcontrollers/a/scale"
-    scale = {"apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": {"name": "a"}}
-    assert not api.request("PATCH", path, scale, MERGE).warnings
-    assert not apply(api, path, scale).warnings
-    assert "the name of a Scale" in str(
-        api.request("PATCH", path, {"metadata": {"name": "b"}}, MERGE).warnings
-    )
-    assert "Scale with unknown fields" in str(apply(api, path, scale | {"other": 1}).warnings)
 
 
 @pytest.mark.parametrize(("operation", "left"), [("Update", {}), ("Apply", {"free": {"b": 1}})])

@@ -127,9 +127,6 @@ def test_set_element_order(original: Any, order: Any, patch: Any, expected: Any)
             {}, {"$setElementOrder/keyed": [b, a], "keyed": [b, a]}, {"keyed": [b, a]}, id="a new list"
         ),
         pytest.param({}, {"$setElementOrder/keyed": [a]}, {}, id="of nothing"),
-        pytest.param(
-            {"keyed": [A]}, {"$setElementOrder/keyed": [a], "keyed": None}, {}, id="of a deleted list"
-        ),
     ],
 )
 def test_set_element_order_without_a_list(original: Any, patch: Any, expected: Any) -> None:

@@ -159,11 +159,12 @@ def test_an_added_port_shares_no_node_port_that_its_protocol_uses_already(api: L
     assert changed["spec"]["ports"][2]["nodePort"] != 30000
 
 
-def test_a_health_check_on_a_node_port_of_the_service_gets_a_warning(api: Local) -> None:
+def test_an_update_cannot_take_the_health_check_port_as_a_node_port(api: Local) -> None:
     local = {"type": "LoadBalancer", "externalTrafficPolicy": "Local", "healthCheckNodePort": 30000}
-    answer = api.request("POST", SERVICES, service("web", 30000, **local))
-    assert answer.status == 201
-    assert "Kubernetes refuses" in answer.headers.get("warning", "")
+    stored = api.create(SERVICES, service("web", 30001, **local))
+    stored["spec"]["ports"][0]["nodePort"] = 30000
+    answer = api.request("PUT", f"{SERVICES}/web", stored)
+    assert "nodePort: Invalid value: 30000: provided port is already allocated" in answer.body["message"]
 
 
 def test_a_port_is_marked_for_kube_apiserver_although_that_wrote_meanwhile(api: Local, monkeypatch) -> None:

@@ -113,7 +113,7 @@ def test_a_late_write_does_not_reach_an_aggregated_server(api):
     endpoints = {
         "metadata": {"name": "other", "labels": {"kubernetes.io/service-name": "other"}},
         "addressType": "IPv4",
-        "endpoints": [{"addresses": ["127.0.0.1"]}],
+        "endpoints": [{"addresses": ["127.0.0.1"], "targetRef": {"kind": "Pod"}}],
         "ports": [{"name": "", "port": port}],
     }
     api.create("/apis/discovery.k8s.io/v1/namespaces/default/endpointslices", endpoints)

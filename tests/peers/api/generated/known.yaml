@@ -11,9 +11,6 @@ version:
   - why: 1.34 keeps a request's tolerations without the gate DRADeviceTaints; 1.36 drops them (pkg/api/resourceclaimspec/util.go)
     line: '^ResourceClaim(Template)? \S+ object(\.spec)+\.devices\.requests\S+\.tolerations: .* ≠ absent$'
     gated: true
-  - why: 'pkg/apis/core/validation/validation.go: only with restart rules must a container that leaves `terminated` be in the spec'
-    line: '^Pod \w+/status\S* warning .*is no longer terminated.*: absent ≠ seen$'
-    gated: true
   - why: before 1.36, Kubernetes only warns of an IP address that programs read in different ways; Balsa always refuses it
     line: '(must not be an IPv4-mapped IPv6 address|must not have leading 0s|must not have bits set beyond the prefix length)(.*: absent ≠ seen)?$'
   - why: an older release refuses a later CEL library in the compiler's words, and at the path of its internal type
@@ -89,44 +86,6 @@ version:
   - why: 'apiextensions-apiserver/pkg/apiserver/validation/validation_test.go: a fraction for an integer has a second cause'
     line: '^Thing \S+ cause <nil> .*Checked value must be of type integer \(default format\) in \S+\](\.port)?: absent ≠ seen$'
 
-# An earlier release accepted these requests, so Balsa still does, with a warning.
-warned:
-  - why: a token of blanks is invalid; Kubernetes takes it for none, and answers that the anonymous user is authenticated
-    line: '^TokenReview create\S* (warning .*a token of blanks.*|object\.status\.(authenticated: True ≠ absent|error: absent ≠ invalid bearer token))$'
-  - why: Balsa has always selected them by status.replicas
-    line: '^ReplicaSet list (code 400 ≠ 200|message): "status.replicas" is not a known field selector'
-  - why: Balsa merges into a field that holds any JSON
-    line: ' strategic\S* code 500 ≠ (200|422): unable to find api field in struct (RawExtension|JSON)'
-  - why: pods of a node without namespaces have such addresses
-    line: 'subsets\S+ .*loopback range|endpoints\S+ .*loopback range'
-  - why: Balsa merges into a map of lists
-    line: ' strategic\S* code 500 ≠ (200|422): merging an object in json but data type is not struct'
-  - why: a patch without an apiVersion means the object's; Kubernetes then finds none of its fields
-    line: '(code 422 ≠ 200: patch .*unknown field \\?"metadata\\?"|code 400 ≠ 200: the name of the object .* was undeterminable)'
-  - why: a directive may follow the last item that a patch orders
-    line: ' strategic\S* code 500 ≠ 200: The order in patch list'
-  - why: a patch that deletes a list and orders it too is no 500
-    line: ' strategic\S* code 500 ≠ (200|422): expected a \[\]interface \{\}, but received a %!s\(<nil>\)'
-  - why: nor is an order that does not fit a patch which is invalid as well
-    line: ' strategic\S* code 500 ≠ 422: The order in patch list'
-  - why: a swap capacity that a write of the status has let in does not stand in the way of other changes
-    line: '^Node (?!create)\S+ (cause|code 422 ≠ 200:) metadata\.nodeSwapStatus\.capacity '
-  - why: a JSON patch compares texts; Kubernetes compares their JSON, in which it has escaped <, > and &
-    line: '^\S+ json\S*\+tests-escaped\S* (code 422 ≠ 200|message): the server rejected our request'
-  - why: an annotation that the server overwrites is not read first
-    line: '^DaemonSet \S+ (code (4\d\d|500) ≠ \d+:|cause patch) .*strconv\.ParseInt: parsing '
-    last: true
-  - why: Go's YAML has no keys of more than 1024 characters
-    line: ' apply\S* code 400 ≠ \d+: error decoding YAML: .*did not find expected '','' or ''}'''
-  - why: Apiversion is an unknown field; Go reads it as apiVersion once, when it looks for the kind
-    line: '^\S+ \S+ code 400 ≠ 20\d: \S+ in version "unknown" cannot be handled '
-  - why: in a few fields, Go refuses an empty list or map in place of an unset one
-    line: '^\S+ \S+\+empty\S* .*(immutable when `immutable` is set|claims may not be set|updates to parameters are forbidden)'
-  - why: a deletionTimestamp of 0001-01-01T00:00:00Z is an unset one
-    line: '^\S+ \S+\+zero\S* (cause|code 422 ≠ 200:) metadata\.deletionTimestamp FieldValueInvalid field is immutable'
-  - why: Kubernetes refuses a numeric default where a junctor without a type has a format
-    line: '^CustomResourceDefinition \S+\+format code 422 ≠ 20\d: \S+\.default\b\S* \S+ .*(in body must be of type (float|double|int32|int64|): |must validate )'
-
 # Kubernetes itself gives either answer.
 by chance:
   - why: of a list that a patch both replaces and deletes from, Go takes the two in the random order of a map
@@ -135,12 +94,16 @@ by chance:
     line: '^StatefulSet \S+ (cause|text) spec\.template\.spec\.volumes\[[01]\]\.(name|persistentVolumeClaim\.claimName) FieldValue(Required|Invalid)'
 
 on purpose:
+  - why: an endpoint with a target may have a loopback address, as pods have on a node without network namespaces
+    line: 'subsets\S+ .*loopback range|endpoints\S+ .*loopback range'
+  - why: a swap capacity that a write of the status has stored does not block other changes
+    line: '^Node (?!create)\S+ (cause|code 422 ≠ 200:) metadata\.nodeSwapStatus\.capacity '
   - why: a dry run checks the range of a node port; in Kubernetes only the real request does
     line: '^Service \S+ code 20\d ≠ 422: spec\.(ports\[\d+\]\.nodePort|healthCheckNodePort) .*provided port is not in the valid range'
   - why: Balsa brings a default storage class, as most clusters do; the bare kube-apiserver has none
     line: '^PersistentVolumeClaim create\S* object\.spec\.storageClassName: absent ≠ standard$'
 
-# Known gaps, which docs/maintainers/differences.md lists too.
+# Known gaps, which docs/reference/differences.md lists too.
 gaps:
   - why: a wrong kind or version is explained without Go's schemes
     line: '(message:|text patch) .*(no kind .* is registered|unknown conversion|object provided is unrecognized|invalid object type).* ≠ .*(does not match the expected|Incorrect version)'
@@ -180,9 +143,6 @@ gaps:
     line: '^\S+ \S+\+zero\S* (object\.\S+\.(lastPhaseTransitionTime|timeAdded): None ≠|object\.metadata\.generation: )'
   - why: a quantity has one spelling, so that equal ones compare equal; Go keeps a plus sign
     line: '(object\S+: \+1 ≠ 1$| text \S+ FieldValueInvalid: .*\+1\b.* ≠ [^+]*$)'
-  - why: a default is validated as a value is; Kubernetes refuses any number where a junctor without a type has a format
-    line: '^CustomResourceDefinition \S+\+format (cause|code 20\d ≠ 422:) \S+\.default\b\S* \S+ .*(in body must be of type (float|double|int32|int64|): |must validate (all the schemas|at least one schema|one and only one schema) )'
-    last: true
   - why: the keys of managed fields are in the order of structured-merge-diff; in a custom object Kubernetes sorts them as texts
     line: '^Thing \S+ object\.managedFields\[[^]]*\] in order: '
   - why: of several mistakes in an applied configuration, Balsa may name fewer, or name them in another order

@@ -9,7 +9,7 @@ from contextlib import closing
 
 import pytest
 
-from tests.control_plane.apiserver import recorded, tolerated
+from tests.control_plane.apiserver import recorded
 from tests.control_plane.apiserver.harness import Harness
 from tests.peers.api.generated import known, walks
 from tests.peers.api.generated.pair import Pair
@@ -47,11 +47,6 @@ def test_the_recorded_answers_are_those_of_kubernetes(servers: Sides) -> None:
         for name, lines in found.items()
         if not recorded.agree(lines, recorded.ROWS[name]["answer"])
     } == {}
-
-
-@pytest.mark.parametrize("name", tolerated.CASES)
-def test_kubernetes_refuses_what_balsa_warns_of(servers: Sides, name: str) -> None:
-    assert tolerated.send(servers.real, tolerated.CASES[name]).status in (400, 422, 500)
 
 
 @pytest.mark.parametrize("seed", seeds(range(len(walks.KINDS))))

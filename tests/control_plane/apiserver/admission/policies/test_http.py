@@ -539,9 +539,8 @@ def test_a_policy_cannot_change_the_type_of_an_object(
 ) -> None:
     enforce("mutating", setting((f"/{key}", "'other'")))
     answer = api.request("POST", f"/api/v1/namespaces/{namespace}/configmaps", {"metadata": {"name": "a"}})
-    stored = api.get(f"/api/v1/namespaces/{namespace}/configmaps/a")
-    assert (stored["apiVersion"], stored["kind"]) == ("v1", "ConfigMap")
-    assert answer.warnings == [f'299 - "Kubernetes does not let a policy change the {key} of an object"']
+    assert answer.status == 500
+    assert api.request("GET", f"/api/v1/namespaces/{namespace}/configmaps/a").status == 404
 
 
 @pytest.mark.usefixtures("pod_path")
@@ -570,17 +569,16 @@ def test_a_policy_sees_the_create_options_of_a_subresource(
 
 
 @pytest.mark.parametrize(
-    ("kind", "failure_policy", "is_warned"),
-    [("Unknown", "Fail", True), ("Unknown", "Ignore", False), ("ConfigMap", "Fail", False)],
+    ("kind", "failure_policy", "status"),
+    [("Unknown", "Fail", 422), ("Unknown", "Ignore", 201), ("ConfigMap", "Fail", 201)],
 )
-def test_an_unknown_param_kind_without_a_reference_gets_a_warning(
-    api: Harness, namespace: str, enforce: Any, kind: str, failure_policy: str, is_warned: bool
+def test_an_unknown_param_kind_fails_even_without_a_reference(
+    api: Harness, namespace: str, enforce: Any, kind: str, failure_policy: str, status: int
 ) -> None:
     spec = {"paramKind": {"apiVersion": "v1", "kind": kind}, "failurePolicy": failure_policy}
     enforce("validating", spec | {"validations": [{"expression": "true"}]})
     answer = try_to_create(api, namespace)
-    assert answer.status == 201
-    assert any("paramKind" in warning for warning in answer.warnings) is is_warned
+    assert answer.status == status
 
 
 def test_the_labels_of_the_parent_do_not_exempt_its_scale(api, namespace, enforce):

@@ -276,7 +276,7 @@ def test_by_service(api: Harness, namespace: str, server: WebhookServer, configu
         {
             "metadata": {"name": "hook-1", "labels": {"kubernetes.io/service-name": "hook"}},
             "addressType": "IPv4",
-            "endpoints": [{"addresses": ["127.0.0.1"]}],
+            "endpoints": [{"addresses": ["127.0.0.1"], "targetRef": {"kind": "Pod"}}],
             "ports": [{"name": "https", "port": server.port}],
         },
     )

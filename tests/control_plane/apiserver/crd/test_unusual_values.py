@@ -1,8 +1,7 @@
-"""Custom objects that only Kubernetes refuses are accepted with a warning, and similar ones without."""
+"""Unusual values of custom objects are refused as in Kubernetes, and similar ones are accepted."""
 
 import pytest
 
-from control_plane.apiserver.crd.tolerated import WARNING
 from tests.control_plane.apiserver.crd import samples
 from tests.control_plane.apiserver.local import Local
 
@@ -11,7 +10,6 @@ EMBEDDED = FREE | {"x-kubernetes-embedded-resource": True}
 NULLABLE = {"type": "string", "nullable": True}
 IMMUTABLE = {"x-kubernetes-validations": [{"rule": "self == oldSelf"}]}
 POD = {"apiVersion": "v1", "kind": "Pod"}
-APPLY = {"Content-Type": "application/apply-patch+yaml"}
 KEYS = {
     "type": "object",
     "properties": {name: {"type": "string", "format": "byte"} for name in ("read", "unread")},
@@ -21,7 +19,7 @@ KEYS = {
 
 @pytest.fixture(scope="module")
 def api(tmp_path_factory):
-    with Local(tmp_path_factory.mktemp("tolerated")) as local:
+    with Local(tmp_path_factory.mktemp("unusual")) as local:
         yield local
 
 
@@ -34,13 +32,8 @@ def serve(api, spec_schema):
     return path, samples.cron_tab(definition)
 
 
-def warnings_of(answer):
-    assert answer.status < 300, answer.body
-    return " ".join(answer.warnings)
-
-
 @pytest.mark.parametrize(
-    ("schema", "valid", "tolerated"),
+    ("schema", "valid", "unusual"),
     [
         ({"type": "object", "additionalProperties": False}, {}, {"a": 1}),
         (FREE | {"additionalProperties": False}, {}, {"a": 1}),
@@ -50,21 +43,14 @@ def warnings_of(answer):
         ({"type": "array", "items": NULLABLE | {"enum": ["a", None]}}, ["a"], [None]),
         ({"type": "number", "multipleOf": 0.1}, 0.3, 1e-12),
         ({"type": "number", "multipleOf": 0.01}, 0.07, 0.29),
-        (KEYS, {"read": "YWJj", "unread": "++++"}, {"read": "++++"}),
+        (KEYS, {"read": "YWJj", "unread": "////"}, {"read": "++++"}),
         (FREE | IMMUTABLE, {"a": 1}, {"a": 1.0}),
         (FREE | IMMUTABLE, {"a": None}, {}),
         ({"type": "object", "properties": {"a": NULLABLE}} | IMMUTABLE, {"a": None}, {}),
     ],
 )
-def test_only_a_tolerated_value_gets_a_warning(api, schema, valid, tolerated):
+def test_only_the_unusual_value_is_refused(api, schema, valid, unusual):
     path, obj = serve(api, schema)
     stored = api.create(path, obj | {"spec": valid})
-    assert warnings_of(api.request("PUT", f"{path}/a", stored)) == ""
-    assert WARNING in warnings_of(api.request("PUT", f"{path}/a", stored | {"spec": tolerated}))
-
-
-def test_applying_a_set_of_maps_gets_a_warning(api):
-    items = FREE | {"x-kubernetes-map-type": "atomic"}
-    path, obj = serve(api, {"type": "array", "x-kubernetes-list-type": "set", "items": items})
-    answer = api.request("PATCH", f"{path}/a?fieldManager=m", obj | {"spec": [{"a": 1}]}, APPLY)
-    assert "a set whose items are maps" in warnings_of(answer)
+    assert api.request("PUT", f"{path}/a", stored).status == 200
+    assert api.request("PUT", f"{path}/a", stored | {"spec": unusual}).status == 422

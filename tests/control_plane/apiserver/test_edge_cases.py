@@ -1,9 +1,7 @@
-"""Balsa warns where it accepts more than Kubernetes, and follows the answers that changed in 1.37."""
+"""Balsa gives Kubernetes' answer at the edges of what is valid. `refused.py` has the plain refusals."""
 
 import pytest
 
-from control_plane.api import differences
-from tests.control_plane.apiserver import tolerated
 from tests.control_plane.apiserver.crd import samples
 from tests.control_plane.apiserver.local import Local
 from tests.support.waiting import until
@@ -22,131 +20,37 @@ def api(tmp_path_factory):
         yield local
 
 
-def warning_of(answer):
-    assert answer.status < 300, answer.body
-    return "\n".join(warning for warning in answer.warnings if "Kubernetes" in warning)
+def is_refused(answer, words):
+    """Tell whether a request was refused. A refusal must have these words."""
+    if answer.status >= 300:
+        assert words in answer.body["message"]
+    return answer.status >= 300
 
 
-def recorded_events(api):
-    return api.request("GET", f"{CORE}/events?fieldSelector=reason={differences.REASON}").body["items"]
+def test_a_json_patch_may_add_an_ampersand_and_test_an_escaped_one(api):
+    api.create(f"{CORE}/configmaps", {"metadata": {"name": "escapes"}, "data": {"a": "x&y"}})
+    patch = rb'[{"op": "test", "path": "/data/a", "value": "x\u0026y"}, '
+    patch += b'{"op": "add", "path": "/data/b", "value": "&"}]'
+    headers = {"Content-Type": "application/json-patch+json"}
+    assert api.request("PATCH", f"{CORE}/configmaps/escapes", patch, headers).body["data"]["b"] == "&"
 
 
-def messages_about(api, obj):
-    uid = obj["metadata"]["uid"]
-    return [event["message"] for event in recorded_events(api) if event["involvedObject"]["uid"] == uid]
+def test_a_loopback_address_needs_a_target(api):
+    of_pod = {"ip": "127.1.0.2", "targetRef": {"kind": "Pod"}}
+    api.create(f"{CORE}/endpoints", {"metadata": {"name": "local"}, "subsets": [{"addresses": [of_pod]}]})
+    patch = {"subsets": [{"addresses": [of_pod, {"ip": "127.0.0.1"}]}]}
+    assert is_refused(api.request("PATCH", f"{CORE}/endpoints/local", patch, MERGE), "loopback range")
 
 
-@pytest.mark.parametrize("words", tolerated.CASES)
-def test_a_tolerated_patch_gets_an_event(api, words):
-    patched = tolerated.send(api, tolerated.CASES[words]).body
-    (message,) = until(lambda: messages_about(api, patched))
-    assert words in message
+def test_the_watch_option_is_ignored_for_one_object(api):
+    stored = api.create(f"{CORE}/configmaps", {"metadata": {"name": "watched"}})
+    assert api.get(f"{CORE}/configmaps/watched?watch=1") == stored
 
 
-def test_repeats_dry_runs_and_refusals_add_no_event(api):
-    endpoints = {"metadata": {"generateName": "local-"}, "subsets": [{"addresses": [{"ip": "127.0.0.1"}]}]}
-    created = api.create(f"{CORE}/endpoints", endpoints)
-    path = f"{CORE}/endpoints/{created['metadata']['name']}"
-    assert warning_of(api.request("PUT", path, created))
-    assert warning_of(api.request("PATCH", f"{path}?dryRun=All", {"apiVersion": None}, MERGE))
-    assert warning_of(api.request("DELETE", path, {"dryRun": ["All"], "preconditions": {"uid": ""}}))
-    assert api.request("PATCH", path, {"apiVersion": None, "subsets": [{}]}, MERGE).status == 422
-    later = api.create(f"{CORE}/endpoints", endpoints)
-    expected = until(lambda: messages_about(api, later))
-    assert messages_about(api, created) == expected
-
-
-def test_a_warning_that_only_sounds_like_a_difference_adds_no_event(api):
-    sent = {"metadata": {"generateName": "quoted-"}, "Kubernetes refuses this key": 1}
-    answer = api.request("POST", f"{CORE}/secrets", sent)
-    assert warning_of(answer)
-    endpoints = {"metadata": {"generateName": "local-"}, "subsets": [{"addresses": [{"ip": "127.0.0.1"}]}]}
-    later = api.create(f"{CORE}/endpoints", endpoints)
-    until(lambda: messages_about(api, later))
-    assert messages_about(api, answer.body) == []
-
-
-@pytest.mark.parametrize(
-    ("kind", "field", "value"),
-    [
-        (
-            "Ruled",
-            {"type": "string", "format": "byte", "x-kubernetes-validations": [{"rule": "size(self) > 0"}]},
-            "c2Vj+mV0",
-        ),
-        ("Closed", {"type": "object", "additionalProperties": False}, {"c2Vj+mV0": 1}),
-    ],
-)
-def test_an_event_quotes_no_value_of_a_custom_object(api, kind, field, value):
-    plural = f"{kind.lower()}s"
-    schema = {"openAPIV3Schema": {"type": "object", "properties": {"key": field}}}
-    spec = {
-        "group": "example.com",
-        "scope": "Namespaced",
-        "names": {"kind": kind, "plural": plural},
-        "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
-    }
-    definition = {"metadata": {"name": f"{plural}.example.com"}, "spec": spec}
-    api.create(DEFINITIONS, definition)
-    path = f"/apis/example.com/v1/namespaces/default/{plural}"
-    until(lambda: api.request("GET", path).status == 200)
-    sent = {"apiVersion": "example.com/v1", "kind": kind, "metadata": {"name": "one"}, "key": value}
-    answer = api.request("POST", path, sent)
-    assert "Invalid value" in warning_of(answer)
-    (message,) = until(lambda: messages_about(api, answer.body))
-    assert message.startswith("key: Balsa accepts this, but Kubernetes refuses it")
-    assert "c2Vj+mV0" not in message
-
-
-@pytest.mark.parametrize("words", tolerated.CASES)
-def test_a_tolerated_patch_gets_a_warning(api, words):
-    assert words in warning_of(tolerated.send(api, tolerated.CASES[words]))
-
-
-@pytest.mark.parametrize(
-    ("name", "patch"),
-    [
-        ("Unicode escapes", [{"op": "add", "path": "/data/a", "value": "x&y"}]),
-        (
-            "last ordered item",
-            {
-                "secrets": [{"name": "b"}, {"name": "a", "$patch": "delete"}],
-                "$setElementOrder/secrets": [{"name": "b"}],
-            },
-        ),
-        ("loopback range", {"subsets": [{"addresses": [{"ip": "127.1.0.2", "targetRef": {"kind": "Pod"}}]}]}),
-        ("`binaryData: {}`", {"data": {}}),
-        ("outside the range", {"spec": {"ports": [{"port": 1, "nodePort": 30007}]}}),
-        ("not a number", {"metadata": {"labels": {"a": "b"}}}),
-    ],
-)
-def test_an_ordinary_patch_gets_no_warning(api, name, patch):
-    assert not warning_of(tolerated.send(api, tolerated.CASES[name]._replace(patch=patch)))
-
-
-def test_selecting_replica_sets_by_replicas_gets_a_warning(api):
-    answer = api.request("GET", "/apis/apps/v1/replicasets?fieldSelector=status.replicas=0")
-    assert "status.replicas" in warning_of(answer)
-
-
-def test_updating_a_node_with_no_swap_capacity_gets_a_warning(api):
+def test_a_stored_node_with_no_swap_capacity_can_be_updated(api):
     api.create("/api/v1/nodes", {"metadata": {"name": "n"}})
     api.patch("/api/v1/nodes/n/status", {"status": {"nodeInfo": {"swap": {"capacity": 0}}}})
-    assert "swap" in warning_of(
-        api.request("PATCH", "/api/v1/nodes/n", {"spec": {"unschedulable": True}}, MERGE)
-    )
-
-
-def test_a_template_without_an_image_reference_gets_a_warning(api):
-    template = {"spec": POD_SPEC | {"volumes": [{"name": "v", "image": {}}]}}
-    answer = api.request("POST", f"{CORE}/podtemplates", {"metadata": {"name": "t"}, "template": template})
-    assert "no reference" in warning_of(answer)
-
-
-@pytest.mark.parametrize(("stored", "count"), [(["v1"], 0), (["v1", "v2"], 1)])
-def test_deleting_a_definition_that_needs_conversion_gets_a_warning(stored, count):
-    definition = {"spec": {"conversion": {"strategy": "Webhook"}}, "status": {"storedVersions": stored}}
-    assert len(list(differences.in_deleted_definition(definition))) == count
+    assert api.patch("/api/v1/nodes/n", {"spec": {"unschedulable": True}})["spec"]["unschedulable"]
 
 
 def test_only_the_newest_default_class_is_marked(api):
@@ -186,25 +90,25 @@ def test_an_update_with_another_uid_names_the_key(api):
 
 
 @pytest.mark.parametrize("was_immutable", [False, True])
-def test_replacing_a_secret_with_empty_data_warns_if_it_was_immutable(api, was_immutable):
+def test_replacing_a_secret_with_empty_data_fails_if_it_was_immutable(api, was_immutable):
     secret = api.create(f"{CORE}/secrets", {"metadata": {"generateName": "s"}, "immutable": was_immutable})
     answer = api.request(
         "PUT", f"{CORE}/secrets/{secret['metadata']['name']}", secret | {"immutable": True, "data": {}}
     )
-    assert ("immutable" in warning_of(answer)) == was_immutable
+    assert is_refused(answer, "field is immutable") == was_immutable
 
 
 @pytest.mark.parametrize(
-    ("keys", "warns"),
+    ("keys", "fails"),
     [({"Apiversion": "v9"}, True), ({"Apiversion": "v1"}, False), ({"Kind": "Pod", "kind": "Secret"}, False)],
 )
-def test_a_misspelled_type_key_warns_if_it_would_change_the_type(api, keys, warns):
+def test_a_misspelled_type_key_is_refused_if_it_would_change_the_type(api, keys, fails):
     answer = api.request("POST", f"{CORE}/secrets", {"metadata": {"generateName": "s"}, **keys})
-    assert ("reads the key" in warning_of(answer)) == warns
+    assert is_refused(answer, "v9") == fails
 
 
-@pytest.mark.parametrize(("length", "warns"), [(1022, False), (1023, True)])
-def test_applying_a_very_long_key_gets_a_warning(api, length, warns):
+@pytest.mark.parametrize(("length", "fails"), [(1022, False), (1023, True)])
+def test_applying_a_very_long_key_fails(api, length, fails):
     config = {
         "apiVersion": "storage.k8s.io/v1",
         "kind": "StorageClass",
@@ -213,13 +117,13 @@ def test_applying_a_very_long_key_gets_a_warning(api, length, warns):
         "parameters": {"k" * length: "v" * 2000},
     }
     answer = api.request("PATCH", f"{CLASSES}/long?fieldManager=m&dryRun=All", config, APPLY)
-    assert ("a key of more than" in warning_of(answer)) == warns
+    assert is_refused(answer, "error decoding YAML") == fails
 
 
 def test_a_long_value_with_a_quoted_colon_is_not_a_long_key(api):
     data = {"config": "# A comment.\n" * 100 + 'listen: ":8080"\n'}
     config = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "long"}, "data": data}
-    assert not warning_of(api.request("PATCH", f"{CORE}/configmaps/long?fieldManager=m", config, APPLY))
+    assert api.request("PATCH", f"{CORE}/configmaps/long?fieldManager=m", config, APPLY).status == 201
 
 
 def test_an_apply_keeps_a_manager_that_has_no_time(api):
@@ -248,22 +152,22 @@ def test_a_generic_refusal_has_empty_details(api, method, path, patch):
     assert api.request(method, CORE + path, patch, headers).body["details"] == {}
 
 
-@pytest.mark.parametrize(("junctor", "warns"), [("allOf", True), ("anyOf", False)])
-def test_a_default_that_must_pass_an_untyped_format_gets_a_warning(api, junctor, warns):
+@pytest.mark.parametrize(("junctor", "fails"), [("allOf", True), ("anyOf", False)])
+def test_a_default_that_must_pass_an_untyped_format_is_refused(api, junctor, fails):
     count = {"type": "integer", "default": 1, junctor: [{"format": "int32"}, {"minimum": 0}]}
     definition = samples.with_schema({"type": "object", "properties": {"count": count}})
-    assert ("a default" in warning_of(api.request("POST", f"{DEFINITIONS}?dryRun=All", definition))) == warns
+    assert is_refused(api.request("POST", f"{DEFINITIONS}?dryRun=All", definition), "of type int32") == fails
 
 
 @pytest.mark.parametrize(
-    ("address", "warns"), [("10.7.0.0", True), ("10.7.0.255", True), ("10.7.0.9", False)]
+    ("address", "fails"), [("10.7.0.0", True), ("10.7.0.255", True), ("10.7.0.9", False)]
 )
-def test_a_cluster_ip_at_an_end_of_its_range_gets_a_warning(api, address, warns):
+def test_a_cluster_ip_at_an_end_of_its_range_is_refused(api, address, fails):
     added = {"metadata": {"generateName": "range"}, "spec": {"cidrs": ["10.7.0.0/24"]}}
     api.create("/apis/networking.k8s.io/v1/servicecidrs", added)
     api.wait(1)
     service = {"metadata": {"generateName": "s"}, "spec": {"clusterIP": address, "ports": [{"port": 1}]}}
-    assert (address in warning_of(api.request("POST", f"{CORE}/services", service))) == warns
+    assert is_refused(api.request("POST", f"{CORE}/services", service), address) == fails
 
 
 def restart_rule(action):
@@ -272,7 +176,7 @@ def restart_rule(action):
 
 
 @pytest.mark.parametrize(
-    ("policy", "container", "exit_code", "warns"),
+    ("policy", "container", "exit_code", "fails"),
     [
         ("Never", {}, 1, True),
         ("OnFailure", {}, 0, True),
@@ -283,7 +187,7 @@ def restart_rule(action):
         ("Never", restart_rule("RestartAllContainers"), 1, False),
     ],
 )
-def test_reviving_a_container_that_may_not_restart_gets_a_warning(api, policy, container, exit_code, warns):
+def test_reviving_a_container_that_may_not_restart_is_refused(api, policy, container, exit_code, fails):
     api.request("POST", f"{CORE}/serviceaccounts", {"metadata": {"name": "default"}})
     spec = {"restartPolicy": policy, "containers": [POD_SPEC["containers"][0] | container]}
     pod = api.create(f"{CORE}/pods", {"metadata": {"generateName": "p"}, "spec": spec})
@@ -293,10 +197,10 @@ def test_reviving_a_container_that_may_not_restart_gets_a_warning(api, policy, c
         return api.request("PATCH", f"{CORE}/pods/{pod['metadata']['name']}/status", patch, MERGE)
 
     report({"terminated": {"exitCode": exit_code}})
-    assert ("no longer terminated" in warning_of(report({"running": {}}))) == warns
+    assert is_refused(report({"running": {}}), "non-terminated state") == fails
 
 
-def test_changing_a_custom_scale_by_an_apply_gets_a_warning(api):
+def test_an_apply_of_a_custom_scale_succeeds_if_it_changes_nothing(api):
     definition = samples.with_schema(
         {"type": "object", "x-kubernetes-preserve-unknown-fields": True}, scope="Cluster"
     )
@@ -308,13 +212,16 @@ def test_changing_a_custom_scale_by_an_apply_gets_a_warning(api):
     api.create(collection, {"metadata": {"name": "a"}, "spec": {"replicas": 1}})
     scale = {"apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": {"name": "a"}}
     path = f"{collection}/a/scale?fieldManager=m&force=true"
-    assert not warning_of(api.request("PATCH", path, scale | {"spec": {"replicas": 1}}, APPLY))
-    assert "500" in warning_of(api.request("PATCH", path, scale | {"spec": {"replicas": 2}}, APPLY))
+    assert api.request("PATCH", path, scale | {"spec": {"replicas": 1}}, APPLY).status == 200
 
 
-def test_reviewing_a_token_of_blanks_gets_a_warning(api):
+def test_reviewing_a_token_of_blanks_finds_the_anonymous_user(api):
     answer = api.request("POST", "/apis/authentication.k8s.io/v1/tokenreviews", {"spec": {"token": " "}})
-    assert "system:anonymous" in warning_of(answer)
+    assert answer.body["status"]["authenticated"]
+    assert answer.body["status"]["user"] == {
+        "username": "system:anonymous",
+        "groups": ["system:unauthenticated"],
+    }
 
 
 def test_the_unknown_fields_of_a_json_patch_are_sorted_except_inside_a_value(api):
