@@ -158,9 +158,7 @@ class ProcessPlan(TypedDict):
 
 
 class ProcessStatus(ProcessPlan):
-    """The status of one process. Fields that are not required here and in `Status` may be missing, as in the
-    answers of earlier releases.
-    """
+    """The status of one process."""
 
     state: str
     pid: int

@@ -14,7 +14,6 @@ from bench.loads import medians
 from bench.loads.medians import OURS, Row
 from bench.page import origins
 
-BASELINE = "9714a298"  # no table uses it, but it was released
 MISSING = "This has not been measured at this commit."
 BUSY = "**Other work kept the machine busy, so these ratios are rough, and the rates low.**"
 _BUSY_LOAD = 3  # the load average per core; the part before may leave about two

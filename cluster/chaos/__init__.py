@@ -16,7 +16,7 @@ outages              services.py probes the cluster's services, with work.py; ow
 --observe            observe.py; happenings.py reads kills and elections from the logs
 kill --wait          aftermath.py
 kill --whole-node    lost_node.py follows the loss, and lost_pods.py gives each pod its fate (pure)
-the store's tests    operations.py draws a simulated client's; linearizability.py searches for their order
+the store's tests    linearizability.py searches for an order of the clients' operations
 Secrets              masking.py keeps them out of what checks print
 helpers              user_function.py calls a user's check; elections.py reads the store's elections from its logs;
                      environment.py leads a user's check to the cluster

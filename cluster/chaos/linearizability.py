@@ -17,10 +17,10 @@ An operation without an answer (`returned` is infinite) may have happened at any
 from __future__ import annotations
 
 import math
-from collections import defaultdict, deque
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple, Protocol
+from typing import NamedTuple
 
 MAX_STEPS = 100_000
 """The bound of the search in one group of keys; beyond it the answer is `unknown`."""
@@ -94,54 +94,6 @@ def check(history: Sequence[Operation], max_steps: int = MAX_STEPS) -> Verdict:
         if not verdict.linearizable:
             return verdict
     return Verdict(True, steps=steps)
-
-
-class Change(Protocol):
-    """A change of a key that is known to have happened, from a record of the store or an event of a watch."""
-
-    @property
-    def key(self) -> bytes: ...
-
-    @property
-    def value(self) -> bytes: ...
-
-    @property
-    def mod_revision(self) -> int: ...
-
-    @property
-    def version(self) -> int: ...
-
-
-def give_hints(history: Sequence[Operation], changes: Sequence[Change]) -> None:
-    """Give unanswered operations the revision at which they took effect, if a change shows it. A put is recognised
-    by its unique value; a delete is matched if it is the first to explain a deletion that no client was told of.
-    """
-    written = {each.value: each.mod_revision for each in changes if each.version}
-    claimed = {
-        (do.key, operation.hint)
-        for operation in history
-        if operation.succeeded
-        for do, result in zip(operation.success, operation.results, strict=True)
-        if do.kind == "delete" and result is not None
-    }
-    deleted: dict[bytes, deque[int]] = defaultdict(deque)
-    for change in changes:
-        if not change.version and (change.key, change.mod_revision) not in claimed:
-            deleted[change.key].append(change.mod_revision)
-    for operation in sorted(history, key=lambda each: each.called):
-        if operation.succeeded is None:
-            operation.hint = _revision_hint(operation, written, deleted)
-
-
-def _revision_hint(
-    operation: Operation, written: dict[bytes, int], deleted: dict[bytes, deque[int]]
-) -> float:
-    for do in operation.success:
-        if do.kind == "put" and do.value in written:
-            return written[do.value]
-        if do.kind == "delete" and deleted[do.key]:
-            return deleted[do.key].popleft()
-    return math.inf
 
 
 def _group_by_shared_keys(history: Sequence[Operation]) -> list[list[Operation]]:

@@ -28,11 +28,6 @@ def processes(home: Home) -> dict[str, control.ProcessStatus]:
 def victims(home: Home) -> dict[str, str]:
     """Map each possible target of a fault to its component. The supervisor is a component of its own."""
     status = control.call(home, {"op": "status"})
-    # An earlier release's supervisor loads its code for faults only now, and dies if that has changed.
-    if "code" not in status:
-        raise ClusterError(
-            "an earlier release of Balsa runs this cluster; `balsa up` restarts it with this one"
-        )
     rows = (row for row in status["processes"] if row["state"] != "stopped" and not row.get("draining"))
     running = {row["name"]: row["component"] for row in rows}
     return {**running, control.SUPERVISOR: control.SUPERVISOR}

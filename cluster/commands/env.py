@@ -101,7 +101,7 @@ def _member_flags(words: list[str]) -> list[str]:
 
 
 def run(args: Namespace) -> int:
-    if getattr(args, "kind", False):
+    if args.kind:
         _print_for_kind()
         return 0
     home, spec = spec_file.existing(for_clients=True)

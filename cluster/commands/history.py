@@ -44,8 +44,6 @@ def arguments(parser: ArgumentParser) -> None:
 
 
 def run(args: Namespace) -> int:
-    # A calling program may omit these options.
-    args = Namespace(**{"all_namespaces": False, "no_status": False, **vars(args)})
     home = Home.find()
     if args.follow:
         moment.require_present("history --follow")

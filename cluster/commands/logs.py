@@ -71,8 +71,6 @@ def arguments(parser: ArgumentParser) -> None:
 
 
 def run(args: Namespace) -> int:
-    # A calling program may omit these options.
-    args = Namespace(**{"short_n": [], "previous": False, **vars(args)})
     home = Home.find()
     if args.follow:
         moment.require_present("logs --follow")

@@ -168,15 +168,16 @@ def _hide_from_git(command: str) -> None:
 def _warn_of_other_code(command: str) -> None:
     if command in _WITHOUT_WARNING:
         return
-    from cluster import control, source
+    from cluster import control, old_releases, source
 
     try:
         status = control.call(Home.find(), {"op": "status"})
     except ClusterError:  # the command says so itself, if it needs the cluster
         return
     if not source.is_same(status.get("code")):
-        how = "upgrades it while its pods run on" if "code" in status else "restarts it with this one"
-        text = f"warning: the cluster runs another version of Balsa than this command; `balsa up` {how}"
+        is_too_old = old_releases.is_too_old(status)
+        how = old_releases.REMEDY if is_too_old else "`balsa up` upgrades it while its pods run on"
+        text = f"warning: the cluster runs another version of Balsa than this command; {how}"
         print(as_typed(text), file=sys.stderr)
 
 

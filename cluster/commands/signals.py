@@ -87,7 +87,7 @@ def _make_signal_command(default_signal: str) -> Callable[[Namespace], int]:
         signal_name = "SIGTERM" if getattr(args, "signal", None) == "TERM" else default_signal
         is_kill = default_signal == "SIGKILL"
         client, for_s = ClusterClient(*spec_file.existing()), getattr(args, "for_s", None)
-        wanted = [args.target] if isinstance(args.target, str) else list(args.target)
+        wanted = args.target
         with_supervisor = control.SUPERVISOR in wanted and not args.leader
         if with_supervisor and for_s:
             raise ClusterError(

@@ -79,7 +79,7 @@ _NOT_REPLAYED = (
     "--accept",
 )
 _MAX_JOBS = 32
-_FLAGS = {"patience": ["--retry-timeout", "--patience"]}  # earlier releases have the second name
+_FLAGS = {"patience": ["--retry-timeout", "--patience"]}  # the manual shows both names
 
 
 def arguments(parser: ArgumentParser) -> None:

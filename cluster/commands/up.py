@@ -13,7 +13,7 @@ from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
-from cluster import settings, stop
+from cluster import old_releases, settings, stop
 from cluster.client import ClusterClient
 from cluster.cluster_file.description import Description
 from cluster.cluster_spec import ClusterSpec
@@ -205,6 +205,7 @@ def _start(
     if not args.dry_run:
         if dropped := project_link.drop_foreign(home):
             print(f"{dropped}; this folder gets a new cluster")
+        old_releases.refuse(home)
         unfinished.clear(home, ExplainingProgress(sys.stdout, began, home), from_saved=args.saved is not None)
         restored = restored_members.as_backup(home, Progress(sys.stdout, began))
         if restored and args.saved is None:

@@ -36,7 +36,6 @@ from cluster.why import (
     render,
     store,
     target,
-    unsupported,
     urls,
 )
 from cluster.why.cause import Cause
@@ -87,8 +86,9 @@ def _answer(args: Namespace) -> int:
         cause = _under_refusal(cause, world.refusal)
     if world.is_present:
         client = ClusterClient(*spec_file.existing())
-        fails_on_logs = getattr(args, "fail_on_logs", False)  # a calling program may omit it
-        cause = state.ask(partial(explained.with_evidence, client, world, cause, fails_on_logs=fails_on_logs))
+        cause = state.ask(
+            partial(explained.with_evidence, client, world, cause, fails_on_logs=args.fail_on_logs)
+        )
     return _print_cause(args, cause, world.complaints, is_masked=world.is_present)
 
 
@@ -141,7 +141,7 @@ def _explain_whole_cluster(state: Source) -> tuple[Cause, World]:
         causes.append(whole.refusal)
     missing, remarks = _explain_processes(state.home, spec, whole, servers) if spec else ([], [])
     cause = namespaces.explain_all(fetch.by_namespace(whole), [*causes, *missing])
-    cause = replace(cause, facts=(*cause.facts, *remarks, *unsupported.recent_differences(whole)))
+    cause = replace(cause, facts=(*cause.facts, *remarks))
     return _with_resize(state.home, cause) if spec else cause, whole
 
 

@@ -28,8 +28,6 @@ def _command_line_flags(place: Place) -> tuple[str, ...]:
     address, port = spec.outside()
     chosen = [each for each in spec.flags.get("node", ()) if each.startswith(FOR_ALL_NODES)]
     minor = releases.MINORS.get(spec.kubernetes_version(), releases.NEWEST)
-    # A machine with an earlier Balsa may lack the flag, and reports this release without it.
-    common = [each for each in node.cluster_flags(spec) if each != f"{releases.FLAG}=1.{releases.UNRECORDED}"]
     return (
         f"--kubeconfig={home.pki / NAME}.kubeconfig",
         f"--network-directory={home.network}",
@@ -39,8 +37,8 @@ def _command_line_flags(place: Place) -> tuple[str, ...]:
         f"--image-dir={home.images}",
         f"--cluster-cidr={spec.cluster_cidr}",
         f"--local-nodes={spec.counts['nodes']}",
-        *(f"--node-flag={each}" for each in (*common, *chosen)),
-        *([f"--kubernetes-minor={minor}"] if minor > releases.UNRECORDED else []),
+        *(f"--node-flag={each}" for each in (*node.cluster_flags(spec), *chosen)),
+        f"--kubernetes-minor={minor}",
         f"--cluster-signing-cert-file={home.pki}/ca.crt",
         f"--cluster-signing-key-file={home.pki}/ca.key",
         f"--secure-port={place.port}",

@@ -1,7 +1,7 @@
 """What `--store-for-pods` adds to the store's members: a CA for the pods' certificate, and the pods' limits.
 
 Pods are guests of the store (see `store.api.guests`). Their certificate has a CA of its own, which only the
-members' client listeners trust. The peer listeners, and members of earlier releases, refuse that certificate.
+members' client listeners trust. The peer listeners refuse that certificate.
 """
 
 from __future__ import annotations

@@ -28,7 +28,6 @@ CUT_S = 3600.0
 _VIEW_TIMEOUT_S = 0.5
 _WRITE_TIMEOUT_S = 1.0
 _WATCHED_S = 2.0
-_EARLIER_RELEASE = "an earlier release of Balsa runs this cluster; `balsa up` restarts it with this one"
 _PARTITION = "partition"
 _ISOLATIONS = frozenset(str(Fault(_PARTITION, direction=each)) for each in DIRECTIONS)
 
@@ -116,8 +115,6 @@ def _cuts(fault: str, victim: str, ends: Sequence[str]) -> bool:
 
 
 def _cut_peer_links(home: Home, names: Sequence[str]) -> dict[str, Any]:
-    if "code" not in control.call(home, {"op": "status"}):  # an old supervisor would crash loading this code
-        raise ClusterError(_EARLIER_RELEASE)
     if not 1 <= len(set(names)) == len(names) <= 2 or not set(names) <= _faults(home).keys():
         raise ClusterError("name one or two members of the store on this machine")
     fault = Fault(_PARTITION, peer="".join(names[1:]))
@@ -128,10 +125,7 @@ def _cut_peer_links(home: Home, names: Sequence[str]) -> dict[str, Any]:
         "for_s": CUT_S,
         "holder": os.getpid(),
     }
-    lease = control.call(home, request)["id"]
-    if str(fault) not in _faults(home)[names[0]]:  # the supervisor has ignored the peer
-        control.call(home, {"op": "heal", "ids": [lease]})
-        raise ClusterError(_EARLIER_RELEASE)
+    control.call(home, request)
     return {}
 
 

@@ -110,9 +110,8 @@ def remedy(row: Row, others: Sequence[Row] = ()) -> str:
 
 
 def has_crashed(row: Row) -> bool:
-    """Tell whether a process's last exit was a crash, and not a kill or a planned stop. For supervisors of
-    earlier releases, this is derived from the description of that exit."""
-    return row.get("crashed", row.get("last_exit", "").startswith("exit"))
+    """Tell whether a process's last exit was a crash, and not a kill or a planned stop."""
+    return row.get("crashed", False)
 
 
 def _state(row: Row) -> str:
@@ -131,14 +130,13 @@ def is_resumable(row: Row) -> bool:
 
 
 def _is_held(row: Row) -> bool:
-    """Tell whether a fault keeps a process dead or paused. Supervisors of earlier releases only name the faults."""
-    return row.get("held", not {"kill", "pause"}.isdisjoint(row.get("faults", ())))
+    """Tell whether a fault keeps a process dead or paused."""
+    return row.get("held", False)
 
 
 def _is_cut_off(row: Row) -> bool:
-    """Tell whether an injected fault has partitioned a process from the others. For supervisors of earlier
-    releases, this is derived from the descriptions of its faults."""
-    return row.get("cut_off", any(each.startswith("partition") for each in row.get("faults", ())))
+    """Tell whether an injected fault has partitioned a process from the others."""
+    return row.get("cut_off", False)
 
 
 def _is_between_crashes(row: Row) -> bool:

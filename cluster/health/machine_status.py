@@ -139,7 +139,7 @@ def _machine_from_report(
     problems = [
         f"{row['name']} is {row['state']}" for row in rows if row["state"] != "running" and not faults
     ]
-    rivals = report.get("rivals", []) if report else []  # earlier releases report none
+    rivals = report.get("rivals", []) if report else []
     return Machine(server.name, server.address, state, role, votes, dict(parts), problems, rivals)
 
 

@@ -14,7 +14,7 @@ import msgspec
 from cluster import health
 from cluster.client import ClusterClient, other_servers
 from cluster.cluster_spec import MACHINE_AGENT, SERVER_PORTS, ClusterSpec
-from cluster.errors import REMOVED_SERVER, ClusterError, NoSuchProcess, NotRunning, Unavailable
+from cluster.errors import REMOVED_SERVER, ClusterError, NotRunning, Unavailable
 from cluster.home import Home
 from cluster.lifecycle import changes, settings_trial
 from cluster.lifecycle.changes import ChangeRequest
@@ -266,8 +266,6 @@ def _ask(client: ClusterClient, servers: Iterable[Server], request: trial.Reques
             )
         except Unavailable:
             return None
-        except NoSuchProcess:  # an earlier release has no such route, and follows the record
-            return Verdict(State.PASSED)
         except (ClusterError, msgspec.ValidationError) as error:
             return Verdict(State.FAILED, str(error))
 
@@ -277,8 +275,8 @@ def _ask(client: ClusterClient, servers: Iterable[Server], request: trial.Reques
 def _await_followers(
     client: ClusterClient, servers: list[Server], generation: int, progress: Progress
 ) -> None:
-    """Wait until every machine runs with the shared settings of `generation`, which have just been stored. Machines
-    of an earlier release restart only now. Raises ClusterError after a timeout.
+    """Wait until every machine runs with the shared settings of `generation`, which have just been stored.
+    Raises ClusterError after a timeout.
     """
     waited_for = set(servers)
     for _ in Polls(FOLLOW_TIMEOUT_S, _POLL_S):

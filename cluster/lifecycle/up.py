@@ -85,7 +85,7 @@ NO_SPACE = os.strerror(errno.ENOSPC)  # a process that ran out of disk space has
 
 def up(
     home: Home,
-    wish: ChangeRequest,
+    request: ChangeRequest,
     *,
     exec_: bool = False,
     meanwhile: Callable[[], object] = lambda: None,
@@ -94,7 +94,6 @@ def up(
     """Start the cluster, and return the seconds at which each stage was reached. A first start that fails leaves no
     cluster; one that is running already is changed as it runs, and waited for. `meanwhile` is work that the caller
     wants done while the processes start. Raises ClusterError."""
-    request = wish  # the parameter keeps its name, since it was released
     began = progress.began_s if progress else time.monotonic()
     progress = progress or Progress(sys.stdout, began)
     if not home.is_running():
@@ -481,10 +480,9 @@ def _prepare(home: Home, spec: ClusterSpec) -> None:
         etcd.require(home, spec)
 
 
-def specification(home: Home, wish: ChangeRequest) -> ClusterSpec:
+def specification(home: Home, request: ChangeRequest) -> ClusterSpec:
     """Return the specification that `balsa up` would give the new or existing cluster for this request,
     without writing it. Raises ClusterError."""
-    request = wish  # the parameter keeps its name, since it was released
     spec = spec_file.load(home)
     if spec is not None:
         return reconfigure.wanted(home, spec, request)

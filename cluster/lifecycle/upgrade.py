@@ -1,7 +1,7 @@
 """Bring a running cluster to the code of this command.
 
 The supervisor executes the new code in place, and adopts its own processes. They are then restarted one at a time,
-while pods run on. Supervisors of the releases that recorded no code cannot do that, so their clusters are stopped.
+while pods run on.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from cluster import control, source, stop
+from cluster import control, old_releases, source
 from cluster.errors import ClusterError, NotRunning, StartFailed
 from cluster.health import shortages
 from cluster.home import Home
@@ -19,7 +19,7 @@ from cluster.lifecycle import crash_loop, rollout
 from cluster.lifecycle.progress import Progress
 from cluster.role import Role
 from cluster.state import pki, spec_file
-from cluster.supervisor import main, record, rolling, store_members, titles
+from cluster.supervisor import main, record, rolling, titles
 from component_base.program import logs, shortage
 
 _BOOT = """\
@@ -40,6 +40,7 @@ def upgrade(home: Home, began: float, progress: Progress, check: Callable[[], ob
         return
     if source.is_same(status.get("code")):
         return
+    old_releases.refuse(home)
     check()
     if shortages.is_disk_short(home):  # a process that runs on such a disk may not be able to start on it
         raise ClusterError(
@@ -47,16 +48,6 @@ def upgrade(home: Home, began: float, progress: Progress, check: Callable[[], ob
             "disk; nothing was changed"
         )
     spec = None if home.role() is Role.WORKER else spec_file.load(home)
-    if "code" not in status:
-        running = [row["name"] for row in status["processes"] if row["component"] == "store" and row["pid"]]
-        if spec is not None and (loss := store_members.loss(home, spec, running=running)):
-            raise ClusterError(f"the cluster cannot be upgraded now: {loss}")
-        progress.say(
-            "the cluster runs an earlier release of Balsa; restarting it, and its pods, with this one"
-        )
-        with progress.during("stopping"):
-            stop.stop(home)
-        return
     progress.say(
         "the cluster is running a different Balsa version; restarting its processes while pods keep running"
     )

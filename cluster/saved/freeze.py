@@ -33,8 +33,7 @@ def frozen(home: Home) -> Iterator[None]:
     """
     status = control.call(home, {"op": "status"})
     spared = {row["pid"] for row in status["processes"] if row["component"] in GO_ON}
-    if "code" in status:  # earlier releases restart no process that hangs
-        control.call(home, {"op": "freezing", "holder": os.getpid()})
+    control.call(home, {"op": "freezing", "holder": os.getpid()})
     with subprocess.Popen(
         ["/bin/sh", "-c", THAW],
         stdin=subprocess.PIPE,

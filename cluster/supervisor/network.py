@@ -172,12 +172,9 @@ def _shared_listener(gateway: str) -> socket.socket:
 
 def _take_api_addresses(gateway: str) -> None:
     """Make the API servers' addresses local in this network namespace if `gateway` is that of the machine that
-    created the cluster. On every machine, delete the wider route of earlier releases, which covered other machines'
-    addresses too.
-    """
+    created the cluster."""
     for each in addresses.FIRST_API_SERVERS if gateway == addresses.of_api_server(1) else ():
         links.make_local(str(each), gateway)
-    links.release_local(str(addresses.API_SERVERS[-1]))
 
 
 def ranges(wanted: str) -> dict[str, str]:

@@ -126,5 +126,5 @@ def _drain(child: Child) -> None:
 
 
 def _is_settled(child: Child, now: float) -> bool:
-    is_replaced = child.kill_at or child.is_outdated  # earlier releases cannot drain
+    is_replaced = child.kill_at or child.is_outdated
     return child.state is State.RUNNING and not is_replaced and now - child.started_at >= autoscale.SETTLE_S

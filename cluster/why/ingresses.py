@@ -79,7 +79,7 @@ def _explain_foreign_class(about: str, ingress: Object, classes: dict[str, Objec
         return _explain_missing_class(about, ingress, classes, command)
     if name not in classes:
         known = ", ".join(sorted(classes)) or "none"
-        # The class nginx is served unless that was turned off, or the cluster was started by an older release.
+        # The class nginx is served unless that was turned off.
         steps = ("balsa up --ingress-nginx=on", command) if name == ingress_classes.NGINX else (command,)
         return Cause(about, f"has the class {name}, which does not exist; there is {known}", do=steps)
     controller = classes[name]["spec"].get("controller")

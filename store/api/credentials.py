@@ -37,14 +37,13 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
 
 def endpoints(args: argparse.Namespace) -> list[str]:
     """Return the URLs of the members, each with a scheme and a host."""
-    is_tls = bool(args.cacert or args.cert or _skips_verification(args))
-    is_tls = is_tls or not getattr(args, "insecure_transport", True)
+    is_tls = bool(args.cacert or args.cert or args.insecure_skip_tls_verify or not args.insecure_transport)
     return [etcdctl_flags.url(each, is_tls) for each in split(args.endpoints)]
 
 
 def context(args: argparse.Namespace) -> ssl.SSLContext:
     """Build a client's TLS context from the flags. Raises FatalError, CertsError."""
-    if _skips_verification(args):
+    if args.insecure_skip_tls_verify:
         unverified = client_context_of()
         unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
         if args.cert:
@@ -56,7 +55,3 @@ def context(args: argparse.Namespace) -> ssl.SSLContext:
             "on both sides"
         )
     return client_context(args.cacert, args.cert, args.key)
-
-
-def _skips_verification(args: argparse.Namespace) -> bool:
-    return bool(getattr(args, "insecure_skip_tls_verify", False))  # a calling program may omit the flag

@@ -10,7 +10,7 @@ from binascii import a2b_base64
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
 from functools import partial
-from http.client import BadStatusLine, HTTPConnection, HTTPException, HTTPSConnection
+from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from urllib.parse import SplitResult, urlsplit
 
 import orjson
@@ -36,8 +36,8 @@ def download(args: argparse.Namespace, timeout_s: float) -> Iterator[bytes]:
     statuses = asyncio.run(_statuses(args, endpoints)) if len(endpoints) > 1 else {}
     failures = []
     for endpoint in _best_first(endpoints, statuses):
-        pieces = _from_endpoint(args, endpoint, timeout_s)
         try:
+            pieces = _as_user(_connector(args, urlsplit(endpoint), timeout_s), args)
             first = next(pieces, b"")
         except (OSError, HTTPException) as error:
             failures.append(f"{endpoint}: {getattr(error, 'strerror', None) or error}")
@@ -91,21 +91,6 @@ def _best_first(endpoints: list[str], statuses: dict[str, StatusResponse]) -> li
     return [*answering, *(url for url in endpoints if url not in statuses)]
 
 
-def _from_endpoint(args: argparse.Namespace, endpoint: str, timeout_s: float) -> Iterator[bytes]:
-    """Fall back to TLS if an `http://` endpoint does not speak HTTP, because 0.6.0 used TLS for every scheme."""
-    url = urlsplit(endpoint)
-    pieces = _as_user(_connector(args, url, timeout_s), args)
-    try:
-        yield next(pieces, b"")
-    except (ConnectionResetError, BadStatusLine):
-        if url.scheme != "http" or not args.cacert:
-            raise
-        url = url._replace(scheme="https")
-        print(f"warning: {endpoint} does not answer plain HTTP; trying {url.geturl()}", file=sys.stderr)
-        pieces = _as_user(_connector(args, url, timeout_s), args)
-    yield from pieces
-
-
 def _connector(args: argparse.Namespace, url: SplitResult, timeout_s: float) -> _Connect:
     if url.scheme == "http":
         return partial(HTTPConnection, url.hostname or "", url.port, timeout=timeout_s)
@@ -132,7 +117,6 @@ def _pieces(connect: _Connect, user: str, password: str) -> Iterator[bytes]:
         headers = (
             _log_in(connection, login.Login.from_flags(user, password)) if user else certificate_login.HEADERS
         )
-        # A body would be sent separately, and a 0.6.0 member resets the connection if it has answered first.
         connection.request("POST", "/v3/maintenance/snapshot", headers=headers)
         with connection.getresponse() as response:
             if response.status != 200:

@@ -347,8 +347,8 @@ class StoreClient:
         return int(float(found[1])) if found else 0
 
     async def raft_view(self, endpoint: str, timeout_s: float = 2.0) -> dict[str, Any]:
-        """Return one member's role, last entries and recent votes. It needs no leader. Members of etcd and of
-        earlier releases have no such view, and a StoreError is raised."""
+        """Return one member's role, last entries and recent votes. It needs no leader. Members of etcd have
+        no such view, and a StoreError is raised."""
         for candidate in self._transport.endpoints.all:
             if candidate.url == endpoint:
                 return codec.decode(dict[str, Any], await self._ask(candidate, RAFT_PATH, {}, timeout_s))

@@ -61,7 +61,7 @@ _PROGRESS_ANSWER_S, _LONGEST_PROGRESS_ANSWER_S = 5.0, 320.0
 CREATE_TIMEOUT_S = 5.0
 RETRY_FIRST_S = 0.01
 RETRY_LIMIT_S = 1.0
-_ACCEPT_FRAMES = f"Accept: {WATCH_TYPE}\r\n".encode()  # members of earlier releases ignore it
+_ACCEPT_FRAMES = f"Accept: {WATCH_TYPE}\r\n".encode()
 _PACKED = b"\x81"  # the msgpack of a map with one key, with which no JSON begins
 
 _unpack = msgspec.msgpack.Decoder(codec.WatchLine).decode

@@ -128,7 +128,7 @@ _TABLE: Sequence[tuple[str, tuple[tuple[str, Any], ...]]] = (
             ("data", bytes),
         ),
     ),
-    # instead of a greeting, since earlier releases would close a standing connection for it
+    # instead of a greeting: a member asks another one for the hash of its data
     ("hash_request", (("cluster_id", _Number), ("revision", _Number), ("is_suspected", bool))),
     ("hash_reply", (("member_id", _Number), ("hash", _Number))),
     # instead of a greeting: a damaged member asks for a piece of a snapshot, and for the term of its sender

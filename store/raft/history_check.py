@@ -4,8 +4,8 @@ Raft takes two entries with one index and term for the same entry. That fails wh
 older copy: they elect a leader for a term that has had one, and write other entries at the same indexes. So the
 leader's messages are held while it is asked for its entries, which `safety.check_history` compares by content.
 
-The request is that of a repair, so leaders of earlier releases answer it too. One that does not answer is followed
-all the same. A peer that has been connected for a while beside a working leader has made the comparison with that
+The request is that of a repair. A leader that does not answer is followed all the same.
+A peer that has been connected for a while beside a working leader has made the comparison with that
 one, and needs none when it takes over: a failover waits for nothing.
 """
 

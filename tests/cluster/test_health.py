@@ -18,8 +18,8 @@ from cluster.home import Home
 from tests.support.waiting import until
 
 PAUSED, DOWN = {"state": "paused"}, {"state": "restarting", "pid": 0}
-CUT_OFF = {"faults": ["partition (in)"]}
-CRASHING = {"restarts": 2, "last_exit": "exit 1", "uptime_s": 0.4}
+CUT_OFF = {"faults": ["partition (in)"], "cut_off": True}
+CRASHING = {"restarts": 2, "last_exit": "exit 1", "crashed": True, "uptime_s": 0.4}
 NAMES = ("store-1", "store-2", "store-3", "apiserver-1", "apiserver-2", "node-1")
 
 
@@ -38,7 +38,7 @@ def rows(**changes: dict[str, Any]) -> list[dict[str, Any]]:
         (
             {
                 "store1": CRASHING | {"uptime_s": 5},
-                "store2": CRASHING | {"last_exit": "SIGKILL"},
+                "store2": CRASHING | {"last_exit": "SIGKILL", "crashed": False},
                 "store3": DOWN,
             },
             "",

@@ -113,11 +113,13 @@ def test_the_tag_of_kinds_image_names_the_version(
 
 @pytest.mark.parametrize(
     ("release", "given"),
-    [("1.33", ["--node-flag=--emulated-version=1.33"]), ("1.36", []), ("1.37", ["--kubernetes-minor=37"])],
+    [
+        ("1.33", ["--node-flag=--emulated-version=1.33", "--kubernetes-minor=33"]),
+        ("1.36", ["--node-flag=--emulated-version=1.36", "--kubernetes-minor=36"]),
+        ("1.37", ["--kubernetes-minor=37"]),
+    ],
 )
-def test_joined_machines_get_no_flag_that_their_earlier_balsa_would_refuse(
-    release: str, given: list[str]
-) -> None:
+def test_joined_machines_get_the_release(release: str, given: list[str]) -> None:
     spec = spec_file.create(kubernetes_version=release, listen="192.0.2.1")
     agent = next(
         each for each in plan.preview(spec, Home(Path("/state"))) if each.component == "machine-agent"

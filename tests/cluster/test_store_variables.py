@@ -130,7 +130,7 @@ def test_a_script_under_chaos_gets_the_variables_unless_it_passes_flags(sim, see
 def test_variables_from_env_belong_to_the_script_that_asked_for_them(sim, capsys, seen_by_etcdctl, argv):
     sim.balsa("up --store-only")
     os.environ |= environment.of_checks(sim.home, argv)
-    env.run(Namespace())
+    env.run(Namespace(kind=False))
     exports = capsys.readouterr().out
     through_proxy = seen_by_etcdctl(f"{exports}ETCDCTL_ENDPOINTS=:1 etcdctl get a", os.environ)
     assert through_proxy.keys() >= OWN.keys()
@@ -268,7 +268,7 @@ def test_an_exported_login_applies_unless_it_is_for_another_store(sim):
 def test_env_keeps_a_password_and_the_token_for_this_store(sim, capsys, exported, unset):
     sim.balsa("up --store-only")
     os.environ |= exported
-    env.run(Namespace())
+    env.run(Namespace(kind=False))
     assert [line for line in capsys.readouterr().out.splitlines() if line.startswith("unset")] == unset
 
 
@@ -276,7 +276,7 @@ def test_env_prints_no_login_that_was_added_for_another_store(sim, capsys):
     sim.balsa("up --store-only")
     added = variables(ENDPOINTS=":3", USER="ann:planted")
     os.environ |= store_variables.record_of(added) | store_variables.as_defaults(added)
-    env.run(Namespace())
+    env.run(Namespace(kind=False))
     assert "planted" not in "".join(capsys.readouterr())
 
 

@@ -13,10 +13,11 @@ from contextlib import suppress
 from dataclasses import dataclass
 from itertools import pairwise
 
-from cluster.chaos.linearizability import Change, Operation, check, give_hints
+from cluster.chaos.linearizability import Operation, check
 from cluster.errors import ClusterError
 from store.client import StoreClient, StoreError
 from tests.support.client_load import Load, Watcher, Worker
+from tests.support.revision_hints import Change, give_hints
 
 SETTLE_TIMEOUT_S = 30.0
 SETTLE_INTERVAL_S = 0.1

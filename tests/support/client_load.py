@@ -13,10 +13,10 @@ from dataclasses import dataclass
 from typing import Any
 
 from cluster.chaos.linearizability import Compare, Do, Operation
-from cluster.chaos.operations import OperationChooser
 from store.client import Compare as C
 from store.client import Event, Op, OutcomeUnknown, StoreClient, StoreError
 from store.client.types import prefix_end
+from tests.support.operation_chooser import OperationChooser
 
 GROUPS = 6
 GROUP_S = 2.0

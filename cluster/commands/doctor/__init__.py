@@ -24,14 +24,12 @@ def arguments(parser: ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask before --fix or --undo")
 
 
-def run(_: Namespace) -> int:
-    # The parameter keeps its name, and may lack these flags, since it was released.
-    flags = getattr(_, "__dict__", {})
-    if flags.get("fix") or flags.get("undo"):
+def run(args: Namespace) -> int:
+    if args.fix or args.undo:
         from cluster.commands.doctor import fix
 
-        return (fix.fix if flags["fix"] else fix.undo)(flags["yes"])
-    if flags.get("yes"):
+        return (fix.fix if args.fix else fix.undo)(args.yes)
+    if args.yes:
         raise ClusterError("--yes goes with --fix or --undo")
     from cluster.commands.doctor.checks import examine
 

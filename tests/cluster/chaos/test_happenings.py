@@ -97,8 +97,8 @@ def test_a_lost_majority_and_its_cost_are_told():
     [
         ({}, {"pid": 0}, []),
         ({}, {"pid": 2}, ["started again"]),
-        ({}, {"pid": 0, "faults": ["kill"], "remaining_s": 59.9}, ["held down for 1 min"]),
-        ({"pid": 0, "faults": ["kill"]}, {}, ["started again"]),
+        ({}, {"pid": 0, "faults": ["kill"], "held": True, "remaining_s": 59.9}, ["held down for 1 min"]),
+        ({"pid": 0, "faults": ["kill"], "held": True}, {}, ["started again"]),
         ({}, {"cut_off": True}, ["cut off"]),
         ({"cut_off": True}, {}, ["reconnected"]),
         ({}, {"faults": ["slow-disk"]}, ["given the fault slow-disk"]),

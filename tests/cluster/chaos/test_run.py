@@ -420,11 +420,6 @@ def test_single_faults(cluster):
         no fault is in force
     """)
     assert [each.network for each in cluster.cables.values()] == [False, False]
-    del cluster.supervisor.facts["code"]
-    assert cluster.balsa("chaos inject pause node").splitlines()[1:] == [
-        "2> balsa: an earlier release of Balsa runs this cluster; `balsa up` restarts it with this one",
-        "exit 1",
-    ]
 
 
 def test_a_killed_process_stays_away_until_its_fault_ends(cluster):

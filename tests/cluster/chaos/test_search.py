@@ -7,7 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from cluster.chaos.linearizability import IGNORED, Compare, Do, Operation, check, give_hints
+from cluster.chaos.linearizability import IGNORED, Compare, Do, Operation, check
+from tests.support.revision_hints import give_hints
 
 KEYS = (b"a", b"b")
 

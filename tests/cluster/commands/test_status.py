@@ -202,8 +202,8 @@ def test_a_cluster_that_runs_other_code(sim):
     )
     del sim.supervisor.facts["code"]
     assert sim.balsa("chaos ls") == (
-        "2> warning: the cluster runs another version of Balsa than this command; `balsa up` "
-        "restarts it with this one\n"
+        "2> warning: the cluster runs another version of Balsa than this command; "
+        "run `balsa down` first, and then `balsa up`\n"
         "no fault is in force\n"
     )
 

@@ -81,17 +81,6 @@ async def test_only_members_are_cut(supervisor: Supervisor, names: list[str]) ->
         await Raft(supervisor.home).cut(names)
 
 
-async def test_a_supervisor_that_knows_no_links_cuts_nobody_off(
-    supervisor: Supervisor, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    call, earlier = control.call, {"fault": {"kind": "partition"}}
-    monkeypatch.setattr(control, "call", lambda home, request: call(home, request | earlier))
-    raft = Raft(supervisor.home)
-    with pytest.raises(ClusterError, match="earlier release"):
-        await raft.cut([A, B])
-    assert await cut_links(raft) == []
-
-
 async def test_each_member_is_asked_for_itself(
     supervisor: Supervisor, monkeypatch: pytest.MonkeyPatch
 ) -> None:

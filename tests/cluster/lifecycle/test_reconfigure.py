@@ -470,13 +470,14 @@ def test_an_upgrade_that_cannot_be(sim, monkeypatch):
     )
 
 
-def test_a_cluster_of_a_release_that_cannot_be_upgraded_is_restarted(sim):
+def test_a_running_cluster_of_an_old_release_is_refused(sim):
     sim.up(TINY)
+    before = sim.spec
     del sim.supervisor.facts["code"]
-    assert sim.balsa("up").splitlines()[:2] == [
-        "the cluster runs an earlier release of Balsa; restarting it, and its pods, with this one",
-        "starting the cluster in HOME",
-    ]
+    assert "run `balsa down` first" in sim.balsa("up --nodes 1")
+    assert sim.spec == before
+    sim.balsa("down")
+    sim.up("--nodes 1")
 
 
 def test_a_stopped_cluster_grows_only_into_addresses_that_no_joined_machine_has(sim):

@@ -157,17 +157,16 @@ def test_a_unit_that_cannot_be_written_is_explained(tmp_path, monkeypatch) -> No
     assert f"Is a directory: '{tmp_path}'" in autostart.enable(Home(Path("/a")))
 
 
-def test_the_unit_of_another_installation_gets_the_public_command(tmp_path, monkeypatch) -> None:
+def test_a_unit_of_0_8_0_gets_the_public_command(tmp_path, monkeypatch) -> None:
     home, path, calls = Home(Path("/a")), tmp_path / "unit", []
     monkeypatch.setattr(autostart, "_unit_file_path", lambda _: path)
     monkeypatch.setattr(autostart, "_systemctl", lambda *words: calls.append(words))
     assert autostart.refresh(home) == ""
     assert not path.exists()
+    monkeypatch.setattr(autostart.os, "geteuid", lambda: 0)
     wanted = autostart.unit(home, {"BALSA_IMAGES": "/b"})
     assert '"-m" "balsa_cluster" up' in wanted
-    path.write_text(
-        wanted.replace('"-m" "balsa_cluster"', '"-c" "import sys\\nfrom cluster.cli import main"')
-    )
+    path.write_text(Path(__file__).with_name("unit-0.8.0.service").read_text())
     assert "was updated" in autostart.refresh(home)
     assert autostart.refresh(home) == ""
     assert (path.read_text(), calls) == (wanted, [("daemon-reload",)])

@@ -23,7 +23,7 @@ from aiohttp.test_utils import TestClient, TestServer
 from cluster import control
 from cluster.client import other_servers
 from cluster.cluster_spec import Identity
-from cluster.errors import ClusterError, NoSuchProcess, Unavailable
+from cluster.errors import ClusterError, Unavailable
 from cluster.home import Home
 from cluster.lifecycle import changes, settings_trial, shared
 from cluster.lifecycle.changes import ChangeRequest
@@ -65,7 +65,6 @@ class Machine:
     has_run: list[list[str]] = field(default_factory=list)
     reaction: str = ""  # to the flag: "crash", "hang", or "silence" of the whole machine
     is_off: bool = False
-    is_old: bool = False  # of a release without trials
     is_broken: bool = False  # the process crashes whatever its flags
 
     @property
@@ -92,8 +91,6 @@ class Machine:
             self.keep_in_step()
             uid = spec_file.load(self.home).own_server().uid
             return {"uid": uid, "generation": roster.load(self.home).generation, "is_changing": False}
-        if self.is_old:
-            raise NoSuchProcess("404")
         return msgspec.to_builtins(asyncio.run(self.trials.answer(msgspec.convert(body, trial.Request))))
 
     def keep_in_step(self) -> None:
@@ -201,7 +198,7 @@ def test_a_machine_that_the_settings_cut_off_goes_back_without_the_store(machine
     assert [each.running for each in machines.all] == [[]] * 3
 
 
-@pytest.mark.parametrize("state", ["is_off", "is_old", "is_broken"])
+@pytest.mark.parametrize("state", ["is_off", "is_broken"])
 def test_a_machine_that_cannot_try_the_settings_adopts_them_afterwards(
     machines: Machines, state: str
 ) -> None:

@@ -81,9 +81,9 @@ def test_which_threads_can_still_write(tmp_path, monkeypatch, state, wchan, runs
     assert freeze._runs(7) == runs
 
 
-def test_an_earlier_releases_supervisor_its_standby_and_ended_processes_are_left_alone(tmp_path, monkeypatch):
+def test_the_standby_and_ended_processes_are_left_alone(tmp_path, monkeypatch):
     status = {"supervisor_pid": 7, "standby_pid": 8, "processes": [{"pid": 0, "component": "node"}]}
-    monkeypatch.setattr(control, "call", lambda _, request: {"status": status}[request["op"]])
+    monkeypatch.setattr(control, "call", lambda *_: status)
     monkeypatch.setattr(freeze.process_table, "descendants", lambda *_: [8, 9])
     monkeypatch.setattr(freeze, "_runs", (looked_at := []).append)
     with freeze.frozen(Home(tmp_path)):

@@ -12,7 +12,6 @@ from collections.abc import Callable
 from typing import Any
 
 from cluster.chaos.linearizability import Compare, Do, Operation
-from cluster.chaos.operations import OperationChooser
 from store.api import commands as c
 from store.mvcc.errors import RequestError
 from store.mvcc.messages import (
@@ -29,6 +28,7 @@ from store.mvcc.messages import (
 from store.raft.interface import NotLeader, ProposalDropped
 from tests.sim.store.cluster import Cluster
 from tests.sim.store.member import SimMember
+from tests.support.operation_chooser import OperationChooser
 
 KEYS = [b"k/0", b"k/1", b"k/2", b"k/3"]
 READ_ATTEMPT_S = 1.0

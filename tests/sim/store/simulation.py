@@ -11,7 +11,7 @@ import traceback
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from cluster.chaos.linearizability import Operation, check, give_hints
+from cluster.chaos.linearizability import Operation, check
 from store.watch.stream import Spec
 from tests.sim.store.clients import KEYS, Compactor, Locker, Worker
 from tests.sim.store.cluster import Cluster
@@ -19,6 +19,7 @@ from tests.sim.store.faults import Faults
 from tests.sim.store.invariants import Violation
 from tests.sim.store.watchers import Watcher
 from tests.sim.store.world import World
+from tests.support.revision_hints import give_hints
 
 MIN_OPERATIONS = 200
 MIN_FAULTS = 5

@@ -10,7 +10,10 @@ from store.api import credentials
 
 
 def arguments(**flags) -> Namespace:
-    return Namespace(**{"endpoints": "member:2379", "cacert": None, "cert": None, "key": None} | flags)
+    transport = {"insecure_skip_tls_verify": False, "insecure_transport": True}
+    return Namespace(
+        **{"endpoints": "member:2379", "cacert": None, "cert": None, "key": None} | transport | flags
+    )
 
 
 @pytest.mark.parametrize(

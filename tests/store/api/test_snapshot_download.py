@@ -46,6 +46,7 @@ class Gateway:
     def download(self, *responses: tuple[int, bytes] | OSError, **flags) -> bytes:
         self.responses = list(responses)
         defaults = {"endpoints": "member:2379", "cacert": None, "cert": None, "user": "", "password": ""}
+        defaults |= {"insecure_skip_tls_verify": False, "insecure_transport": True}
         return b"".join(snapshot_download.download(Namespace(**defaults | flags), 1))
 
 

@@ -94,8 +94,12 @@ def test_a_token_ends_with_its_user_its_password_or_authentication(command):
 
 def test_a_command_trusts_only_the_authority_that_it_is_given(tls):
     with pytest.raises(FatalError, match="--cacert is required"):
-        credentials.context(argparse.Namespace(cacert=None, cert=None, key=None))
-    context = credentials.context(argparse.Namespace(cacert=tls.ca, cert=None, key=None))
+        credentials.context(
+            argparse.Namespace(cacert=None, cert=None, key=None, insecure_skip_tls_verify=False)
+        )
+    context = credentials.context(
+        argparse.Namespace(cacert=tls.ca, cert=None, key=None, insecure_skip_tls_verify=False)
+    )
     assert (context.verify_mode, context.check_hostname) == (ssl.CERT_REQUIRED, True)
     assert len(context.get_ca_certs()) == 1
 
