@@ -139,7 +139,7 @@ def rule_of(service: Object | None, slices: Iterable[Object], port: int | str) -
             backends = {Backend(endpoint["addresses"][0], number) for number in numbers}
             if conditions.get("ready") is not False:
                 ready |= backends
-            elif conditions.get("serving"):
+            elif conditions.get("serving", conditions.get("terminating")):
                 serving |= backends
     name = f"{service['metadata']['namespace']}/{service['metadata']['name']}:{port}"
     chosen = sorted(ready or serving, key=lambda backend: (backend.address, backend.port))

@@ -63,18 +63,14 @@ def of_port(slices: Iterable[Object], port_name: str, protocol: str, family: str
 
 
 def _parse(endpoint: Object, port: int) -> Endpoint:
-    """Convert an endpoint of an EndpointSlice. Absent conditions mean ready, serving if ready, and not
-    terminating.
-    """
+    """Convert an endpoint of an EndpointSlice. Absent conditions mean ready, serving, and not terminating."""
     conditions = endpoint.get("conditions") or {}
-    ready = conditions.get("ready") is not False
-    serving = conditions.get("serving")
     hints = endpoint.get("hints") or {}
     return Endpoint(
         backend=Backend(endpoint["addresses"][0], port),
         node=endpoint.get("nodeName") or "",
-        ready=ready,
-        serving=ready if serving is None else bool(serving),
+        ready=conditions.get("ready") is not False,
+        serving=conditions.get("serving") is not False,
         terminating=bool(conditions.get("terminating")),
         zones=frozenset(zone["name"] for zone in hints.get("forZones") or ()),
         nodes=frozenset(node["name"] for node in hints.get("forNodes") or ()),

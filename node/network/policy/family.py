@@ -14,11 +14,21 @@ from ipaddress import ip_address, ip_network
 from control_plane.api.meta import Object
 from control_plane.api.selectors import from_set
 from node.network.addresses import without
-from node.network.policy.model import OPEN, Address, Isolation, Network, Opening, Openings, Pod, Ports
+from node.network.policy.model import (
+    DNS_LABELS,
+    DNS_NAMESPACE,
+    OPEN,
+    Address,
+    Isolation,
+    Network,
+    Opening,
+    Openings,
+    Pod,
+    Ports,
+)
 from node.network.policy.table import Table
 
 NODE_PORTS = (Ports("TCP", 30000, 32767), Ports("UDP", 30000, 32767))
-DNS_NAMESPACE, DNS_LABELS = "kube-system", {"k8s-app": "kube-dns"}
 DNS_PORTS = {("dns", "UDP"): 53, ("dns-tcp", "TCP"): 53}
 
 _LOCAL, _NAME_SERVER = "local", "name server"  # keys in the table, each with an address
@@ -114,7 +124,7 @@ class Family:
             return []
         found = {ip_address(each) for each in addresses}
         mine = sorted((each for each in found if each.version == self.version), key=int)
-        return [Pod(DNS_NAMESPACE, "", each, DNS_LABELS, DNS_PORTS) for each in mine]
+        return [Pod(DNS_NAMESPACE, "", each, DNS_LABELS, DNS_PORTS, self.gateway) for each in mine]
 
     def egress(self, pods: Iterable[Iterable[str]]) -> dict[Address, Openings]:
         """Return, by address, the egress rules of each of these pods that a NetworkPolicy isolates for egress."""

@@ -3,7 +3,7 @@ Pure."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address
 from typing import Any
@@ -19,6 +19,7 @@ ANYWHERE: Mapping[int, tuple[Network, ...]] = {  # by IP version
 }
 LAST_PORT = 65535
 INGRESS, EGRESS = "Ingress", "Egress"
+DNS_NAMESPACE, DNS_LABELS = "kube-system", {"k8s-app": "kube-dns"}
 ENDED = ("Succeeded", "Failed")
 
 
@@ -31,6 +32,10 @@ class Pod:
     address: Address
     labels: Mapping[str, str] = field(default_factory=dict)
     ports: Mapping[tuple[str, str], int] = field(default_factory=dict)  # by name and protocol
+    counts_as: Address | None = None  # for the stand-in of a node's DNS: an address in the pods' range
+
+    def is_in(self, blocks: Iterable[Network]) -> bool:
+        return any((self.counts_as or self.address) in block for block in blocks)
 
     @classmethod
     def of(cls, pod: Object, address: str = "", version: int = 4) -> Pod | None:

@@ -13,6 +13,7 @@ from node.network.addresses import API_SERVERS, of_api_server, without
 from node.network.policy import proxy
 from node.network.policy.model import (
     ANYWHERE,
+    DNS_LABELS,
     EGRESS,
     INGRESS,
     Address,
@@ -24,6 +25,7 @@ from node.network.policy.model import (
 )
 
 _FIRST_API_SERVER = IPv4Network(of_api_server(1))
+_NAME_SERVERS = {"namespaceSelector": {}, "podSelector": {"matchLabels": DNS_LABELS}}
 _Select = Callable[[Object, "Policy"], Iterable[Pod]]  # the pods of one of a policy's peers
 
 
@@ -71,18 +73,30 @@ class Policy:
     def _egress_openings(self, rule: Object) -> Iterator[Opening]:
         wanted = rule.get("ports")
         pods, blocks = self._resolve_peers(rule.get("to"))
+        if blocks and blocks != ANYWHERE[self._version]:
+            pods, blocks = self._with_name_servers(pods, blocks)
         numbers = tuple(_ports(wanted)) if wanted else None
         if numbers != ():
             yield Opening(frozenset(each.address for each in pods), blocks, numbers)
         named = [each for each in wanted or () if isinstance(each.get("port"), str)]
         if not named:
             return
-        if blocks == ANYWHERE[self._version]:
-            pods = tuple(self._select({"namespaceSelector": {}}, self))
+        if blocks:
+            everywhere = self._select({"namespaceSelector": {}}, self)
+            pods = (*pods, *(pod for pod in everywhere if pod.is_in(blocks)))
         having: dict[tuple[Ports, ...], set[Address]] = defaultdict(set)
         for pod in pods:
             having[tuple(_ports(named, pod))].add(pod.address)
         yield from (Opening(frozenset(each), (), ports) for ports, each in having.items() if ports)
+
+    def _with_name_servers(
+        self, pods: tuple[Pod, ...], blocks: tuple[Network, ...]
+    ) -> tuple[tuple[Pod, ...], tuple[Network, ...]]:
+        """Let blocks match this node's DNS as a pod, and not by the Service addresses at which it answers."""
+        servers = [each for each in self._select(_NAME_SERVERS, self) if each.counts_as is not None]
+        holes = [ip_network(each.address) for each in servers if not each.is_in(blocks)]
+        covered = (each for each in servers if each.is_in(blocks))
+        return (*pods, *covered), tuple(part for block in blocks for part in without(block, *holes))
 
     @cached_property
     def _sources(self) -> list[tuple[frozenset[Address], tuple[Network, ...]]]:

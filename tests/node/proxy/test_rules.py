@@ -69,9 +69,10 @@ def test_a_cluster_address_leads_to_the_endpoints() -> None:
         pytest.param(
             [
                 endpoint(2, ready=False, serving=True, terminating=True),
-                endpoint(3, ready=False, terminating=True),
+                endpoint(3, ready=False, serving=False, terminating=True),
+                endpoint(4, ready=False, terminating=True),
             ],
-            [2],
+            [2, 4],
             id="serving-while-terminating-as-the-last-resort",
         ),
         pytest.param(

@@ -11,7 +11,7 @@ import pytest
 
 from control_plane.api.meta import Object
 from node.network.addresses import of_api_server
-from node.network.policy.model import Pod, what_counts
+from node.network.policy.model import DNS_LABELS, Pod, what_counts
 from node.network.policy.table import Table
 from tests.support import builders
 
@@ -299,3 +299,23 @@ def test_the_other_ip_family_has_a_table_of_its_own() -> None:
     assert admitted == {"x/a", "x/b", "z/a", "z/b"}
     assert {each.version for it in table.isolation(known("x/a").address).ingress for each in it.blocks} == {6}
     assert table.admits("2001:db8::1", six("x/b"), "TCP", 80)
+
+
+def test_a_named_port_matches_the_pods_in_a_block() -> None:
+    rule = {"to": [{"ipBlock": {"cidr": "10.244.2.0/24"}}], "ports": [{"port": "serve-80-tcp"}]}
+    table = world(policy(egress=[rule]))
+    assert (servers(table), servers(table, port=81)) == (of("y") | {"x/a"}, {"x/a"})
+
+
+@pytest.mark.parametrize(
+    ("block", "is_allowed"),
+    [
+        ({"cidr": "10.244.0.0/16"}, True),
+        ({"cidr": "0.0.0.0/0"}, True),
+        ({"cidr": "0.0.0.0/0", "except": ["10.244.0.0/16"]}, False),
+    ],
+)
+def test_a_block_matches_the_nodes_dns_as_a_pod(block: Object, is_allowed: bool) -> None:
+    dns = Pod("z", "", IPv4Address("10.96.0.10"), DNS_LABELS, counts_as=IPv4Address("10.244.1.1"))
+    table = world(policy(egress=[{"to": [{"ipBlock": block}]}]), pods=[pod("x/a"), dns])
+    assert table.admits(address("x/a"), "10.96.0.10", "UDP", 53) is is_allowed
