@@ -106,6 +106,14 @@ class LostNodes:
     def _pods(self) -> list[Object]:
         return [pod for name in self._namespaces for pod in aim.listed(self._client, gvr.PODS, name)]
 
+    def _jobs(self) -> dict[str, Object]:
+        """Return by UID the Jobs of the namespaces in which a lost pod belongs to one."""
+        lost = (pod for node in self._nodes for pod in node.pods)
+        names = {
+            meta.namespace_of(pod) for pod in lost if (meta.controller_of(pod) or {}).get("kind") == "Job"
+        }
+        return {meta.uid_of(job): job for name in names for job in aim.listed(self._client, gvr.JOBS, name)}
+
     def _volumes_by_claim(self, claims: set[str]) -> dict[str, Object]:
         volumes = aim.listed(self._client, gvr.PERSISTENT_VOLUMES, "") if claims else []
         references = ((meta.nested(each, "spec", "claimRef", default={}), each) for each in volumes)
@@ -117,12 +125,12 @@ class LostNodes:
         return any(KIND in rows[name].get("faults", ()) for name in self._processes if name in rows)
 
     def _look(self) -> None:
-        pods = self._pods()
+        pods, jobs = self._pods(), self._jobs()
         attachments = aim.listed(self._client, gvr.VOLUME_ATTACHMENTS, "") if self._volumes else []
         taken: frozenset[str] = frozenset()
         for node in self._nodes:
             self._look_at_node(node)
-            view = View(pods, self._earlier_uids | taken, *self._held_claims(node.name, attachments))
+            view = View(pods, self._earlier_uids | taken, *self._held_claims(node.name, attachments), jobs)
             fates = lost_pods.fates(node.pods, view)
             taken |= {fate.replacement_uid for fate in fates}
             if [fate.says for fate in fates] != [fate.says for fate in node.fates]:

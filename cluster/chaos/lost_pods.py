@@ -3,7 +3,8 @@
 on the lost node ── evicted ── replaced ── running elsewhere
       │                │           │
  tolerates it     no controller,   no node fits, or its disk is still attached
-                  or a StatefulSet
+                  a StatefulSet,
+                  or some Jobs
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from __future__ import annotations
 import enum
 import math
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from control_plane.api import meta, placement
 from control_plane.api.meta import Object
@@ -19,6 +20,13 @@ from control_plane.api.meta import Object
 UNREACHABLE = "node.kubernetes.io/unreachable"
 _TAINT = placement.Taint(UNREACHABLE, "", placement.NO_EXECUTE)
 _OUT_OF_SERVICE = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute"
+_JOB_STATES = {
+    "FailureTarget": "has failed",
+    "Failed": "has failed",
+    "SuccessCriteriaMet": "has succeeded",
+    "Complete": "has succeeded",
+    "Suspended": "is suspended",
+}
 
 
 class Stage(enum.Enum):
@@ -47,6 +55,7 @@ class View:
     earlier_uids: frozenset[str]  # the pods that cannot be replacements, because they existed before
     local_claims: frozenset[str] = frozenset()  # Their volumes exist only on the lost node.
     attached_claims: frozenset[str] = frozenset()  # Their disks are attached to the lost node.
+    jobs: Mapping[str, Object] = field(default_factory=dict)  # by UID
 
 
 def is_active(pod: Object) -> bool:
@@ -145,7 +154,25 @@ def _without_replacement(pod: Object, is_gone: bool, view: View) -> Fate:
         if local := _first(pod, view.local_claims):
             return Fate(pod, Stage.STUCK, f"{says}. It could not move anyway: {_local_volume(pod, local)}")
         return Fate(pod, Stage.STUCK, f"{says}. {_confirmation(pod)}")
+    if (job := view.jobs.get(owner["uid"])) and (why := _why_job_stays(job, pod, is_gone)):
+        return Fate(pod, Stage.STUCK, f"is not replaced, because its Job {why}")
     return Fate(pod, Stage.MOVING, f"has not been replaced by its {owner['kind']} yet")
+
+
+def _why_job_stays(job: Object, pod: Object, is_gone: bool) -> str:
+    """Say why a Job creates no pod in place of an evicted one, or return "" if it may still do so."""
+    for condition in meta.nested(job, "status", "conditions", default=()):
+        if condition["status"] == "True" and (state := _JOB_STATES.get(condition["type"])):
+            return f"{state}: {condition.get('message') or condition.get('reason') or condition['type']}"
+    if job["spec"].get("podReplacementPolicy") == "Failed" and not is_gone:
+        says = "has podReplacementPolicy: Failed, and waits until the old pod is known to have stopped"
+        return f"{says}. {_confirmation(pod)}"
+    index = meta.annotations(pod).get("batch.kubernetes.io/job-completion-index")
+    indexes = meta.nested(job, "status", "failedIndexes", default="")
+    failed = (each.split("-") for each in indexes.split(",") if each)
+    if index is not None and any(int(ends[0]) <= int(index) <= int(ends[-1]) for ends in failed):
+        return f"has given up on the index {index}"
+    return ""
 
 
 def _with_replacement(pod: Object, replacement: Object, view: View) -> Fate:

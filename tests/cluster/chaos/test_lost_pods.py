@@ -123,3 +123,29 @@ def test_a_volume_is_local_if_its_affinity_names_only_the_node(values, is_tied):
     volume = {"spec": {"nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}}
     assert lost_pods.is_tied_to(volume, "node-2") is is_tied
     assert not lost_pods.is_tied_to({"spec": {}}, "node-2")
+
+
+@pytest.mark.parametrize(
+    ("spec", "status", "is_gone", "stage", "says"),
+    [
+        ({}, {}, False, Stage.MOVING, "not been replaced by its Job yet"),
+        (
+            {},
+            {"conditions": [builders.condition("FailureTarget", reason="Limit")]},
+            False,
+            Stage.STUCK,
+            "failed: Limit",
+        ),
+        ({}, {"conditions": [builders.condition("Suspended", "False")]}, False, Stage.MOVING, "yet"),
+        ({"podReplacementPolicy": "Failed"}, {}, False, Stage.STUCK, "out-of-service"),
+        ({"podReplacementPolicy": "Failed"}, {}, True, Stage.MOVING, "yet"),
+        ({}, {"failedIndexes": "0,2-4"}, False, Stage.STUCK, "given up on the index 3"),
+        ({}, {"failedIndexes": "0,4"}, False, Stage.MOVING, "yet"),
+    ],
+)
+def test_a_job_that_creates_no_new_pod_is_named_as_the_reason(spec, status, is_gone, stage, says):
+    old = evicted(kind="Job")
+    old["metadata"]["annotations"] = {"batch.kubernetes.io/job-completion-index": "3"}
+    view = View([] if is_gone else [old], frozenset(), jobs={"Job": {"spec": spec, "status": status}})
+    (fate,) = lost_pods.fates([old], view)
+    assert (fate.stage, says in fate.says) == (stage, True)
