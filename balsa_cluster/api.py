@@ -34,7 +34,6 @@ _PERMANENT = (
     "failed to convert new object",
     "declared merge key",
     "unknown patch type",
-    "strict setting",
 )
 FAILURES = connection.FAILURES
 

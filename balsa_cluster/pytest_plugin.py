@@ -52,7 +52,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         action="store_true",
         help="one cluster for all workers of pytest-xdist; what tests change in it stays",
     )
-    strict = "refuse the requests that Kubernetes refuses, instead of accepting them with a warning"
+    strict = "start the cluster with --strict, which turns off the differences that only gain speed"
     group.addoption("--balsa-strict", action="store_true", help=strict)
     parser.addini("balsa_strict", strict, type="bool", default=False)
     group.addoption("--balsa-no-restore", action="store_true", help="keep what tests change in the cluster")

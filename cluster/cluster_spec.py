@@ -213,6 +213,9 @@ class ClusterSpec:
         given = (each.partition("=") for each in reversed(self.flags.get(component, [])))
         return next((value for name, _, value in given if name == flag), otherwise)
 
+    def is_strict(self) -> bool:
+        return self.flag_value("apiserver", "--strict", "off") == "on"
+
     def kubernetes_version(self) -> str:
         """Return the release of Kubernetes that the cluster emulates, such as `1.33`."""
         return self.flag_value("apiserver", releases.FLAG, f"1.{releases.UNRECORDED}")

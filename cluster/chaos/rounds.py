@@ -107,7 +107,9 @@ class Rounds:
         with ExitStack() as during:
             if not await asyncio.to_thread(steady.nodes_of, self._cluster, silencing):
                 during.enter_context(strict.switched_on(self._cluster.home.faults))
-            elif any(each.kind in (HTTP, PYTHON, COMMAND) for each in self._plan.checks):
+            elif not self._cluster.spec.is_strict() and any(
+                each.kind in (HTTP, PYTHON, COMMAND) for each in self._plan.checks
+            ):
                 round_.remarks.append(_LENIENT)
             await asyncio.gather(*(self._run_fault(each, round_, review) for each in planned))
             struck = {name for fault in round_.blows for name in fault.struck}

@@ -33,7 +33,7 @@ def arguments(parser: ArgumentParser) -> None:
     parser.add_argument(
         "--strict",
         action="store_true",
-        help="refuse the requests that Kubernetes refuses, instead of accepting them with a warning",
+        help="refuse the fields that the API server's --emulated-version does not know",
     )
     parser.add_argument(
         "program",

@@ -14,6 +14,8 @@ from cluster.errors import ClusterError
 from cluster.home import HOME_VARIABLE, Home
 from cluster.host import description, needs, obstacles, overlaps
 from cluster.lifecycle.progress import Progress
+from cluster.settings.kinds import OFF, ON
+from cluster.settings.table import STRICT
 from cluster.state import images, project_link
 from cluster.supervisor import network
 from cluster.wording import some
@@ -49,6 +51,8 @@ def check(
         _warn(_of_noexec(home), progress)
     except (ClusterError, OSError):  # a machine that is short of something; the start says of what
         return
+    if chosen.get(STRICT.key, STRICT.get(stored) if stored else OFF) == ON:
+        _warn(_of_cgroups(home), progress)
     found = obstacles.find(host)
     if host.without_namespaces and _runs_in_namespaces(home):
         _warn([*obstacles.summary(found), _STILL_RUNS], progress)
@@ -68,6 +72,16 @@ def check(
     elif stored.network == NetworkMode.AUTO and not host.without_network:
         # `up` adapts any other cluster by itself.
         _warn(_MADE_WITHOUT if stored.listen and network.has_loopback_ranges(stored) else (), progress)
+
+
+def _of_cgroups(home: Home) -> Sequence[str]:
+    """Say which limits this machine cannot enforce as Kubernetes does. The other obstacles are always reported."""
+    from cluster.commands.doctor import cgroups
+
+    with suppress(ClusterError, OSError):
+        if (finding := next(cgroups.examine(home.root))).but:
+            return f"--strict cannot remove this difference of the machine: {finding.how}", *finding.but
+    return ()
 
 
 def _of_noexec(home: Home) -> Sequence[str]:

@@ -36,6 +36,7 @@ def _command_line_flags(place: Place) -> tuple[str, ...]:
         f"--cluster-cidr={place.spec.cluster_cidr}",
         f"--disk-directory={place.home.root / DIRECTORY / 'disks'}",
         f"--node-directory={place.home.nodes}",
+        *(["--strict=true"] if place.spec.is_strict() else []),
         *(f"--cluster-network-namespace={each.partition('=')[2]}" for each in place.egress),
     )
 

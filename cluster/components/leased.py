@@ -19,6 +19,7 @@ def flags(place: Place, component: str) -> tuple[str, ...]:
         f"--kubeconfig={pki / component}.kubeconfig",
         "--leader-elect=true",
         f"--leader-elect-identity={place.spec.qualified(place.name)}",
+        *(["--leader-elect-handover=expiry"] if place.spec.is_strict() else []),
         f"--secure-port={place.port}",
         "--bind-address=127.0.0.1",
         f"--tls-cert-file={pki / component}.crt",

@@ -63,6 +63,7 @@ def _command_line_flags(place: Place) -> tuple[str, ...]:
         f"--provider-id={provider_id(name)}",
         f"--port={place.port}",
         *THRESHOLDS,
+        *(["--strict=true"] if place.spec.is_strict() else []),
         f"--tls-cert-file={home.pki / name}.crt",
         f"--tls-private-key-file={home.pki / name}.key",
         f"--client-ca-file={home.pki}/ca.crt",

@@ -228,7 +228,8 @@ STRICT = ComponentFlag(
     choices=(ON, OFF),
     bare=ON,
     default=OFF,
-    help="refuse the requests that Kubernetes refuses, instead of accepting them with a warning",
+    help="turn off the differences from Kubernetes that only gain speed, such as the quick handover, and refuse "
+    "the fields that the chosen --kubernetes-version does not know",
 )
 KUBERNETES_VERSION = KubernetesVersion(
     name="kubernetes-version",

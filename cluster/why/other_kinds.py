@@ -11,7 +11,7 @@ import orjson
 from cluster.why import autoscalers, claims, pods, services, unsupported, volumes, workloads
 from cluster.why.cause import MAX_SHOWN, Cause, grouped
 from cluster.why.world import World, age
-from control_plane.api import differences, meta
+from control_plane.api import meta
 from control_plane.api.meta import Object
 
 MAX_STATUS_CHARS = 200
@@ -60,8 +60,7 @@ def _explain_from_status(world: World, obj: Object, missing_owners: Sequence[Obj
     if good := [each["type"] for each in _conditions(obj) if GOOD.search(each["type"])]:
         shown = dict.fromkeys(each for each in good if each != "ResolvedRefs") or ["resolved"]
         return Cause(about, f"is {' and '.join(shown)}", facts, healthy=True)
-    events = [event for event in world.events(obj) if event.get("reason") != differences.REASON]
-    if any(each.get("type", "Normal") != "Normal" for each in events[:MAX_SHOWN]):
+    if any(each.get("type", "Normal") != "Normal" for each in world.events(obj)[:MAX_SHOWN]):
         return Cause(about, "has warnings, and no condition that says whether they still hold", facts)
     return Cause(about, "exists, and reports no problem", facts, healthy=True)
 

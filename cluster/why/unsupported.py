@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from cluster.why.cause import MAX_SHOWN, Cause
+from cluster.why.cause import Cause
 from cluster.why.world import World
-from control_plane.api import differences, ingress_classes, meta
+from control_plane.api import ingress_classes, meta
 from control_plane.api.meta import Object
 from control_plane.api.pod_templates import TEMPLATES
 from control_plane.api.support import networking, pods, storage, table
@@ -33,34 +33,9 @@ def noted(world: World, resource: str, obj: Object, cause: Cause) -> Cause:
     return replace(cause, facts=(*cause.facts, *facts))
 
 
-def recent_differences(world: World) -> list[str]:
-    """List the warnings about differences from Kubernetes that the Events hold, each with its object."""
-    events = world.all("events") if world.knows("events") else ()
-    lines = sorted({_with_object(event) for event in events if event.get("reason") == differences.REASON})
-    if len(lines) <= MAX_SHOWN:
-        return lines
-    listing = f"kubectl get events -A --field-selector reason={differences.REASON}"
-    return [
-        *lines[:MAX_SHOWN],
-        f"there are {len(lines) - MAX_SHOWN} more such warnings; `{listing}` lists them",
-    ]
-
-
-def _with_object(event: Object) -> str:
-    about = event.get("involvedObject") or {}
-    where = f" in {about['namespace']}" if about.get("namespace") else ""
-    return f"{about.get('kind', '').lower()}/{about.get('name')}{where}: {event.get('message')}"
-
-
 def _unsupported_field_facts(world: World, resource: str, obj: Object) -> Iterator[str]:
     yield from map(str, _unsupported_fields_of(world, resource, obj))
-    if world.knows("events"):
-        yield from (event["message"] for event in world.events(obj, differences.REASON))
-    if resource == "namespaces":
-        yield from recent_differences(world)
-    elif resource == "services":
-        yield from map(str, differences.in_service(obj))
-    elif resource == "pods":
+    if resource == "pods":
         yield from (each["message"] for each in world.events(obj, table.REASON))
     elif resource in _TEMPLATES:
         template = meta.nested(obj, *_TEMPLATES[resource], default={})

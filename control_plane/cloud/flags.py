@@ -99,6 +99,9 @@ def _add_network_flags(parser: Parser) -> None:
 
 
 def _add_period_flags(parser: Parser) -> None:
+    parser.add_bool(
+        "--strict", False, "notice a deleted instance and remove its pods no sooner than Kubernetes"
+    )
     for flag, default, text in (
         ("--node-monitor-period", "2s", "time between two checks of whether the instances of nodes exist"),
         ("--node-status-update-frequency", "5m", "time between two updates of the nodes' addresses"),

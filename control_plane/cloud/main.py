@@ -88,7 +88,9 @@ class _LocalCloud:
         return CloudNodeController(context, self._instances, self._args.node_status_update_frequency)
 
     def node_lifecycle(self, context: Context) -> Controller:
-        return CloudNodeLifecycleController(context, self._instances, self._args.node_monitor_period)
+        return CloudNodeLifecycleController(
+            context, self._instances, self._args.node_monitor_period, self._args.strict
+        )
 
     def service(self, context: Context) -> Controller:
         services = context.informers.informer(SERVICES)

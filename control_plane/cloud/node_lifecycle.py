@@ -3,7 +3,7 @@
 After k8s.io/cloud-provider/controllers/nodelifecycle, but quicker. Upstream asks only about nodes that have fallen
 silent, because a cloud counts its calls, and leaves the pods of a deleted node to the garbage collector, which
 waits for the node to return. Here the cloud is asked about every node of its own, and what it says has been
-deleted does not return: its pods are made elsewhere at once.
+deleted does not return: its pods are made elsewhere at once. With `--strict`, it is as slow as upstream.
 """
 
 from __future__ import annotations
@@ -44,10 +44,13 @@ class CloudNodeLifecycleController(Controller):
     account = "cloud-node-lifecycle-controller"
     workers = 1
 
-    def __init__(self, context: Context, instances: Instances, period_s: float = 1.0) -> None:
+    def __init__(
+        self, context: Context, instances: Instances, period_s: float = 1.0, is_strict: bool = False
+    ) -> None:
         super().__init__(context)
         self._instances = instances
         self._period_s = period_s
+        self._is_strict = is_strict
         self.nodes = self.informer(NODES)
         self.reconcile_each(self.nodes)
         self._departed: dict[str, tuple[Object, float]] = {}  # deleted Nodes, and until when they are kept
@@ -59,6 +62,8 @@ class CloudNodeLifecycleController(Controller):
             return await self._follow_departed(key)
         self._departed.pop(key, None)
         if not self._instances.owns(node):
+            return None
+        if self._is_strict and meta.condition_is_true(node, "Ready") and marked(node, False) is node:
             return None
         try:
             if not await self._instances.exists(node):
@@ -72,7 +77,7 @@ class CloudNodeLifecycleController(Controller):
         return until_tick(self._period_s, self.client.clock.monotonic())
 
     def _node_deleted(self, node: Object) -> None:
-        if self._instances.owns(node):
+        if self._instances.owns(node) and not self._is_strict:
             self._departed[meta.name_of(node)] = node, self.context.now() + DEPARTED_S
             self.enqueue(node)
 
@@ -103,7 +108,8 @@ class CloudNodeLifecycleController(Controller):
                     unmounted = {"metadata": {"uid": meta.uid_of(node)}, "status": {"volumesInUse": None}}
                     await self.client.patch(NODES, name, unmounted, subresource="status")
                 await self.client.delete(NODES, name, uid=meta.uid_of(node))
-        await self._end_pods_on_node(node)  # after the Node, or a DaemonSet would replace its own
+        if not self._is_strict:
+            await self._end_pods_on_node(node)  # after the Node, or a DaemonSet would replace its own
 
     async def _end_pods_on_node(self, node: Object) -> None:
         """Delete the pods of a node whose machine is gone, unless a new Node has taken its name."""

@@ -7,7 +7,7 @@ all pods          manager, static_pods, admission, path_names, sysctls, unsuppor
                   (what needs namespaces), node_shutdown
 one pod           pod_worker runs the loop: pod_observer builds a view, pod_state decides, and pod_ground (volumes
                   and sandbox), start_queue, starter and stopper act. Their rules: pod_spec, restart, rounds
-                  (restart rules), termination, outcome. leniency warns where a kubelet is stricter
+                  (restart rules), termination, outcome
 a container's     container_config, environment, env_file, downward, confinement (security context), run_as, qos,
 configuration     dns, hostnames; resize and resizer change it in place
 API objects       objects and references (ConfigMaps and Secrets), tokens, pod_certificates; volumes/

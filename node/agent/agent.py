@@ -263,7 +263,9 @@ class Agent:
 
     def _host(self) -> Host:
         settings = self._options.settings
-        return Host(settings.name, settings.node_ips, self._runtime.name, settings.minor)
+        return Host(
+            settings.name, settings.node_ips, self._runtime.name, settings.minor, self._options.is_strict
+        )
 
     # ---- health
 

@@ -110,6 +110,11 @@ def parser() -> Parser:
         "give the profile RuntimeDefault to containers that ask for no seccomp profile",
     )
     flags.add_bool(
+        "--strict",
+        False,
+        "probe and stop pods no sooner than a kubelet, and try one endpoint for each connection, like kube-proxy",
+    )
+    flags.add_bool(
         "--quick-stop",
         os.environ.get(QUICK_STOP_VARIABLE, "").lower() not in NO,
         "end a container at once if its first process has no handler for the stop signal, instead of after its "

@@ -18,11 +18,10 @@ from urllib.parse import urlsplit
 from component_base.encodings import durations
 from control_plane.api.errors import quote
 from control_plane.api.meta import Object
-from control_plane.api.register.nodes import CHILDREN_OF_TIMED_OUT_PROBE, OPEN_OUTPUT_OF_PROBE
 from control_plane.api.version import RELEASE
 from node.agent import grpc_health, http_get
 from node.network.interface import Network
-from node.runtime.interface import ExecTimeout, NotFound, Runtime, RuntimeError_
+from node.runtime.interface import OPEN_OUTPUT_S, ExecTimeout, NotFound, Runtime, RuntimeError_
 
 SLACK_S = 1.0  # extra time for an action to report its own timeout
 MAX_OUTPUT_BYTES = 10 * 1024
@@ -53,7 +52,6 @@ class Result:
     output: str
     is_warning: bool = False  # it counts as a success, and is reported
     is_error: bool = False  # the action could not be carried out, so a probe has no result
-    difference: str = ""  # What Kubernetes would have done differently.
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,15 +62,13 @@ class Handlers:
     async def run(self, action: Object, target: Target, timeout_s: float) -> Result:
         """Run the action of a probe or lifecycle hook. What goes wrong is a result, never an exception."""
         try:
-            async with asyncio.timeout(timeout_s + SLACK_S):
+            async with asyncio.timeout(timeout_s + SLACK_S + (OPEN_OUTPUT_S if "exec" in action else 0)):
                 return await self._run(action, target, timeout_s)
-        except (TimeoutError, ExecTimeout) as error:
-            has_children = isinstance(error, ExecTimeout) and error.has_killed_children
+        except (TimeoutError, ExecTimeout):
             command = quote(" ".join(action.get("exec", {}).get("command") or []))
             return Result(
                 False,
                 f"command timed out: {command} timed out after {durations.written_s(timeout_s)}",
-                difference=CHILDREN_OF_TIMED_OUT_PROBE.text if has_children else "",
             )
         except NotFound as error:
             return Result(False, f"container not running: {error}", is_error=True)
@@ -100,9 +96,7 @@ class Handlers:
             stderr = done.stderr[:MAX_OUTPUT_BYTES].decode(errors="replace")
             why = f"command '{' '.join(command)}' exited with {done.exit_code}: {stderr}"
             return Result(False, f"{why}, message: {quote(output)}")
-        return Result(
-            done.exit_code == 0, output, difference=OPEN_OUTPUT_OF_PROBE.text if done.is_output_open else ""
-        )
+        return Result(done.exit_code == 0, output)
 
     async def _run_http_get(self, action: Object, target: Target, timeout_s: float) -> Result:
         url = _url(action, target)

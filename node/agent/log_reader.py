@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import os
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -12,7 +11,7 @@ from functools import lru_cache
 from io import BufferedReader
 from pathlib import Path
 
-from control_plane.api.register.nodes import DAMAGED_LOG_RECORD, SLOW_LOG_FOLLOWER
+from control_plane.api.errors import quote
 from node.agent import cri_log, times
 from node.agent.cri_log import Record
 from node.agent.log_request import LogOptions
@@ -26,13 +25,11 @@ _TIME = re.compile(rb"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d+))?(Z|[+-]\d\d:\d
 IsRunning = Callable[[], Awaitable[bool]]
 
 
-async def read(
-    path: Path, options: LogOptions, is_running: IsRunning, warn: Callable[[str], None] = lambda _: None
-) -> AsyncIterator[bytes]:
+async def read(path: Path, options: LogOptions, is_running: IsRunning) -> AsyncIterator[bytes]:
     """Yield a container's log in chunks, formatted for the client and cut off at `options.limit_bytes`.
-    `warn` is told if a kubelet would return less. Raises OSError if there is no log."""
+    Raises OSError if there is no log."""
     left = options.limit_bytes
-    async for chunk in _read_chunks(path, options, is_running, warn):
+    async for chunk in _read_chunks(path, options, is_running):
         shown = chunk[:left]
         if left is not None:
             left -= len(shown)
@@ -43,17 +40,16 @@ async def read(
         await asyncio.sleep(0)
 
 
-async def _read_chunks(
-    path: Path, options: LogOptions, is_running: IsRunning, warn: Callable[[str], None]
-) -> AsyncIterator[bytes]:
+async def _read_chunks(path: Path, options: LogOptions, is_running: IsRunning) -> AsyncIterator[bytes]:
     view = _View(options)
     file = path.open("rb")
     try:
         asked_end = cri_log.end_of_records(file)
         tail = options.tail_lines
         file.seek(0 if tail is None else cri_log.offset_of_tail(file, tail, asked_end))
-        if _is_at_damaged_record(file):
-            warn(DAMAGED_LOG_RECORD.text)
+        if damaged := _damaged_record(file):  # A kubelet infers the log's format from the first record.
+            yield f"failed to get parse function: unsupported log format: {quote(damaged)}".encode()
+            return
         if not options.follow:
             while (chunk := _some(file, view, asked_end)) is not None:
                 yield chunk
@@ -66,9 +62,7 @@ async def _read_chunks(
             while (chunk := _some(file, view)) is not None:
                 yield chunk
             if is_rotated:
-                finished, file = file, _next_file(path, file)
-                if file is not finished and file.name != str(path):
-                    warn(SLOW_LOG_FOLLOWER.text)
+                file = _next_file(path, file)
                 await asyncio.sleep(0)
             elif running or _was_rotated(path, file):
                 await asyncio.sleep(POLL_S)
@@ -78,11 +72,13 @@ async def _read_chunks(
         file.close()
 
 
-def _is_at_damaged_record(file: BufferedReader) -> bool:
+def _damaged_record(file: BufferedReader) -> str:
+    """Return the next line of a log if it is complete but no record, or else ""."""
     line = file.readline(cri_log.MAX_LINE_BYTES)
     file.seek(-len(line), os.SEEK_CUR)
     record = cri_log.parse(line)
-    return line.endswith(b"\n") and (record is None or _time(record.timestamp) is None)
+    is_damaged = line.endswith(b"\n") and (record is None or _time(record.timestamp) is None)
+    return line.decode(errors="replace") if is_damaged else ""
 
 
 async def _may_be_running(is_running: IsRunning) -> bool:
@@ -167,15 +163,10 @@ def _inode(path: Path) -> int | None:
 
 
 def _next_file(path: Path, finished: BufferedReader) -> BufferedReader:
-    """Open the file that was written after a rotated one, or else the oldest that is left, and close that one."""
-    with contextlib.suppress(FileNotFoundError), contextlib.ExitStack() as unused:
-        following = unused.enter_context(path.open("rb"))  # first, so that no rotation can slip in between
-        rotated = sorted(path.parent.glob(f"{path.name}.*"))
-        inodes, own = [_inode(each) for each in rotated], os.fstat(finished.fileno()).st_ino
-        if later := rotated[inodes.index(own) + 1 :] if own in inodes else rotated:
-            following = later[0].open("rb")
-        else:
-            unused.pop_all()
-        finished.close()
-        return following
-    return finished  # a rotation is under way
+    """Open the current file in place of a rotated one. Like a kubelet, this skips the files in between."""
+    try:
+        current = path.open("rb")
+    except FileNotFoundError:
+        return finished  # a rotation is under way
+    finished.close()
+    return current

@@ -3,12 +3,15 @@ kubelet's."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from control_plane.api.meta import Object
 from node.agent import times
 from node.agent.errors import LogError
+from node.agent.pod_spec import init_containers, is_deleting
+from node.agent.view import has_exited
+from node.runtime.interface import ContainerStatus
 
 STATUS_LISTS = ("containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses")
 
@@ -89,3 +92,18 @@ def _why_no_logs(state: Object) -> str:
 
 def _without_scheme(full: str) -> str:
     return full.partition("://")[2] or full
+
+
+def is_removed(
+    pod: Object, read: ContainerStatus, runs: Sequence[ContainerStatus], has_pod_ended: bool
+) -> bool:
+    """Tell whether a kubelet has removed the container whose log is asked for. `runs` are the pod's containers.
+    The file stays for `balsa logs`."""
+    name = read.config.name
+    is_superseded = any(
+        run.config.name == name and run.config.attempt > read.config.attempt and has_exited(run)
+        for run in runs
+    )
+    if has_pod_ended:
+        return is_superseded or (is_deleting(pod) and bool(pod["metadata"].get("finalizers")))
+    return is_superseded and any(container["name"] == name for container in init_containers(pod))

@@ -23,7 +23,6 @@ from component_base.program import logs, process
 from component_base.program.process import FatalError, Lifecycle
 from control_plane.api import releases, shared_volumes
 from control_plane.api.quantity import ZERO, Quantity, QuantityError, parse
-from control_plane.api.register.nodes import ZERO_EVICTION_THRESHOLD
 from control_plane.client import failover
 from control_plane.client.client import Client
 from node.agent import dns, image_flags, node_size, unsupported
@@ -48,7 +47,7 @@ from node.network.interface import Network
 from node.network.loopback import LoopbackNetwork
 from node.network.netns import NetnsNetwork
 from node.offline import is_offline
-from node.proxy import host_ports
+from node.proxy import host_ports, strict
 from node.runtime import leftovers
 from node.runtime.interface import Mount, Runtime, RuntimeError_
 from node.runtime.process.node_client import NodeLayout
@@ -62,6 +61,7 @@ def main(argv: list[str]) -> int:
 
 
 async def _run(args: argparse.Namespace, lifecycle: Lifecycle, argv: Sequence[str] = ()) -> None:
+    strict.is_always_on = args.strict
     root = Path(args.root_dir).resolve()
     root.mkdir(parents=True, exist_ok=True)
     try:
@@ -181,6 +181,7 @@ def _options(args: argparse.Namespace, root: Path, network: Network, runtime: Ru
         update_interval_s=args.node_status_update_frequency,
         register=args.register_node,
         keep_logs_s=args.ended_logs_max_age,
+        is_strict=args.strict,
         seccomp_default=args.seccomp_default,
         unsafe_sysctls=[each for each in args.allowed_unsafe_sysctls.split(",") if each],
         dns=_dns_settings(args),
@@ -214,7 +215,7 @@ def _host_mounts(args: argparse.Namespace) -> list[HostMount]:
 
 def _eviction_thresholds(args: argparse.Namespace) -> tuple[Threshold, ...]:
     try:
-        thresholds = parse_thresholds(
+        return parse_thresholds(
             args.eviction_hard,
             args.eviction_soft,
             args.eviction_soft_grace_period,
@@ -222,10 +223,6 @@ def _eviction_thresholds(args: argparse.Namespace) -> tuple[Threshold, ...]:
         )
     except (ValueError, argparse.ArgumentTypeError) as error:
         raise FatalError(f"--eviction-…: {error}") from error
-    for threshold in thresholds:
-        if not threshold.amount.units and threshold.amount.fraction is None:
-            log.warning(ZERO_EVICTION_THRESHOLD.text, signal=threshold.signal)
-    return thresholds
 
 
 def _reserved_resources(args: argparse.Namespace) -> dict[str, Quantity]:

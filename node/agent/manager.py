@@ -12,9 +12,7 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from component_base.program import logs
-from control_plane.api import differences
 from control_plane.api.meta import Object
-from control_plane.api.register.nodes import READMITTED_POD
 from node.agent import admission, container_config, path_names, resize, sysctls, unsupported
 from node.agent.errors import Rejected, VolumeError
 from node.agent.parts import Parts
@@ -103,10 +101,10 @@ class PodManager:
         ended = frozenset(each.id for each in found if each.state is SandboxState.NOT_READY)
         worker = PodWorker(self._parts, pod, tuple(each.id for each in found), given, ended)
         if not is_terminal(pod) and not is_deleting(pod):
-            if found:
-                self._warn_unless_admissible(worker.pod)
-            else:
+            if not found:
                 self._admit_or_reject(worker)
+            elif len(ended) == len(found):
+                self._readmit_or_reject(worker)
         self._run(worker)
 
     def updated(self, _old: Object, pod: Object) -> None:
@@ -208,12 +206,13 @@ class PodManager:
         admission.admit(pod, self._node(), others)
         sysctls.check(pod, self._parts.unsafe_sysctls)
 
-    def _warn_unless_admissible(self, pod: Object) -> None:
+    def _readmit_or_reject(self, worker: PodWorker) -> None:
+        """Repeat the admission of a pod that ended with its node. A pod that still runs is not checked again,
+        because Balsa restarts the agent by itself, for an upgrade or a new certificate."""
         try:
-            self._check_fit(pod)
+            self._check_fit(worker.pod)
         except Rejected as rejected:
-            text = READMITTED_POD.warning(reason=rejected)
-            self._parts.warn(pod, differences.REASON, text)
+            worker.reject(rejected)
 
     def _admit_or_reject(self, worker: PodWorker) -> None:
         try:

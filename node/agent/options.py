@@ -27,6 +27,7 @@ class Options:
     update_interval_s: float = 10.0
     register: bool = True
     keep_logs_s: float = ended_logs.KEEP_S
+    is_strict: bool = False  # it takes as long as a kubelet where it could be quicker
     seccomp_default: bool = False  # pods that ask for no profile get RuntimeDefault
     unsafe_sysctls: Sequence[str] = ()  # unsafe sysctls that pods may set on this node
     dns: DnsSettings = field(default_factory=DnsSettings)

@@ -18,7 +18,7 @@ from node.agent.pod_spec import (
     main_containers,
     restart_policy,
 )
-from node.agent.view import Outcome, View, has_exited
+from node.agent.view import Outcome, View, has_exited, has_initialized
 from node.runtime.interface import ContainerState
 
 DEADLINE_MESSAGE = "Pod was active on the node longer than the specified deadline"
@@ -52,7 +52,7 @@ def active_deadline_s(view: View) -> float | None:
 def _init_failed(view: View) -> bool:
     for container in init_containers(view.pod):
         status = view.in_sandbox(container["name"])
-        if is_sidecar(container) or status is None or not has_exited(status) or status.exit_code == 0:
+        if is_sidecar(container) or status is None or not has_exited(status) or has_initialized(status):
             continue
         if container["name"] in view.starting:
             continue

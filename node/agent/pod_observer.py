@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from component_base.program import logs
 from control_plane.api.meta import Object
-from node.agent import container_files, environment, leniency, metrics
+from node.agent import container_files, environment, metrics
 from node.agent.parts import Parts
 from node.agent.pod_spec import find_container, full_name, uid
 from node.network.errors import NetworkError
@@ -92,7 +92,6 @@ class PodObserver:
             words = container_files.last_words(directory, found[1], status) if found else ""
             message = ": ".join(filter(None, (environment.readable(status.message), words)))
             self._ended[status.id] = status.exit_code, status.reason, message
-            leniency.container_ended(self._parts, pod, status)
         exit_code, reason, message = self._ended[status.id]
         return replace(status, exit_code=exit_code, reason=reason, message=message)
 

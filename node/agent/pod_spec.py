@@ -11,6 +11,8 @@ from enum import StrEnum
 
 from control_plane.api.meta import Object
 
+# This is --quick-stop for one pod; a restore sets it on the pods that it ends.
+QUICK_STOP_ANNOTATION = "balsa.dev/quick-stop"
 DEFAULT_GRACE_S = 30
 MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 SOURCE_ANNOTATION = "kubernetes.io/config.source"
@@ -115,6 +117,16 @@ def grace_s(pod: Object) -> int:
     if granted is None:
         granted = pod["spec"].get("terminationGracePeriodSeconds")
     return DEFAULT_GRACE_S if granted is None else int(granted)
+
+
+def stops_quickly(pod: Object) -> bool:
+    return QUICK_STOP_ANNOTATION in (pod["metadata"].get("annotations") or {})
+
+
+def has_acting_post_start(container: Object) -> bool:
+    """Tell whether a container has a postStart hook that runs a command or sends a request, and does not sleep."""
+    hook = (container.get("lifecycle") or {}).get("postStart") or {}
+    return "exec" in hook or "httpGet" in hook
 
 
 def probe_grace_s(pod: Object, probe: Object | None) -> int:

@@ -21,12 +21,15 @@ from control_plane.api.meta import Object
 from node.agent import outcome, resize, restart, rounds, settling, termination
 from node.agent.pod_spec import (
     Role,
+    containers_by_role,
     ephemeral_containers,
+    has_acting_post_start,
     init_containers,
     is_deleting,
     is_sidecar,
     main_containers,
     probe_grace_s,
+    stops_quickly,
 )
 from node.agent.view import (
     Action,
@@ -41,7 +44,9 @@ from node.agent.view import (
     StopContainer,
     View,
     has_exited,
+    has_initialized,
     is_alive,
+    is_running,
 )
 from node.runtime.interface import ContainerState, ContainerStatus
 
@@ -73,6 +78,24 @@ def plan(view: View) -> Plan:
             for container in main_containers(view.pod):
                 _keep_running(step, container, Role.MAIN)
     return Plan(tuple(step.actions), None, step.wake_at_s)
+
+
+def is_stop_held(view: View) -> bool:
+    """Tell whether the pod's stop has to wait for a container's start, which a kubelet does not interrupt.
+
+    Only a strict node waits for a pull or a hook that sleeps. An eviction and a node's shutdown wait for nothing.
+    """
+    if view.kill_at_s is not None or not view.starting or stops_quickly(view.pod):
+        return False
+    decided = outcome.decide(view)
+    if not (termination.is_stopping(view) if decided is None else decided.grace_s is None):
+        return False
+    return view.host.is_strict or any(
+        each["name"] in view.starting
+        and is_running(view.latest(each["name"]))
+        and has_acting_post_start(each)
+        for _, each in containers_by_role(view.pod)
+    )
 
 
 def _ensure_volumes(step: Step) -> bool:
@@ -131,7 +154,7 @@ def _init(step: Step) -> bool:
             _keep_running(step, container, Role.SIDECAR)
             if not begun and not view.is_started(container, status):
                 return False
-        elif begun or (has_exited(status) and status is not None and status.exit_code == 0):
+        elif begun or has_initialized(status):
             continue
         else:
             _keep_running(step, container, Role.INIT)
@@ -204,7 +227,9 @@ def _may_restart(step: Step, container: Object, role: Role, ended: ContainerStat
     view = step.view
     # A container is new if it has not run in this sandbox and round.
     is_new = view.in_sandbox(container["name"]) is None
-    rerun = is_new and (role is Role.INIT or view.is_of_old_round(ended))
+    # In a new sandbox, a kubelet ignores a container's own policy Never, unless the pod has init containers.
+    ignores_policy = container.get("restartPolicy") == "Never" and not init_containers(view.pod)
+    rerun = is_new and (role is Role.INIT or ignores_policy or view.is_of_old_round(ended))
     if not rerun and not restart.wanted(view, container, role, ended):
         return False
     at_s = restart.restart_at_s(view, ended)

@@ -11,6 +11,7 @@ from node.agent.pod_spec import (
     Role,
     containers_by_role,
     ephemeral_containers,
+    has_acting_post_start,
     host_network,
     init_containers,
     is_deleting,
@@ -112,12 +113,22 @@ def _find_container_status(status: Object, container: Object) -> Object | None:
 def _addresses(view: View, old: Object) -> Object:
     """Return the status fields for the pod's IPs. An ended pod keeps showing those that it had."""
     sandbox = view.sandbox
-    ips = list(sandbox.ips) if sandbox else []
+    ips = list(sandbox.ips) if sandbox and (old.get("podIP") or not _awaits_first_hooks(view)) else []
     if host_network(view.pod) and (sandbox or view.outcome is None):
         ips = list(view.host.ips)
     if ips:
         return {"podIP": ips[0], "podIPs": [{"ip": each} for each in ips]}
     return {key: old[key] for key in ("podIP", "podIPs") if old.get(key)}
+
+
+def _awaits_first_hooks(view: View) -> bool:
+    """Tell whether a postStart hook of the pod's first containers has yet to end. A kubelet reports the pod's
+    address only after that."""
+    first = init_containers(view.pod)[:1] or main_containers(view.pod)
+    return any(
+        name in view.starting or (view.latest(name) is None and name not in view.problems)
+        for name in (each["name"] for each in first if has_acting_post_start(each))
+    )
 
 
 def _reason_and_message(view: View, phase: str) -> Object:

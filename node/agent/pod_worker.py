@@ -15,9 +15,8 @@ from contextlib import suppress
 from dataclasses import replace
 
 from component_base.program import logs
-from control_plane.api import differences
 from control_plane.api.meta import Object
-from node.agent import container_files, leniency, metrics, pod_state, pod_status, termination
+from node.agent import container_files, metrics, pod_state, pod_status, termination
 from node.agent.errors import AgentError, Rejected
 from node.agent.image_pulls import Wanted
 from node.agent.outcome import DEADLINE_MESSAGE
@@ -83,7 +82,7 @@ class PodWorker:
             self._probe_failed,
             self._probe_warned,
             self._probe_errored,
-            self._probe_differed,
+            is_strict=parts.host.is_strict,
         )
         self._probes.remember(pod.get("status") or {})
         self._ground = PodGround(parts, self._observer, self.reject)
@@ -99,6 +98,7 @@ class PodWorker:
         ] = {}  # by container name: the ID of one that was stopped to be replaced
         self._started_at_s = parts.clock.wall()
         self._kill_at_s: float | None = None
+        self._kill_grace_s: float | None = None
         self._inherited: frozenset[str] | None = None
         self._has_timer = False
         self.gone = False
@@ -189,15 +189,16 @@ class PodWorker:
 
     async def _sync_once(self) -> float | None:
         view = await self._take_view()
+        if pod_state.is_stop_held(view):
+            return None
         self._probes.sync(view, self._pod_ip(view), termination.is_stopping(view))
         self.resizer.look(view)
         plan = pod_state.plan(view)
         if self.outcome is None and plan.outcome is not None:
             self._set_outcome(plan.outcome)
-            leniency.pod_ends(self._parts, view, plan.outcome)
         if self._kill_at_s is None and (plan.outcome is not None or termination.is_stopping(view)):
             self._kill_at_s = view.now_s
-            leniency.pod_stops(self._parts, view)
+            self._kill_grace_s = termination.grace_of_stop_s(view, plan.outcome)
         if not self.gone:
             old = self._parts.status.current(self.pod)
             new = pod_status.make(view, old)
@@ -240,6 +241,7 @@ class PodWorker:
             volumes_retry_at_s=ground.volumes.retry_at_s,
             outcome=self.outcome,
             kill_at_s=self._kill_at_s,
+            kill_grace_s=self._kill_grace_s,
             gone=self.gone,
             started_at_s=self._started_at_s,
             resizing=self.resizer.state,
@@ -274,7 +276,6 @@ class PodWorker:
                 self._ground.volumes.is_busy = True
                 self._spawn(self._ground.set_up_volumes(self.pod))
             case CreateSandbox():
-                leniency.sandbox_begins(self._parts, view)
                 self._ground.sandbox.is_busy = True
                 self._spawn(self._ground.create_sandbox(self.pod, action.attempt, bool(view.sandboxes)))
             case StopSandbox():
@@ -312,10 +313,6 @@ class PodWorker:
             self._replaced[action.name] = action.container_id
         under_way = self._stops.get(action.container_id)
         if under_way is not None:
-            leniency.stop_shortened(self._parts, self.pod, action.name)
-            if self._stopper.shorten_hook(action):
-                self._stops[action.container_id] = (action.deadline_s, under_way[1])
-                return
             under_way[1].cancel()
         task = self._spawn(self._stop_container(action, self._pod_ip(view)))
         self._stops[action.container_id] = (action.deadline_s, task)
@@ -390,9 +387,6 @@ class PodWorker:
 
     def _probe_warned(self, container: str, kind: Kind, output: str) -> None:
         self._warn("ProbeWarning", f"{kind.label} probe warning: {output}", container)
-
-    def _probe_differed(self, container: str, kind: Kind, difference: str) -> None:
-        self._warn(differences.REASON, f"{kind.label} probe: {difference}", container)
 
     def _warn(self, reason: str, message: str, container: str = "") -> None:
         self._parts.warn(self.pod, reason, message, container)

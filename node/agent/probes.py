@@ -59,7 +59,7 @@ class PodProbes:
         on_failure: OnFailure,
         on_warning: OnFailure = lambda *_: None,
         on_error: OnFailure = lambda *_: None,
-        on_difference: OnFailure = lambda *_: None,
+        is_strict: bool = False,
     ) -> None:
         self._prober = prober
         self._clock = clock
@@ -67,8 +67,7 @@ class PodProbes:
         self._on_failure = on_failure
         self._on_warning = on_warning
         self._on_error = on_error
-        self._on_difference = on_difference
-        self._told_differences: set[tuple[str, Kind, str]] = set()
+        self._is_strict = is_strict
         self._tasks: dict[tuple[str, Kind], asyncio.Task[None]] = {}
         self._hurried: dict[str, asyncio.Event] = {}  # By container ID; each ends a readiness probe's pause.
         self.results: dict[str, Probes] = {}
@@ -137,7 +136,7 @@ class PodProbes:
         early_s = began_s + probe_state.first_at_s(timing, started_s, now_s) - now_s
         next_s = began_s + probe_state.first_counted_at_s(kind, timing, started_s, now_s) - now_s
         # One run comes earlier than a kubelet's, so that a pod is ready sooner. Only its success counts.
-        if kind is not Kind.LIVENESS and early_s < next_s:
+        if kind is not Kind.LIVENESS and early_s < next_s and not self._is_strict:
             await self._clock.sleep(early_s - began_s)
             if (result := await self._prober.run(probe, target, timing.timeout_s)).ok:
                 state = self._count(kind, target, timing, state, result, early_s)
@@ -183,10 +182,6 @@ class PodProbes:
             self._on_failure(name, kind, result.output)
         elif result.is_warning:
             self._on_warning(name, kind, result.output)
-        # Repeats would use up the pod's allowance of Events.
-        if result.difference and (name, kind, result.difference) not in self._told_differences:
-            self._told_differences.add((name, kind, result.difference))
-            self._on_difference(name, kind, result.difference)
         state = probe_state.count(timing, before, result.ok)
         if state.verdict is not before.verdict:
             self._store_result(target.container_id, kind, state.verdict)

@@ -16,7 +16,7 @@ from control_plane.api.meta import Object
 from node.agent import resize, rounds
 from node.agent.pod_spec import Role, find_container, restart_policy
 from node.agent.times import NS_PER_S
-from node.agent.view import BACKOFF_ANNOTATION, View
+from node.agent.view import BACKOFF_ANNOTATION, View, has_initialized
 from node.runtime.interface import ContainerStatus
 
 INITIAL_BACKOFF_S = 10
@@ -26,9 +26,10 @@ RESET_AFTER_S = 600.0
 
 def wanted(view: View, container: Object, role: Role, ended: ContainerStatus) -> bool:
     """Return whether an ended container runs again."""
-    return follows_at_once(view, container, ended) or wants_restart(
-        view.pod, container, role, ended.exit_code
+    exit_code = (
+        1 if role is Role.INIT and not (ended.exit_code or has_initialized(ended)) else ended.exit_code
     )
+    return follows_at_once(view, container, ended) or wants_restart(view.pod, container, role, exit_code)
 
 
 def follows_at_once(view: View, container: Object, ended: ContainerStatus) -> bool:

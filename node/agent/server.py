@@ -28,11 +28,9 @@ from prometheus_client import CONTENT_TYPE_LATEST
 from certs.client_certificates import shown_by_client
 from component_base.program import health
 from component_base.transport import tls_layer
-from control_plane.api import differences
 from control_plane.client.clock import Clock
 from node.agent import (
     cri_log,
-    leniency,
     log_reader,
     log_request,
     machine,
@@ -101,7 +99,7 @@ class KubeletServer:
         app.router.add_get("/stats/summary", self._serve_summary)
         _add_node_logs(app, self._parts.log_root)
         app.router.add_get("/containerLogs/{namespace}/{pod}/{container}", self._serve_logs)
-        StreamingServer(self._manager, self._parts.runtime, self._network, self._parts.warn).add_to(app)
+        StreamingServer(self._manager, self._parts.runtime, self._network).add_to(app)
         self._runner = web.AppRunner(
             app,
             access_log=None,
@@ -205,16 +203,15 @@ class KubeletServer:
         container_id = log_request.container_id(status, pod, container, options.previous)
         with suppress(RuntimeError_):
             found = await runtime.container_status(container_id)
-            if Path(found.log_path).is_file():
-                leniency.log_is_read(self._parts, worker.pod, found, worker.containers, worker.is_released)
-                warn = partial(self._parts.warn, worker.pod, differences.REASON, container=container)
-                return await self._stream_log(request, found, options, warn)
-            return web.Response(text=cri_log.missing_message(found.log_path))
+            if not log_request.is_removed(worker.pod, found, worker.containers, worker.is_released):
+                if Path(found.log_path).is_file():
+                    return await self._stream_log(request, found, options)
+                return web.Response(text=cri_log.missing_message(found.log_path))
         # A kubelet has answered 200 by the time it looks for the log.
         return web.Response(text=f"unable to retrieve container logs for {runtime.name}://{container_id}")
 
     async def _stream_log(
-        self, request: web.Request, status: ContainerStatus, options: LogOptions, warn: Callable[[str], None]
+        self, request: web.Request, status: ContainerStatus, options: LogOptions
     ) -> web.StreamResponse:
         async def is_running() -> bool:
             try:
@@ -226,7 +223,7 @@ class KubeletServer:
         tls_layer.linger(request.transport)
         response = web.StreamResponse(headers={"Content-Type": "text/plain"})
         await response.prepare(request)
-        async for piece in log_reader.read(Path(status.log_path), options, is_running, warn):
+        async for piece in log_reader.read(Path(status.log_path), options, is_running):
             await response.write(piece)
         await response.write_eof()
         return response

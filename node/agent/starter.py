@@ -21,7 +21,6 @@ from node.agent import (
     environment,
     hooks,
     image_pulls,
-    leniency,
     references,
     run_as,
     unsupported,
@@ -31,7 +30,7 @@ from node.agent.handlers import Target
 from node.agent.image_pulls import Wanted
 from node.agent.parts import Parts
 from node.agent.plugins.edits import Edits
-from node.agent.pod_spec import Role, full_name, grace_s, uid
+from node.agent.pod_spec import full_name, grace_s, uid
 from node.agent.stopper import Stopper
 from node.agent.view import Problem, StartContainer, StopContainer
 from node.runtime.interface import (
@@ -54,7 +53,7 @@ IMAGE_BACKOFF_S = 10.0
 CONFIG_RETRY_S = 2.0
 MAX_CONFIG_RETRY_S = 20.0
 MAX_IMAGE_BACKOFF_S = 300.0
-HOOK_TIMEOUT_S = 3600.0  # a postStart hook may take its time; the pod's deletion ends it
+HOOK_TIMEOUT_S = 3600.0  # a postStart hook may take its time
 
 START_ANSWER_TIMEOUT_S = 30.0
 _ENDS_THE_CONTAINER = ("RunContainerError", "PostStartHookError")
@@ -92,18 +91,9 @@ class Starter:
             container_id = await self._create(pod, spec, sandbox, config)
             container_files.link_log(self.parts.log_root, pod, config, container_id)
             await self._start(pod, spec, container_id)
-            leniency.check_image_group(self.parts, pod, config, image)
-            leniency.check_ssh_directory(self.parts, pod, config)
-            if action.role is Role.EPHEMERAL:
-                leniency.check_memory_volumes(self.parts, pod, spec, sandbox)
             if config.security.apparmor:
                 await self._check_confinement(pod, spec, container_id)
-            started_s = self.parts.clock.monotonic()
             await self._post_start(pod, spec, container_id, sandbox)
-            if old is None and before is None:
-                leniency.first_post_start_ended(
-                    self.parts, pod, spec, self.parts.clock.monotonic() - started_s
-                )
         except Failed as failed:
             return self._problem(spec["name"], failed, before)
         except Exception as error:  # an unexpected error must still show in the container's status

@@ -22,7 +22,6 @@ from component_base.program import logs
 from control_plane.api import defaults, pod_references
 from control_plane.api.errors import StatusError, is_already_exists, missing_is_fine
 from control_plane.api.meta import Object
-from control_plane.api.register.nodes import STATIC_POD_WITH_REFERENCES
 from control_plane.client import gvr
 from control_plane.client.client import Client
 from control_plane.client.errors import ClientError
@@ -76,8 +75,6 @@ class StaticPods:
             self._pods[pod_uid] = found[pod_uid]
             try:
                 self._manager.added(found[pod_uid])
-                if _refers_to_api(found[pod_uid]):
-                    log.warning(STATIC_POD_WITH_REFERENCES.warning(), pod=name(found[pod_uid]))
             except _SHAPE_ERRORS as error:  # No API server has validated the fields that admission reads.
                 log.warning("manifest not used", pod=name(found[pod_uid]), error=repr(error))
 
@@ -138,6 +135,8 @@ def decode(document: Object, node_name: str, source: str) -> Object:
     if "name" not in pod["metadata"]:
         raise ValueError("metadata.name is not given")
     defaults.apply("", "v1", "Pod", pod)
+    if _refers_to_api(pod):
+        raise ValueError("static pods may not reference API objects")
     text = orjson.dumps([document, node_name, source], option=orjson.OPT_SORT_KEYS)
     digest = hashlib.sha256(text).hexdigest()[:32]
     meta = pod["metadata"]

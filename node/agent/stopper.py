@@ -11,13 +11,10 @@ from control_plane.api.meta import Object
 from node.agent import hooks
 from node.agent.handlers import SLACK_S, Target
 from node.agent.parts import Parts
-from node.agent.pod_spec import find_container
+from node.agent.pod_spec import find_container, stops_quickly
 from node.agent.termination import MIN_GRACE_S
 from node.agent.view import PrepareStop, StopContainer
 from node.runtime.interface import CreateError, NotFound
-
-# This is --quick-stop for one pod; a restore sets it on the pods that it ends.
-QUICK_STOP_ANNOTATION = "balsa.dev/quick-stop"
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,8 +22,6 @@ class Stopper:
     parts: Parts
     # By container ID; each is set when its preStop hook ends.
     _hooks: dict[str, asyncio.Event] = field(default_factory=dict)
-    # By container ID, for each stop that is running its own preStop hook. Only `shorten_hook` sets their time.
-    _cutoffs: dict[str, asyncio.Timeout] = field(default_factory=dict)
 
     @property
     def prepared(self) -> frozenset[str]:
@@ -51,39 +46,21 @@ class Stopper:
     async def stop(self, pod: Object, action: StopContainer, address: str) -> None:
         """Stop a container, and return when it has ended. `action.run_pre_stop` is False if the preStop hook
         has already begun, or if only the grace period of an earlier stop got shorter."""
-        cutoff = asyncio.timeout(None)
         if action.run_pre_stop:
             self.parts.tell(pod, "Killing", action.message, action.name)
-            self._cutoffs[action.container_id] = cutoff
-            try:
-                with suppress(TimeoutError):
-                    async with cutoff:
-                        await self._run_pre_stop_hook(pod, action, address)
-            finally:
-                del self._cutoffs[action.container_id]
+            await self._run_pre_stop_hook(pod, action, address)
         elif action.container_id in self._hooks:
             await self._wait_for_hook(action)
         left_s = max(action.deadline_s - self.parts.clock.wall(), MIN_GRACE_S)
-        if (cutoff_s := cutoff.when()) is not None:
-            left_s = max(cutoff_s - asyncio.get_running_loop().time(), MIN_GRACE_S)
         with suppress(NotFound):
             await self.signal(pod, action.container_id, action.name, left_s)
-
-    def shorten_hook(self, action: StopContainer) -> bool:
-        """Give an earlier deadline to a stop that is still running its preStop hook. Return False if there is no
-        such stop, or if the new grace period leaves no time for a hook."""
-        cutoff = self._cutoffs.get(action.container_id)
-        if cutoff is None or cutoff.expired() or action.hook_s is not None:
-            return False
-        cutoff.reschedule(asyncio.get_running_loop().time() + action.deadline_s - self.parts.clock.wall())
-        return True
 
     async def signal(self, pod: Object, container_id: str, name: str, grace_s: float) -> None:
         """Send a container its stop signal, and return when it has ended. If its image names a signal that
         does not exist, kill it."""
         runtime = self.parts.runtime
         try:
-            if QUICK_STOP_ANNOTATION in (pod["metadata"].get("annotations") or {}):
+            if stops_quickly(pod):
                 await runtime.stop_container(container_id, grace_s, quick=True)
             else:
                 await runtime.stop_container(container_id, grace_s)

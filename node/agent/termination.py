@@ -1,14 +1,17 @@
 """How a pod is stopped, pure: main containers together, then sidecars in reverse order, then the sandbox.
 
-The grace period is the pod's as a whole, counted from the moment its stop began. It can only shrink: a
-second deletion with a shorter grace moves the deadline forward, and stops under way are told. Sidecars wait
+The grace period is the pod's as a whole, counted from the moment its stop began. As on a kubelet, a
+second deletion does not shorten it, unless the pod has the annotation for a quick stop. Sidecars wait
 for what they serve until the deadline; a container always gets MIN_GRACE_S between SIGTERM and SIGKILL. All
 preStop hooks begin at once, those of sidecars too, so that a proxy can drain while its clients end.
 """
 
 from __future__ import annotations
 
-from node.agent.pod_spec import grace_s, is_deleting, main_containers, sidecars
+from dataclasses import replace
+
+from node.agent.outcome import DEADLINE_MESSAGE
+from node.agent.pod_spec import grace_s, is_deleting, main_containers, sidecars, stops_quickly
 from node.agent.view import (
     Action,
     Finish,
@@ -30,8 +33,10 @@ _SLACK_S = 0.5  # deadlines closer than this are the same
 
 def plan(view: View, outcome: Outcome | None) -> Plan:
     began_s = view.now_s if view.kill_at_s is None else view.kill_at_s
-    deadline_s = began_s + max(_grace_s(view, outcome), _SHORTEST_GRACE_S)
+    deadline_s = began_s + max(grace_of_stop_s(view, outcome), _SHORTEST_GRACE_S)
     actions, wake_at_s = _plan_stops(view, deadline_s)
+    if _skips_pre_stop(view, outcome):
+        actions = [_without_pre_stop(each, view.now_s) for each in actions]
     alive = [each for each in view.containers if is_alive(each)]
     if not alive and not view.starting and not view.stopping and not view.sandbox_busy:
         ready = [each.id for each in view.sandboxes if each.state is SandboxState.READY]
@@ -42,8 +47,23 @@ def plan(view: View, outcome: Outcome | None) -> Plan:
     return Plan(tuple(actions), outcome, wake_at_s)
 
 
-def _grace_s(view: View, outcome: Outcome | None) -> float:
+def _skips_pre_stop(view: View, outcome: Outcome | None) -> bool:
+    """Tell whether a pod without a grace period ends by itself. Only for a deletion or an eviction does a kubelet
+    raise that to a second."""
+    ends_by_itself = outcome is not None and outcome.message in ("", DEADLINE_MESSAGE)
+    return ends_by_itself and not (grace_s(view.pod) or is_deleting(view.pod) or view.gone)
+
+
+def _without_pre_stop(action: Action, now_s: float) -> Action:
+    if isinstance(action, PrepareStop):
+        return replace(action, deadline_s=now_s)
+    return replace(action, hook_s=0.0) if isinstance(action, StopContainer) else action
+
+
+def grace_of_stop_s(view: View, outcome: Outcome | None) -> float:
     """Return the pod's grace period. An eviction's replaces the pod's own, but a deletion can shorten it."""
+    if view.kill_grace_s is not None and not stops_quickly(view.pod):
+        return view.kill_grace_s
     if outcome is None or outcome.grace_s is None:
         return grace_s(view.pod)
     return min(outcome.grace_s, grace_s(view.pod)) if is_deleting(view.pod) else outcome.grace_s
@@ -77,7 +97,7 @@ def _plan_pre_stop(view: View, status: ContainerStatus, deadline_s: float) -> li
 def _stop(view: View, status: ContainerStatus, deadline_s: float) -> list[Action]:
     due_s = max(deadline_s, view.now_s + MIN_GRACE_S)
     current = view.stopping.get(status.id)
-    if current is not None and current <= due_s + _SLACK_S:
+    if current is not None and (current <= due_s + _SLACK_S or not stops_quickly(view.pod)):
         return []
     name = status.config.name
     is_first = current is None and status.id not in view.prepared

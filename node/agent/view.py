@@ -77,6 +77,7 @@ class Host:
     ips: tuple[str, ...]
     runtime_name: str = "process"
     minor: int = MINOR  # the minor version of Kubernetes that the node emulates
+    is_strict: bool = False  # The node takes as long as a kubelet where it could be quicker.
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +99,7 @@ class View:
     volumes_retry_at_s: float = 0.0
     outcome: Outcome | None = None
     kill_at_s: float | None = None  # when the pod's stop began, once it has
+    kill_grace_s: float | None = None  # the grace period with which the pod's stop began
     gone: bool = False  # the pod is no longer in the API
     started_at_s: float | None = None  # when this node took the pod
     ended_with_node: frozenset[str] = frozenset()  # sandboxes that were dead when the agent came back
@@ -202,6 +204,13 @@ def is_alive(status: ContainerStatus) -> bool:
 
 def has_exited(status: ContainerStatus | None) -> bool:
     return status is not None and status.state is ContainerState.EXITED
+
+
+def has_initialized(status: ContainerStatus | None) -> bool:
+    """Tell whether an init container has succeeded. It has not if any of its processes ran out of memory."""
+    return (
+        status is not None and has_exited(status) and status.exit_code == 0 and status.reason != "OOMKilled"
+    )
 
 
 @dataclass(frozen=True, slots=True)

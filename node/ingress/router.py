@@ -10,7 +10,6 @@ from dataclasses import replace
 from functools import partial
 from urllib.parse import quote
 
-from control_plane.api.register.nodes import ADDED_CONTENT_LENGTH
 from node.ingress import cors
 from node.ingress.proxy.exchange import Forward
 from node.ingress.proxy.interface import Answer, Entrance, ListenerKey, PlainPlan
@@ -31,7 +30,6 @@ from node.proxy.balancer import Balancer
 
 ANSWER_TIMEOUT_S = 300.0
 WELL_KNOWN = {"http": 80, "https": 443}
-_ADDED_LENGTH = f'299 - "{ADDED_CONTENT_LENGTH.text}"'
 _ACME = "/.well-known/acme-challenge/"  # this path is requested before there is a certificate
 
 
@@ -126,8 +124,6 @@ class Router:
         client_host = (route.like_nginx and request.overridden_host) or request.authority
         authority, target, lines = client_host, request.target, request.lines
         answer_changes: list[HeaderChanges] = []
-        if route.like_nginx and request.omits_length and not request.length and not destination.http2:
-            answer_changes.append(HeaderChanges(add=(("Warning", _ADDED_LENGTH),)))
         mirrors: tuple[Destination, ...] = ()
         for changes in (route.changes, destination.changes):
             if changes is None or changes is NO_CHANGES:

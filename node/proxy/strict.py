@@ -1,8 +1,8 @@
-"""The switch by which `balsa chaos` makes the userspace proxy try one endpoint for each connection, as kube-proxy
-does.
+"""The switch by which `--strict` and `balsa chaos` make the userspace proxy try one endpoint for each connection,
+as kube-proxy does.
 
-The switch is a shared lock on the directory of the cluster's faults, so it ends with whoever holds it. A proxy
-tests the lock only after an endpoint has failed.
+For `balsa chaos`, it is a shared lock on the directory of the cluster's faults, so it ends with whoever holds it. A
+proxy tests the lock only after an endpoint has failed.
 """
 
 from __future__ import annotations
@@ -19,6 +19,8 @@ from component_base.program import faults
 _FLOCK = struct.Struct("hhqqi4x")  # type, whence, start, length, PID
 _F_OFD_GETLK, _F_OFD_SETLK = 36, 37  # a Python that was built against an old glibc has no names for them
 
+is_always_on = False  # The node agent's flag --strict sets this.
+
 
 @contextmanager
 def switched_on(directory: Path) -> Iterator[None]:
@@ -31,8 +33,9 @@ def switched_on(directory: Path) -> Iterator[None]:
 
 
 def is_on() -> bool:
-    """Return whether `balsa chaos` has asked the userspace proxy to try only one endpoint for each
-    connection, as kube-proxy does."""
+    """Return whether the userspace proxy has to try only one endpoint for each connection."""
+    if is_always_on:
+        return True
     if faults.directory is not None:
         with suppress(OSError), _open_directory(faults.directory) as descriptor:
             held = fcntl.fcntl(descriptor, _F_OFD_GETLK, _FLOCK.pack(fcntl.F_WRLCK, 0, 0, 0, 0))

@@ -2,7 +2,7 @@
 
 A backend that refuses is passed over for the next one; when all refuse, the client gets a reset. One that is
 silent, as those of a lost node are, is passed over too, and gets its full time only when no other answers.
-While `balsa chaos` has made the proxy strict, no backend is passed over.
+While the proxy is strict (strict.py), no backend is passed over.
 """
 
 from __future__ import annotations

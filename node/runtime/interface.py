@@ -7,12 +7,14 @@ Containers and sandboxes outlive the agent: after a restart `list_*` and `*_stat
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Protocol
 
 from node.images.interface import NOBODY, HeldImage, PullRequest
+
+OPEN_OUTPUT_S = 120.0  # how long after a command's timeout a kubelet still waits for the end of its output
 
 
 class RuntimeError_(Exception):
@@ -68,9 +70,7 @@ class BelowUsage(UpdateError):
 
 
 class ExecTimeout(RuntimeError_):
-    def __init__(self, *args: object, has_killed_children: bool = False) -> None:
-        super().__init__(*args)
-        self.has_killed_children = has_killed_children
+    """A command has not ended in time."""
 
 
 class SandboxState(StrEnum):
@@ -252,7 +252,6 @@ class ImageStatus:
     is_local: bool = False
     instead: str = ""  # why its containers run this machine's programs, in place of the image's
     pulled_with: tuple[str, ...] = ()  # fingerprints of pull secrets; a pod without one must ask the registry
-    changes_group: bool = False  # The runtime follows a group in `USER` that is not the user's own.
 
 
 @dataclass(frozen=True, slots=True)
@@ -266,7 +265,6 @@ class ExecResult:
     stdout: bytes
     stderr: bytes
     exit_code: int
-    is_output_open: bool = False  # The command's children still held its output at the timeout.
 
 
 @dataclass(frozen=True, slots=True)
@@ -294,7 +292,6 @@ class Streams:
     stderr: Sink | None = None
     tty: bool = False
     sizes: AsyncIterator[TerminalSize] | None = None
-    on_replay: Callable[[], None] | None = None  # Called if an attach gets lines that were written before it.
 
 
 @dataclass(frozen=True, slots=True)

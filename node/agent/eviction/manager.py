@@ -13,8 +13,6 @@ from pathlib import Path
 
 from component_base.program import logs
 from component_base.program.ticks import until_tick
-from control_plane.api import differences
-from control_plane.api.register.nodes import UNSTARTED_POD_UNDER_PRESSURE
 from node.agent import metrics, pod_spec
 from node.agent.eviction import ranking, usage
 from node.agent.eviction.pressure import Observations, Pressure, Verdict, is_met
@@ -117,16 +115,19 @@ class EvictionManager:
         evicted.
         """
         verdict, observations = self.look()
-        active = {uid(each.pod): each for each in self._workers() if each.occupies and _has_run(each)}
-        evicted = await self._beyond_their_limits(active)
+        active = {uid(each.pod): each for each in self._workers() if each.occupies}
+        started = {key: each for key, each in active.items() if _has_run(each)}
+        evicted = await self._beyond_their_limits(started)
         if evicted or not verdict.to_reclaim:
             return evicted
         threshold = verdict.to_reclaim[0]
         self._warn_node("EvictionThresholdMet", f"Attempting to reclaim {RESOURCE_OF[threshold.signal]}")
         if await self._is_relieved_without_pods(threshold):
             return []
-        self._warn_spared_pods(RESOURCE_OF[threshold.signal])
-        for use in ranking.rank(await self._measure_pods(active.values()), RESOURCE_OF[threshold.signal]):
+        # As on a kubelet, the pods that have no usage yet come first.
+        unstarted = [PodUse(each.pod) for key, each in active.items() if key not in started]
+        measured = ranking.rank(await self._measure_pods(started.values()), RESOURCE_OF[threshold.signal])
+        for use in (*sorted(unstarted, key=lambda each: ranking.priority(each.pod)), *measured):
             if not ranking.is_critical(use.pod):
                 worker = active[uid(use.pod)]
                 notes = ranking.event_annotations(use, RESOURCE_OF[threshold.signal])
@@ -135,12 +136,6 @@ class EvictionManager:
                 return [worker]
         log.warning("nothing can be evicted", signal=threshold.signal)
         return []
-
-    def _warn_spared_pods(self, resource: str) -> None:
-        for worker in self._workers():
-            if worker.occupies and not _has_run(worker) and not ranking.is_critical(worker.pod):
-                text = UNSTARTED_POD_UNDER_PRESSURE.warning(resource=resource)
-                self._parts.warn(worker.pod, differences.REASON, text)
 
     async def _is_relieved_without_pods(self, threshold: Threshold) -> bool:
         """Remove unused images if a disk is short, and return whether no threshold is met afterwards."""

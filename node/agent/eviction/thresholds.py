@@ -89,6 +89,9 @@ def hard_amount(thresholds: Sequence[Threshold], signal: str, capacity: int) -> 
 def _statements(text: str) -> list[tuple[str, Amount]]:
     """Parse eviction thresholds of the form `signal<amount`. As in the kubelet, 0% and 100% switch one off."""
     found = [(signal, _parse_amount(signal, value)) for signal, value in _parse_signal_pairs(text, "<")]
+    for signal, amount in found:
+        if amount == Amount():
+            raise ValueError(f"eviction threshold {signal} must be positive; 0% switches it off")
     return [(signal, amount) for signal, amount in found if amount.fraction not in (0.0, 1.0)]
 
 

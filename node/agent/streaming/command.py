@@ -99,15 +99,19 @@ async def outcome_of(run: Run, streams: Streams, what: str) -> Outcome:
         return Outcome(problem=f"{what}: {error}")
 
 
-async def attended(run: Run, streams: Streams, what: str, connection_ended: asyncio.Event) -> Outcome | None:
+async def attended(
+    run: Run, streams: Streams, what: str, connection_ended: asyncio.Event, is_exec: bool
+) -> Outcome | None:
     """Run a command for a client and return its outcome, or None if it was ended because the client had left.
 
-    Without stdin it ends with its client. Otherwise it gets all input first. If there was any, it may finish as in
-    Kubernetes, unless it has a terminal, on which input has no end.
+    An exec may finish, as in Kubernetes, unless it has a terminal, on which input has no end. An attachment without
+    stdin ends with its client. Otherwise all input is delivered first.
     """
     departure = Departure(connection_ended)
 
     async def grace() -> None:
+        if is_exec and not streams.tty:
+            await asyncio.Future()
         if streams.stdin is None:
             return
         await departure.input_taken.wait()

@@ -105,7 +105,7 @@ class _Command:
             tty=self._options.tty,
             sizes=terminal_sizes(resize) if resize else None,
         )
-        outcome = await attended(run, ends, what, self.connection_ended)
+        outcome = await attended(run, ends, what, self.connection_ended, bool(self._options.command))
         for kind in streams.keys() & {"stdin", "resize"}:  # a client may read only when it has sent all
             await streams[kind].discard()
         if outcome is None:

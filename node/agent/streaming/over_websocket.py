@@ -45,7 +45,7 @@ async def serve(request: web.Request, options: Options, run: Run, what: str) -> 
             await channels.write(
                 _first_output_channel(options), b""
             )  # tells the client that the connection stands
-        outcome = await attended(run, streams, what, channels.ended)
+        outcome = await attended(run, streams, what, channels.ended, bool(options.command))
         stdin.discard()
         if outcome is not None and (encoded := outcome.encode(channels.codec.version)):
             await channels.write(Channel.ERROR, encoded)

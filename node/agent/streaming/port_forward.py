@@ -19,7 +19,6 @@ from dataclasses import dataclass, field
 
 from aiohttp import WSCloseCode, web
 
-from control_plane.api.register.nodes import HALF_CLOSED_FORWARD
 from control_plane.client.streams import handshake
 from control_plane.client.streams.duplex import Duplex
 from control_plane.client.streams.errors import StreamReset
@@ -34,9 +33,7 @@ from node.agent.streaming.port_relay import Local, Relay
 MAX_PORTS = 100  # the most ports in one request over channels
 PAIR_TIMEOUT_S = 30.0  # the longest wait between the two streams of a connection
 MAX_PORT = 65535
-SILENCE_S = (
-    1.0  # over channels, a connection that the pod has ended is over when the client is silent for so long
-)
+LAST_INPUT_S = 1.0  # over channels, how long a connection lasts after the pod has ended its side
 # Clients that offer v5 do not mean it for port forwarding.
 CHANNEL_PROTOCOLS = (
     "v4.channel.k8s.io",
@@ -46,16 +43,14 @@ CHANNEL_PROTOCOLS = (
 Dial = Callable[[int], Awaitable[socket.socket]]
 
 
-async def serve(
-    request: web.Request, pod: str, dial: Dial, warn: Callable[[str], None] = lambda _: None
-) -> web.StreamResponse:
+async def serve(request: web.Request, pod: str, dial: Dial) -> web.StreamResponse:
     """Serve port forwarding in the protocol that the client offers. Raises NotAnUpgrade, BadOptions."""
     if handshake.upgrade_of(request.headers) != "websocket":
         return await _serve_over_spdy(request, pod, dial)
     offers = handshake.offered(request.headers.getall(handshake.WEBSOCKET_PROTOCOL, []))
     if handshake.TUNNELED_PORT_FORWARD in offers:
         return await _serve_over_websocket(request, pod, dial)
-    return await _serve_over_channels(request, pod, dial, warn)
+    return await _serve_over_channels(request, pod, dial)
 
 
 async def _serve_over_spdy(request: web.Request, pod: str, dial: Dial) -> web.StreamResponse:
@@ -225,9 +220,7 @@ async def forward(local: Local, port: int, pod: str, dial: Dial, ended: asyncio.
 # ---- over channels
 
 
-async def _serve_over_channels(
-    request: web.Request, pod: str, dial: Dial, warn: Callable[[str], None]
-) -> web.StreamResponse:
+async def _serve_over_channels(request: web.Request, pod: str, dial: Dial) -> web.StreamResponse:
     ports = [
         _parse_port(text) for value in request.query.getall("port", []) for text in value.split(",") if text
     ]
@@ -236,7 +229,7 @@ async def _serve_over_channels(
     if len(ports) > MAX_PORTS:
         raise BadOptions(f"at most {MAX_PORTS} ports")
     channels = await Channels.accept(request, CHANNEL_PROTOCOLS)
-    connections = [_ChannelConnection(channels, index, warn) for index in range(len(ports))]
+    connections = [_ChannelConnection(channels, index) for index in range(len(ports))]
 
     async def all_ports() -> None:
         with contextlib.suppress(ConnectionError):  # the client may have sent all and left already
@@ -251,13 +244,10 @@ async def _serve_over_channels(
 
 
 class _ChannelConnection:
-    def __init__(self, channels: Channels, index: int, warn: Callable[[str], None]) -> None:
-        self._warn = warn
-        self._warn_after_s: float | None = None
+    def __init__(self, channels: Channels, index: int) -> None:
         self._channels = channels
         self._data, self._error = 2 * index, 2 * index + 1
         self._input = channels.input(self._data)
-        self._waiting_since_s: float | None = None  # None while input is being delivered
 
     async def announce(self, port: int) -> None:
         """Send the forwarded port's number, little endian, as the first message on its data and error
@@ -273,29 +263,16 @@ class _ChannelConnection:
                 await self._channels.write(self._error, problem.encode())
 
     async def read(self) -> bytes:
-        self._waiting_since_s = asyncio.get_running_loop().time()
-        data = await self._input.read()
-        self._waiting_since_s = None
-        if data and self._warn_after_s is not None and asyncio.get_running_loop().time() > self._warn_after_s:
-            self._warn_after_s = None
-            self._warn(HALF_CLOSED_FORWARD.text)
-        return data
+        return await self._input.read()
 
     async def write(self, data: bytes) -> None:
         await self._channels.write(self._data, data)
 
     async def end(self) -> None:
-        """End the input too, once the client is silent. The protocol has no half-close, so the client would
-        otherwise wait forever.
-        """
-        self._warn_after_s = asyncio.get_running_loop().time() + SILENCE_S
-        while not self._channels.ended.is_set():
-            before_s = self._waiting_since_s
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(SILENCE_S):
-                    await self._channels.ended.wait()
-            if before_s is not None and before_s == self._waiting_since_s:
-                break
+        """End the input too, a second later, as containerd does. The protocol has no half-close."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(LAST_INPUT_S):
+                await self._channels.ended.wait()
         self._input.end()
 
     async def reset(self) -> None: ...

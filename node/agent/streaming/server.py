@@ -14,15 +14,10 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Awaitable, Callable
-from dataclasses import replace
-from functools import partial
 
 from aiohttp import web
 
 from component_base.transport import tls_layer
-from control_plane.api import differences
-from control_plane.api.meta import Object
-from control_plane.api.register.nodes import EARLIER_OUTPUT_ON_ATTACH, EXEC_WITHOUT_CLIENT
 from control_plane.client.streams import handshake
 from control_plane.client.streams.errors import NotAnUpgrade
 from control_plane.client.streams.takeover import Taken
@@ -45,15 +40,7 @@ class _Absent(Exception):
 
 
 class StreamingServer:
-    def __init__(
-        self,
-        manager: PodManager,
-        runtime: Runtime,
-        network: Network,
-        warn: Callable[[Object, str, str], None] = lambda *_: None,
-    ) -> None:
-        """Set up the handlers. `warn` records a Warning Event, given a pod, a reason and a message."""
-        self._warn = warn
+    def __init__(self, manager: PodManager, runtime: Runtime, network: Network) -> None:
         self._manager = manager
         self._runtime = runtime
         self._network = network
@@ -108,25 +95,17 @@ class StreamingServer:
         options = Options.parse(request.query, request.query.getall("command", []))
         if not options.command:
             raise BadOptions("no command given")
-        pod = self._find_pod(request)
         container_id = await self._container(request)
         if not container_id:
             raise _Absent(500, f'container not found ("{request.match_info["container"]}")')
 
         async def run(streams: Streams) -> int:
-            try:
-                return await self._runtime.exec(container_id, options.command, streams)
-            except asyncio.CancelledError:
-                if self._runtime.name == "process":  # Other runtimes send no signal.
-                    self._warn(pod, differences.REASON, EXEC_WITHOUT_CLIENT.text)
-                raise
+            return await self._runtime.exec(container_id, options.command, streams)
 
         return await _upgrade_and_run(request, options, run, "error executing command in container")
 
     async def _serve_attach(self, request: web.Request) -> web.StreamResponse:
         options = Options.parse(request.query, ())
-        text = EARLIER_OUTPUT_ON_ATTACH.text
-        on_replay = partial(self._warn, self._find_pod(request), differences.REASON, text)
         container_id = await self._container(request)
         if not container_id:
             names = request.match_info
@@ -134,7 +113,7 @@ class StreamingServer:
             raise _Absent(500, why)
 
         async def run(streams: Streams) -> int:
-            await self._runtime.attach(container_id, replace(streams, on_replay=on_replay))
+            await self._runtime.attach(container_id, streams)
             return 0
 
         return await _upgrade_and_run(request, options, run, "error attaching to container")
@@ -155,9 +134,7 @@ class StreamingServer:
 
         if handshake.upgrade_of(request.headers) not in ("websocket", handshake.SPDY.lower()):
             raise BadOptions("Upgrade request required")
-        return await port_forward.serve(
-            request, full_name(pod), dial, partial(self._warn, pod, differences.REASON)
-        )
+        return await port_forward.serve(request, full_name(pod), dial)
 
     # ---- finding the target
 

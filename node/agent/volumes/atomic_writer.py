@@ -27,7 +27,7 @@ _NEW_DATA = "..data_tmp"
 def write(volume: Path, payload: Payload, group: int | None = None) -> bool:
     """Replace the volume's content with `payload`, and return whether it changed."""
     volume.mkdir(parents=True, exist_ok=True)
-    _give(volume, None, group)
+    _give(volume, None, group, 0o1777 if volume.is_mount() else 0o777)  # the modes of a kubelet's volumes
     link = volume / _DATA
     current = volume / link.readlink() if link.is_symlink() else None
     if current is not None and current.is_dir() and _matches_payload(current, payload, group):
@@ -87,13 +87,13 @@ def _write_payload(directory: Path, payload: Payload, group: int | None) -> None
             _give(each, None, group)
 
 
-def _give(path: Path, user: int | None, group: int | None) -> None:
+def _give(path: Path, user: int | None, group: int | None, mode: int = 0o755) -> None:
     """Set the path's owner and group, and a directory's mode. Without the right to chown keep the owner, since
     the files and the pod's processes then all belong to the agent's user."""
     if ownership.may_chown():
         os.chown(path, -1 if user is None else user, -1 if group is None else group)
     if path.is_dir():  # set the mode explicitly, whatever the agent's umask
-        path.chmod(0o755 if group is None else 0o2755)
+        path.chmod(mode if group is None else mode | ownership.SETGID)
 
 
 def _show(volume: Path, payload: Payload) -> None:

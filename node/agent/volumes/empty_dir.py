@@ -14,7 +14,6 @@ from control_plane.api.meta import Object
 from control_plane.api.quantity import parse
 from node.agent import qos
 from node.agent.errors import VolumeError
-from node.agent.pod_spec import containers_by_role
 from node.agent.volumes import cleanup, ownership
 from node.agent.volumes.interface import Request, Services, Volume
 from node.runtime.interface import MemoryVolume
@@ -51,15 +50,11 @@ def in_memory(pod: Object, pod_directory: Path, memory_bytes: int) -> list[Memor
     """Return the pod's emptyDir volumes that its sandbox keeps in memory. The size of each is the smallest of its
     own limit, the pod's limit, and the node's memory.
     """
-    mounts = [
-        each for _, container in containers_by_role(pod) for each in container.get("volumeMounts") or []
-    ]
-    used = {each["name"] for each in mounts}
     group = int((pod["spec"].get("securityContext") or {}).get("fsGroup") or 0)
     made = []
     for volume in pod["spec"].get("volumes") or []:
         source = volume.get("emptyDir") or {}
-        if source.get("medium") == "Memory" and volume["name"] in used:
+        if source.get("medium") == "Memory":
             path = pod_directory / "volumes" / PLUGIN.directory / volume["name"]
             sizes = [memory_bytes, qos.memory_limit_bytes(pod), parse(source.get("sizeLimit") or 0).value()]
             size = min((each for each in sizes if each > 0), default=0)

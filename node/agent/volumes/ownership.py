@@ -17,7 +17,7 @@ from typing import TypeGuard
 
 from control_plane.api.meta import Object
 from node import linux
-from node.agent.pod_spec import init_containers, main_containers
+from node.agent.pod_spec import containers_by_role
 
 SETGID = 0o2000
 OF_FILE, OF_DIRECTORY = 0o660, 0o770 | SETGID  # the mode bits that are added
@@ -50,7 +50,7 @@ def group_of(pod: Object) -> int | None:
 def user_of(pod: Object) -> int | None:
     """Return the one user that all containers run as, if the pod names one."""
     whole = pod["spec"].get("securityContext") or {}
-    containers = [*init_containers(pod), *main_containers(pod)]
+    containers = [each for _, each in containers_by_role(pod)]
     users = {
         (each.get("securityContext") or {}).get("runAsUser", whole.get("runAsUser")) for each in containers
     }

@@ -5,15 +5,11 @@ The token is renewed at 80 % of its life: `renew_at_s` says when this volume wan
 
 from __future__ import annotations
 
-import stat
 from pathlib import Path
 
-from control_plane.api import differences
 from control_plane.api.errors import StatusError
-from control_plane.api.register.nodes import OWNER_OF_RENEWED_TOKEN
 from control_plane.client.errors import ClientError
 from node.agent.errors import VolumeError
-from node.agent.pod_spec import ephemeral_containers
 from node.agent.tokens import DEFAULT_LIFE_S, Token
 from node.agent.volumes import memory, ownership, payload, renewal, sources, trust_bundle
 from node.agent.volumes.interface import Request, Services, Volume
@@ -80,20 +76,7 @@ async def _project_token(request: Request, source: dict[str, object], mode: int)
     life_s = int(str(source.get("expirationSeconds") or DEFAULT_LIFE_S))
     token = await request.services.token(request.pod, audience, life_s)
     path = payload.clean(str(source["path"]))
-    _warn_if_unreadable_on_kubelet(request, mode)
     return {path: _secret_file(request, token.value.encode(), mode)}, token
-
-
-def _warn_if_unreadable_on_kubelet(request: Request, mode: int) -> None:
-    """A kubelet gives a renewed token to root once an ephemeral container has another user than the pod."""
-    pod = request.pod
-    if mode & stat.S_IROTH or ownership.group_of(pod) is not None or not (user := ownership.user_of(pod)):
-        return
-    default = (pod["spec"].get("securityContext") or {}).get("runAsUser")
-    contexts = (container.get("securityContext") or {} for container in ephemeral_containers(pod))
-    if any(context.get("runAsUser", default) != user for context in contexts):
-        text = OWNER_OF_RENEWED_TOKEN.warning(volume=request.volume["name"])
-        request.services.warn(pod, differences.REASON, text)
 
 
 async def _project_certificate(

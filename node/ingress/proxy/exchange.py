@@ -28,7 +28,6 @@ from component_base.transport.http_syntax import (
     split_response,
 )
 from control_plane.api import native
-from control_plane.api.register.nodes import REQUEST_SENT_IN_CHUNKS, STREAMED_REQUEST
 from node.ingress.proxy.message import MAX_HEAD_BYTES, Request, Response, read_response
 from node.ingress.proxy.server_side import Pool, ServerConnection
 from node.proxy.balancer import Balancer
@@ -40,10 +39,9 @@ MAX_WAITING_BYTES = 64 * 1024  # how much of a body is buffered until there is a
 _ALWAYS_BUFFERED_BYTES = 1024 * 1024
 _MAX_BUFFERED_BYTES = 32 * 1024 * 1024
 _MAX_SHARED_BYTES = 128 * 1024 * 1024  # The limit for the sum of `_large_buffers`.
-# 0.6.0 streamed large requests and those with `Expect`. Their clients may wait for the backend before they finish.
-_MAX_HOLD_S = 1.0
-_EARLY_ANSWER = f'Warning: 299 - "{STREAMED_REQUEST.text}"'.encode()
-_SENT_IN_CHUNKS = f'Warning: 299 - "{REQUEST_SENT_IN_CHUNKS.text}"'.encode()
+_SENT_IN_CHUNKS = (
+    b'Warning: 299 - "ingress-nginx would send this request with a Content-Length, and Balsa sent chunks"'
+)
 _large_buffers: WeakKeyDictionary[Exchange, int] = WeakKeyDictionary()
 _EXPECT = re.compile(rb"\r\nexpect:[ \t]*100-continue[ \t]*(?=\r\n)", re.IGNORECASE)
 REPEATABLE = frozenset((b"GET", b"HEAD", b"OPTIONS", b"TRACE"))
@@ -111,7 +109,7 @@ class Exchange:
         "_connecting",
         "_early",
         "_failed",
-        "_hold_timer",
+        "_has_overflowed",
         "_is_buffering",
         "_plan",
         "_pool",
@@ -142,7 +140,7 @@ class Exchange:
         self._answer: Response | None = None
         self._answer_body: Body | None = None
         self._timer: asyncio.TimerHandle | None = None
-        self._hold_timer: asyncio.TimerHandle | None = None
+        self._has_overflowed = False  # The request was too large to buffer.
         self.is_tunnel = False
         self._adds_chunks = False  # With chunks, the client can tell a cut answer from a whole one.
         self._is_buffering = plan.like_nginx and request.length == CHUNKED and not plan.streams_requests
@@ -184,8 +182,6 @@ class Exchange:
         if self._plan.deadline_s:
             self._timer = asyncio.get_running_loop().call_later(self._plan.deadline_s, self._expire)
         if self._is_buffering:
-            if self._request.waits:
-                self._limit_hold()
             self._ask_for_body()
         self._end_buffering() if self._is_buffering else self._find_server()
         return data[taken:]
@@ -201,7 +197,6 @@ class Exchange:
         """Count the buffered body against the limits while this exchange exists, and return whether it fits."""
         if self._taken <= _ALWAYS_BUFFERED_BYTES:
             return True
-        self._limit_hold()
         _large_buffers[self] = self._taken
         return self._taken <= _MAX_BUFFERED_BYTES and sum(_large_buffers.values()) <= _MAX_SHARED_BYTES
 
@@ -212,19 +207,7 @@ class Exchange:
             self._waiting, self._request.length = [whole], len(whole)
         elif self._reserve_buffer():
             return
-        self._forward_buffer()
-
-    def _limit_hold(self) -> None:
-        if self._hold_timer is None:
-            self._hold_timer = asyncio.get_running_loop().call_later(_MAX_HOLD_S, self._forward_buffer)
-
-    def _has_given_up_buffering(self) -> bool:
-        return self._hold_timer is not None and self._request.length == CHUNKED
-
-    def _forward_buffer(self) -> None:
-        if self._hold_timer is not None:
-            self._hold_timer.cancel()
-        self._is_buffering = False
+        self._is_buffering, self._has_overflowed = False, not self._body.done
         self._find_server()
 
     def take_over(self, body: bytes, backend: Backend | None, server: ServerConnection | None) -> None:
@@ -276,8 +259,6 @@ class Exchange:
     def cancel(self) -> None:
         """Abort the exchange and its connection to the backend, as when the client is gone."""
         self._stop_timer()
-        if self._hold_timer is not None:
-            self._hold_timer.cancel()
         if self._connecting is not None:
             self._connecting.cancel()
         server, self._server = self._server, None
@@ -353,7 +334,11 @@ class Exchange:
             framing = b"Content-Length: %d\r\n\r\n" % length
         elif length == CHUNKED:
             framing = b"Transfer-Encoding: chunked\r\n\r\n"
-        elif self._request.method in REPEATABLE or self._request.method == b"DELETE":
+        elif (
+            self._request.method in REPEATABLE
+            or self._request.method == b"DELETE"
+            or (self._plan.like_nginx and self._request.omits_length)
+        ):
             framing = b"\r\n"
         else:
             framing = b"Content-Length: 0\r\n\r\n"
@@ -401,7 +386,7 @@ class Exchange:
             return False
         if not request.keep_alive or not request.minor or request.method == b"HEAD" or not self._body.done:
             return False
-        if self._hold_timer is not None:  # The answer may need a warning.
+        if self._has_overflowed:  # The answer needs a warning.
             return False
         whole = native.extension.whole_response(data, MAX_HEAD_BYTES)
         if whole is NotImplemented:
@@ -426,9 +411,8 @@ class Exchange:
         self._answer = answer
         if self._plan.answer_lines is not None:
             answer.lines = self._plan.answer_lines(answer.lines)
-        if self._has_given_up_buffering():
-            is_early = not self._body.done and answer.status < 300
-            answer.lines = [*answer.lines, _EARLY_ANSWER if is_early else _SENT_IN_CHUNKS]
+        if self._has_overflowed:
+            answer.lines = [*answer.lines, _SENT_IN_CHUNKS]
         if answer.length == CHUNKED and not self._request.minor:
             self._answer_body = Chunks(with_payload=True)
             self._request.keep_alive = False

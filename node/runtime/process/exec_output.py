@@ -8,12 +8,11 @@ import contextlib
 import os
 from collections.abc import Sequence
 
-from node.runtime.interface import ExecResult, ExecTimeout, RuntimeError_
+from node.runtime.interface import OPEN_OUTPUT_S, ExecResult, ExecTimeout
 from node.runtime.process.shim_client import Conversation
 
 MAX_OUTPUT_BYTES = 16 * 1024 * 1024  # of each stream, as CRI runtimes limit ExecSync; the rest is dropped
 READ_BYTES = 64 * 1024
-_CHILDREN_ANSWER_S = 0.5
 _MAX_LINGERING = 64  # commands whose children outlast their timeout; beyond that, the oldest loses its output
 
 
@@ -51,13 +50,12 @@ class ExecOutput:
         try:
             async with asyncio.timeout(timeout_s or None) as limit:  # wait_for can lose a cancellation
                 answer, _ = await conversation.receive()
-        except TimeoutError:
-            message = f"command {list(command)!r} timed out after {timeout_s:g}s"
-            raise ExecTimeout(message, has_killed_children=await _has_children(conversation)) from None
-        with contextlib.suppress(TimeoutError):  # the command itself has ended in time
-            async with asyncio.timeout_at(limit.when()):
+                if (ends_at_s := limit.when()) is not None:
+                    limit.reschedule(ends_at_s + OPEN_OUTPUT_S)
                 await self.wait_closed()
-        return ExecResult(bytes(self.out), bytes(self.err), answer["exit_code"], bool(self._readers))
+        except TimeoutError:
+            raise ExecTimeout(f"command {list(command)!r} timed out after {timeout_s:g}s") from None
+        return ExecResult(bytes(self.out), bytes(self.err), answer["exit_code"])
 
     def linger(self, others: list[ExecOutput]) -> None:
         """Go on reading, among `others`, and drop what comes: a closed pipe would kill the command's children."""
@@ -103,14 +101,3 @@ class ExecOutput:
             os.close(reader)
         if not self._readers:
             self._closed.set()
-
-
-async def _has_children(conversation: Conversation) -> bool:
-    conversation.tell("children")
-    with contextlib.suppress(
-        TimeoutError, RuntimeError_
-    ):  # The shim of an earlier release answers with an error.
-        async with asyncio.timeout(_CHILDREN_ANSWER_S):
-            answer, _ = await conversation.receive()
-        return bool(answer.get("children"))
-    return False

@@ -1,7 +1,6 @@
 """Resolves a container's user, groups and home directory from its image's /etc/passwd and /etc/group.
 
-The rules are those of a kubelet with containerd and runc, but for one: they forget the group of an image's
-`USER 1000:2000`, and we do not. So a group that the image does not have is no error either.
+The rules are those of a kubelet with containerd and runc. They ignore the group of an image's `USER 1000:2000`.
 """
 
 from __future__ import annotations
@@ -36,29 +35,17 @@ class _User:
 def identity_of(config: ContainerConfig, image: UnpackedImage) -> Identity:
     """Resolve a container's user and groups. Raises CreateError."""
     layers, security = image.layers or HOST_LAYERS, config.security
-    wanted, group, *_ = f"{image.config.get('User') or ''}:".split(":")
+    wanted = str(image.config.get("User") or "").partition(":")[0]
     if security.run_as_user is not None:
-        wanted, group = str(security.run_as_user), ""
+        wanted = str(security.run_as_user)
     users, groups = _read_etc_table(layers, "passwd"), _read_etc_table(layers, "group")
     user = _find_user(users, wanted or "0")
-    gid = _find_group(groups, group, user.gid) if security.run_as_group is None else security.run_as_group
+    gid = user.gid if security.run_as_group is None else security.run_as_group
     more = set() if security.only_given_groups or not image.layers else _groups_of(groups, user)
     given = tuple(security.supplemental_groups)
     # The first entry with that UID counts.
     home = next((each[5] for each in users if _number(each[2]) == user.uid), "/")
     return Identity(user.uid, gid, (*given, *sorted(more - {*given, gid})), home)
-
-
-def changes_group(image: UnpackedImage) -> bool:
-    """Tell whether the group in an image's `USER` differs from the user's own, which Kubernetes would take."""
-    wanted, group, *_ = f"{image.config.get('User') or ''}:".split(":")
-    if not group or not image.layers:
-        return False
-    try:
-        user = _find_user(_read_etc_table(image.layers, "passwd"), wanted or "0")
-    except CreateError:
-        return False
-    return _find_group(_read_etc_table(image.layers, "group"), group, user.gid) != user.gid
 
 
 def _find_user(entries: Entries, wanted: str) -> _User:
@@ -69,12 +56,6 @@ def _find_user(entries: Entries, wanted: str) -> _User:
     if not wanted.isdecimal():
         raise CreateError(f"unable to find user {wanted}: no matching entries in passwd file")
     return _User(int(wanted))
-
-
-def _find_group(entries: Entries, wanted: str, default: int) -> int:
-    if wanted.isdecimal():
-        return int(wanted)
-    return next((_number(each[2]) for each in entries if wanted and each[0] == wanted), default)
 
 
 def _groups_of(entries: Entries, user: _User) -> set[int]:

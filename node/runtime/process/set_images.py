@@ -20,7 +20,6 @@ from node.images.errors import InvalidName
 from node.images.interface import UnpackedImage
 from node.images.reference import repository
 from node.runtime.interface import ImageError, ImageStatus
-from node.runtime.process import identity
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +40,6 @@ class Image(UnpackedImage):
             size_bytes=self.size_bytes,
             is_local=self.is_local,
             instead=self.instead,
-            changes_group=identity.changes_group(self),
             pulled_with=self.pulled_with,
         )
 

@@ -154,9 +154,7 @@ async def attach(
         fields = {"cid": container_id, "outputs": outputs, "stdin": streams.stdin is not None}
         conversation = _open_conversation(shim, "attach", ends, works, fields)
         try:
-            answer, fds = await _await_or_close(conversation.receive(), works)
-            if wanted and answer.get("replayed") and streams.on_replay is not None:
-                streams.on_replay()
+            _, fds = await _await_or_close(conversation.receive(), works)
             feeds: list[Work] = []
             if fds:
                 _add_input_feeds(

@@ -55,13 +55,6 @@ def test_a_handler_that_raised_is_in_the_events() -> None:
     assert not cause.healthy
 
 
-def test_a_difference_from_kubernetes_is_shown_and_is_no_problem() -> None:
-    events = [event(widget(), "DiffersFromKubernetes", "Kubernetes refuses this") | {"type": "Warning"}]
-    cause = other_kinds.explain(World("default", {"events": events}, NOW_S), widget())
-    assert told(cause).count("Kubernetes refuses this") == 1
-    assert cause.healthy
-
-
 def test_what_it_owns_is_explained() -> None:
     pods = [pod("p", widget(), status=waiting("ErrImagePull")), pod("other", status=waiting("ErrImagePull"))]
     cause = other_kinds.explain(World("default", {"pods": pods, "nodes": [node()]}, NOW_S), widget(READY))

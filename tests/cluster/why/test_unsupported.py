@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cluster.why import ingresses, other_kinds, unsupported
+from cluster.why import ingresses, other_kinds
 from cluster.why.world import Process, World
 from control_plane.api import ingress_classes, ingress_status
 from control_plane.api.meta import Object
@@ -110,12 +110,3 @@ def test_conditions_of_the_parts_of_a_status(status: Object, expected: str, heal
     cause = other_kinds.explain(World("default", {}, NOW_S), obj("r", status=status) | {"kind": "Route"})
     assert expected in told(cause)
     assert cause.healthy == healthy
-
-
-@pytest.mark.parametrize(("count", "last"), [(5, "/c4: refuses 4"), (7, "there are 2 more such warnings")])
-def test_recent_warnings_are_listed_with_their_objects(count: int, last: str) -> None:
-    events = [event(obj(f"c{n}"), "DiffersFromKubernetes", f"refuses {n}", n) for n in range(count)]
-    world = World("", {"events": [*events, event(obj("other"), "BackOff", "no")]}, NOW_S)
-    lines = unsupported.recent_differences(world)
-    assert lines[0] == "/c0: refuses 0"
-    assert lines[-1].startswith(last)

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -211,3 +213,18 @@ async def test_a_change_of_zone_is_retried_after_a_conflict(instances: LocalInst
         assert await loop.step("n1") == "Conflict"
         await loop.step("n1")
         assert loop.one(NODES, "n1")["metadata"]["labels"][ZONE] == "a"
+
+
+@pytest.mark.parametrize(("ready", "nodes"), [("True", ["n"]), ("Unknown", [])])
+async def test_a_strict_cloud_deletes_only_a_silent_node_and_leaves_its_pods(
+    ready: str, nodes: list[str]
+) -> None:
+    instances = SimpleNamespace(owns=lambda _: True, exists=AsyncMock(return_value=False))
+    status = {"conditions": [{"type": "Ready", "status": ready}]}
+    async with Stepper(
+        lambda context: CloudNodeLifecycleController(context, instances, is_strict=True)
+    ) as loop:
+        loop.add(NODES, object_named("n", spec={}, status=status))
+        loop.add(PODS, object_named("p", "default", spec={"nodeName": "n"}))
+        await loop.step("n")
+        assert (loop.names(NODES), loop.names(PODS)) == (nodes, ["p"])

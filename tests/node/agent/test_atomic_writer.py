@@ -34,7 +34,7 @@ def test_a_version_that_was_removed_is_written_again_even_if_it_is_empty(tmp_pat
 
 @pytest.mark.parametrize(
     ("group", "modes"),
-    [(None, [0o755, 0o755, 0o400]), (os.getegid(), [0o2755, 0o2755, 0o440])],
+    [(None, [0o777, 0o755, 0o400]), (os.getegid(), [0o2777, 0o2755, 0o440])],
     ids=["none", "a group"],
 )
 def test_a_group_may_read_all_and_is_inherited(tmp_path: Path, group: int | None, modes: list[int]) -> None:

@@ -11,15 +11,12 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from control_plane.api import differences
-from node.agent import container_files, image_pulls, leniency, pod_ground, unsupported
+from node.agent import container_files, image_pulls, log_request, pod_ground, unsupported
 from node.agent.errors import VolumeError, VolumeErrors
 from node.agent.handlers import Handlers
 from node.agent.manager import PodManager
 from node.agent.starter import Failed, Starter
 from node.agent.view import Outcome, Problem
-from node.agent.volumes import atomic_writer
-from node.agent.volumes.payload import File
 from node.images.errors import InvalidName
 from node.images.reference import normalise
 from node.network.errors import FilterError
@@ -30,8 +27,6 @@ from node.runtime.interface import (
     ExecResult,
     ExecTimeout,
     ImageError,
-    ImageStatus,
-    Mount,
     RuntimeError_,
     StartError,
 )
@@ -727,19 +722,6 @@ async def test_the_restart_policy_holds_when_the_runtime_has_lost_a_pod(life, po
     assert life.phase(life.pod) == phase
 
 
-@pytest.mark.parametrize(("grace_s", "signal_s", "kill_s"), [(20, 10, 20), (6, 6, 8)])
-async def test_a_pre_stop_hook_may_use_a_shortened_grace_period(life, grace_s, signal_s, kill_s):
-    life.runtime.stubborn = True
-    await life.start(containers=main(lifecycle={"preStop": run("sleep", "10")}))
-    await life.edit(deleted(60))
-    await life.edit(deleted(grace_s), signal_s - 1)
-    assert ("stop", "main") not in life.runtime.calls
-    await asyncio.sleep(1)
-    assert life.runtime.calls.count(("stop", "main")) == 1
-    await asyncio.sleep(kill_s - signal_s)
-    assert life.runtime.running("main") is None
-
-
 @pytest.mark.parametrize("error", [OSError("full"), FilterError("refused")])
 async def test_a_sandbox_whose_packet_filter_fails_is_removed(life, error):
     life.parts = replace(life.parts, build_walls=AsyncMock(side_effect=[error, error, None]))
@@ -909,7 +891,7 @@ async def test_an_ephemeral_container_whose_start_fails_late_is_never_shown_as_t
     assert reported_states(life, "ephemeralContainerStatuses") == {"waiting"}
 
 
-# ---- restarts of the agent, and warnings where a kubelet is stricter
+# ---- restarts of the agent, and where a kubelet is strict
 
 
 async def test_a_restarted_agent_begins_the_backoff_anew(life):
@@ -933,63 +915,79 @@ async def test_a_pod_that_was_removed_without_the_agent_gets_its_pre_stop_hook(l
     assert not life.runtime.sandboxes
 
 
-@pytest.mark.parametrize(("selector", "warnings"), [({}, 0), ({"label": "removed"}, 1)])
-async def test_a_running_pod_that_no_longer_fits_gets_a_warning(life, manager, selector, warnings):
-    await life.start(nodeSelector=selector)
+@pytest.mark.parametrize(("has_ended", "phase"), [(False, "Running"), (True, "Failed")])
+async def test_a_pod_that_no_longer_fits_fails_only_if_it_ended_with_its_node(
+    life, manager, has_ended, phase
+):
+    await life.start(nodeSelector={"label": "removed"})
     await life.stop()
+    if has_ended:
+        await life.runtime.stop_pod_sandbox(*life.runtime.sandboxes)
     await manager.start()
     manager.adopt(life.pod)
     await asyncio.sleep(60)
-    assert life.phase(life.pod) == "Running"
-    assert len(life.messages(differences.REASON)) == warnings
+    assert life.phase(life.pod) == phase
 
 
 @pytest.mark.parametrize(
-    ("hook", "init", "expected"),
+    ("hook", "is_strict", "is_held"),
     [
-        (run("true"), [], []),
-        ({"sleep": {"seconds": 99}}, [], []),
-        (run("sleep", "99"), [], ["Kubernetes would not stop this pod"]),
-        (run("sleep", "3"), [], ["Kubernetes would not report status.podIP"]),
-        (run("sleep", "3"), [sidecar("proxy")], []),
+        (run("sleep", "99"), False, True),
+        ({"sleep": {"seconds": 99}}, False, False),
+        ({"sleep": {"seconds": 99}}, True, True),
     ],
 )
-async def test_the_warnings_about_a_post_start_hook(life, hook, init, expected):
-    await life.start(9, init=init, containers=main(lifecycle={"postStart": hook}))
-    await life.edit(deleted(30))
-    assert [text.partition(" until")[0] for text in life.messages(differences.REASON)] == expected
+async def test_a_stop_waits_for_a_post_start_hook(life, hook, is_strict, is_held):
+    life.parts = replace(life.parts, host=replace(life.parts.host, is_strict=is_strict))
+    await life.start(9, containers=main(lifecycle={"postStart": hook}))
+    await life.edit(deleted(30), 60)
+    assert life.worker.is_released is not is_held
+    await asyncio.sleep(60)
+    assert life.worker.is_released
 
 
-async def test_a_shortened_stop_gets_a_warning(life):
+@pytest.mark.parametrize(("init", "is_reported"), [([], False), ([sidecar("proxy")], True)])
+async def test_the_address_is_reported_after_the_hooks_of_the_first_containers(life, init, is_reported):
+    await life.start(9, init=init, containers=main(lifecycle={"postStart": run("sleep", "20")}))
+    assert ("podIP" in life.of(life.pod)) is is_reported
+    await asyncio.sleep(20)
+    assert "podIP" in life.of(life.pod)
+
+
+async def test_a_second_deletion_does_not_shorten_a_stop(life):
     life.runtime.stubborn = True
     await life.start()
     await life.edit(deleted(30))
-    assert not life.messages(differences.REASON)
-    await life.edit(deleted(3))
-    assert "longer grace period" in life.messages(differences.REASON)[0]
+    await life.edit(deleted(3), 15)
+    assert not life.worker.is_released
+    await asyncio.sleep(20)
+    assert life.worker.is_released
 
 
-async def test_a_container_that_is_left_out_of_a_new_sandbox_gets_a_warning(life):
+async def test_a_container_with_its_own_policy_never_runs_again_in_a_new_sandbox(life):
     await life.start(containers=["main", {"name": "once", "restartPolicy": "Never"}])
     await life.runtime.stop_pod_sandbox(*life.runtime.sandboxes)
     await asyncio.sleep(5)
-    (warning,) = life.messages(differences.REASON)
-    assert "run container once again" in warning
+    assert life.runtime.running("once").config.attempt == 1
+    await life.end("once", 0)
+    await asyncio.sleep(60)
+    assert max(each.config.attempt for each in life.worker.containers if each.config.name == "once") == 1
 
 
-@pytest.mark.parametrize(("reason", "warnings"), [("Completed", 0), ("OOMKilled", 1)])
-async def test_an_init_container_that_survives_a_lack_of_memory_gets_a_warning(life, reason, warnings):
+@pytest.mark.parametrize(("reason", "phase"), [("Completed", "Running"), ("OOMKilled", "Pending")])
+async def test_an_init_container_that_survives_a_lack_of_memory_runs_again(life, reason, phase):
     await life.start(init=["first"])
     first = life.runtime.running("first").id
     life.runtime.exit(first, 0)
     life.runtime.containers[first] = replace(life.runtime.containers[first], reason=reason)
     await asyncio.sleep(5)
-    assert life.phase(life.pod) == "Running"
-    assert len(life.messages(differences.REASON)) == warnings
+    assert life.phase(life.pod) == phase
 
 
-@pytest.mark.parametrize(("attempt", "is_held", "warnings"), [(0, False, 1), (1, False, 0), (1, True, 1)])
-async def test_reading_a_log_that_a_kubelet_removes_gets_a_warning(life, attempt, is_held, warnings):
+@pytest.mark.parametrize(
+    ("attempt", "is_held", "is_removed"), [(0, False, True), (1, False, False), (1, True, True)]
+)
+async def test_the_logs_that_a_kubelet_removes(life, attempt, is_held, is_removed):
     await life.start(init=["first"])
     await life.end("first", 1)
     await life.end("first", 0)
@@ -997,8 +995,7 @@ async def test_reading_a_log_that_a_kubelet_removes_gets_a_warning(life, attempt
         await life.edit(lambda pod: pod["metadata"].update(deletionTimestamp="now", finalizers=["a/b"]))
     runs = life.worker.containers
     (read,) = (status for status in runs if status.config.log_path == f"first/{attempt}.log")
-    leniency.log_is_read(life.parts, life.pod, read, runs, life.worker.is_released)
-    assert len(life.messages(differences.REASON)) == warnings
+    assert log_request.is_removed(life.pod, read, runs, life.worker.is_released) is is_removed
 
 
 @pytest.mark.parametrize(("on_loopback", "expected"), [(False, []), (True, ["net.ipv4.tcp_syncookies"])])
@@ -1035,7 +1032,7 @@ async def test_an_edit_of_an_ended_pod_is_not_acknowledged(life):
 
 async def test_a_volume_in_memory_is_bounded_by_allocatable_memory(life):
     volumes = [{"name": "v", "emptyDir": {"medium": "Memory"}}]
-    await life.start(containers=main(volumeMounts=[{"name": "v", "mountPath": "/v"}]), volumes=volumes)
+    await life.start(volumes=volumes)  # An ephemeral container may mount it later.
     (sandbox,) = life.runtime.sandboxes.values()
     assert sandbox.config.memory_volumes[0].size_bytes == 4 * 2**30
 
@@ -1051,62 +1048,19 @@ async def test_a_hook_with_a_tcp_socket_fails_in_a_kubelets_words(life):
     assert "TCPSocket:&TCPSocketAction{Port:{0 80 },Host:,}" in life.message(life.pod, "main")
 
 
-@pytest.mark.parametrize(("context", "warnings"), [({}, 1), ({"runAsUser": 5}, 0), ({"runAsGroup": 5}, 0)])
-async def test_running_with_the_group_of_an_images_user_gets_a_warning(life, context, warnings):
-    life.runtime.images["app:1"] = ImageStatus("app:1", uid=1000, changes_group=True)
-    await life.start(containers=[{"name": "main", "image": "app:1"}], securityContext=context)
-    assert len(life.messages(differences.REASON)) == warnings
-
-
-@pytest.mark.parametrize(("is_shared", "warnings"), [(True, 0), (False, 1)])
-async def test_a_memory_volume_that_only_an_ephemeral_container_mounts_gets_a_warning(
-    life, is_shared, warnings
+@pytest.mark.parametrize(
+    ("grace_s", "change", "is_skipped"),
+    [
+        (0, lambda pod: pod["spec"].update(activeDeadlineSeconds=1), True),
+        (5, lambda pod: pod["spec"].update(activeDeadlineSeconds=1), False),
+        (0, deleted(0), False),
+    ],
+)
+async def test_a_pod_that_ends_without_a_grace_period_skips_its_pre_stop_hook(
+    life, grace_s, change, is_skipped
 ):
-    volumes, mounts = [{"name": "v", "emptyDir": {"medium": "Memory"}}], [{"name": "v", "mountPath": "/v"}]
-    await life.start(containers=main(volumeMounts=mounts if is_shared else []), volumes=volumes)
-    debug = {"name": "debug", "image": "busybox", "volumeMounts": mounts}
-    await life.edit(lambda pod: pod["spec"].update(ephemeralContainers=[debug]))
-    assert len(life.messages(differences.REASON)) == warnings
-
-
-@pytest.mark.parametrize(
-    ("outcome", "warnings"),
-    [
-        (ExecTimeout(), 0),
-        (ExecTimeout(has_killed_children=True), 1),
-        (ExecResult(b"", b"", 0), 0),
-        (ExecResult(b"", b"", 0, is_output_open=True), 1),
-    ],
-)
-async def test_a_probe_whose_children_outlast_its_timeout_gets_one_warning(life, outcome, warnings):
-    life.runtime.exec_sync = AsyncMock(side_effect=[outcome] * 20)
-    await life.start(35, containers=main(readinessProbe=run("check")))
-    assert len(life.messages(differences.REASON)) == warnings
-
-
-@pytest.mark.parametrize(
-    ("grace_s", "change", "warnings"),
-    [
-        (0, lambda pod: pod["spec"].update(activeDeadlineSeconds=1), 1),
-        (5, lambda pod: pod["spec"].update(activeDeadlineSeconds=1), 0),
-        (0, deleted(0), 0),
-    ],
-)
-async def test_a_pre_stop_hook_that_a_kubelet_would_skip_gets_a_warning(life, grace_s, change, warnings):
     await life.start(
         containers=main(lifecycle={"preStop": run("drain")}), terminationGracePeriodSeconds=grace_s
     )
     await life.edit(change, 10)
-    assert [command for _, command in life.execs] == ["drain"]
-    assert len(life.messages(differences.REASON)) == warnings
-
-
-@pytest.mark.parametrize(
-    ("path", "key", "warnings"),
-    [("/root/.ssh/", "authorized_keys", 1), ("/root/.ssh", "id_rsa", 0), ("/keys", "authorized_keys", 0)],
-)
-async def test_a_volume_that_sshd_would_refuse_gets_a_warning(life, tmp_path, path, key, warnings):
-    atomic_writer.write(tmp_path / "keys", {key: File(b"", 0o600)})
-    config = SimpleNamespace(name="main", mounts=[Mount(path, f"{tmp_path}/keys")])
-    leniency.check_ssh_directory(life.parts, make_pod(), config)
-    assert len(life.messages(differences.REASON)) == warnings
+    assert [command for _, command in life.execs] == ([] if is_skipped else ["drain"])

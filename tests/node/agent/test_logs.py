@@ -106,7 +106,7 @@ async def test_records_are_shown_as_by_a_kubelet(
 
 
 @pytest.mark.parametrize("is_kept", [True, False], ids=["its file is kept", "its file is deleted"])
-async def test_a_slow_follower_reads_every_rotated_file(tmp_path: Path, is_kept: bool) -> None:
+async def test_a_slow_follower_skips_to_the_current_file(tmp_path: Path, is_kept: bool) -> None:
     path = write(tmp_path / "0.log", line(1, "one"))
     older = write(tmp_path / "0.log.0", line(0, "before"))
     pieces = log_reader.read(path, LogOptions(follow=True), AsyncMock(return_value=False))
@@ -116,7 +116,7 @@ async def test_a_slow_follower_reads_every_rotated_file(tmp_path: Path, is_kept:
         write(path, line(2, text))
     for each in () if is_kept else (older, tmp_path / "0.log.1"):
         each.unlink()
-    assert b"".join([each async for each in pieces]) == b"two\nthree\nfour\n"
+    assert b"".join([each async for each in pieces]) == b"four\n"
 
 
 async def test_following_goes_on_while_the_runtime_does_not_answer(
@@ -255,23 +255,11 @@ def test_why_there_is_no_log(given: Object, previous: bool, message: str) -> Non
     assert str(raised.value) == message
 
 
-@pytest.mark.parametrize(("tail_lines", "expected"), [(None, 1), (2, 0), (0, 0)])
-async def test_only_a_damaged_first_record_gets_a_warning(tmp_path: Path, tail_lines, expected) -> None:
-    path, warnings = write(tmp_path / "0.log", "damaged\n", line(1, "a"), "damaged\n"), []
-    async for _ in log_reader.read(path, LogOptions(tail_lines=tail_lines), AsyncMock(), warnings.append):
-        pass
-    assert len(warnings) == expected
-
-
-@pytest.mark.parametrize(("rotations", "expected"), [(1, 0), (2, 1)])
-async def test_a_follower_that_is_a_whole_file_behind_gets_a_warning(
-    tmp_path: Path, rotations, expected
-) -> None:
-    path, warnings = write(tmp_path / "0.log", line(1, "a")), []
-    chunks = log_reader.read(path, LogOptions(follow=True), AsyncMock(return_value=False), warnings.append)
-    await anext(chunks)
-    for number in range(rotations):
-        path.rename(f"{path}.{number}")
-        write(path, line(2, "b"))
-    assert [chunk async for chunk in chunks] == [b"b\n"] * rotations
-    assert len(warnings) == expected
+@pytest.mark.parametrize(
+    ("tail_lines", "expected"),
+    [(None, b'failed to get parse function: unsupported log format: "damaged\\n"'), (2, b"a\n"), (0, b"")],
+)
+async def test_only_a_damaged_first_record_fails_a_request(tmp_path: Path, tail_lines, expected) -> None:
+    path = write(tmp_path / "0.log", "damaged\n", line(1, "a"), "damaged\n")
+    chunks = log_reader.read(path, LogOptions(tail_lines=tail_lines), AsyncMock())
+    assert b"".join([each async for each in chunks]) == expected

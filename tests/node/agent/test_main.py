@@ -12,7 +12,6 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
 
 import pytest
 
@@ -132,11 +131,8 @@ def test_a_file_may_say_on_and_off(flags: list[str], tmp_path: Path, value: str)
     assert node.parser().parse([*flags, f"--config={tmp_path / 'flags.yaml'}"]).egress == value
 
 
-@pytest.mark.parametrize(("amount", "warns"), [("0", True), ("0%", False), ("5%", False), ("1Mi", False)])
-def test_an_eviction_threshold_of_zero_is_logged(
-    monkeypatch: pytest.MonkeyPatch, amount: str, warns: bool
-) -> None:
-    monkeypatch.setattr(node, "log", log := Mock())
+def test_an_eviction_threshold_of_zero_is_refused() -> None:
     unset = dict.fromkeys(("eviction_soft", "eviction_soft_grace_period", "eviction_minimum_reclaim"), "")
-    node._eviction_thresholds(argparse.Namespace(eviction_hard=f"memory.available<{amount}", **unset))
-    assert log.warning.called is warns
+    assert node._eviction_thresholds(argparse.Namespace(eviction_hard="memory.available<0%", **unset)) == ()
+    with pytest.raises(node.FatalError, match="must be positive"):
+        node._eviction_thresholds(argparse.Namespace(eviction_hard="memory.available<0", **unset))

@@ -360,8 +360,10 @@ def test_past_the_deadline_sidecars_do_not_wait() -> None:
     assert [each.name for each in world.step().actions if isinstance(each, StopContainer)] == ["s"]
 
 
-def test_a_shorter_grace_moves_the_deadline_and_a_longer_one_does_not() -> None:
-    world = deleted(make_pod(), grace_s=30)
+def test_a_shorter_grace_moves_the_deadline_of_a_quick_stop_and_a_longer_one_does_not() -> None:
+    pod = make_pod()
+    pod["metadata"]["annotations"] = {"balsa.dev/quick-stop": ""}
+    world = deleted(pod, grace_s=30)
     (first,) = world.step().actions
     world.delete(5)
     (again,) = world.step().actions

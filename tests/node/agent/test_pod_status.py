@@ -6,8 +6,8 @@ import dataclasses
 
 import pytest
 
-from control_plane.api import differences
 from control_plane.api.meta import Object
+from control_plane.api.validation.pod_status import _validate_transitions
 from node.agent import pod_conditions
 from node.agent.settling import SETTLED_AFTER_S
 from node.agent.view import Outcome, Probes
@@ -182,7 +182,8 @@ def test_an_init_container_that_runs_again_gets_only_statuses_that_kubernetes_ac
         for _ in range(4):
             world.pod = {**world.pod, "status": world.status}
             world.settle(2)
-            assert list(differences.in_pod_status({"status": world.status}, world.pod)) == []
+            before, spec = world.pod["status"], world.pod["spec"]
+            assert list(_validate_transitions("initContainerStatuses", world.status, before, spec)) == []
 
     world.kill_sandbox("s0")
     write_statuses()
@@ -213,3 +214,17 @@ def test_the_condition_says_why_the_sandbox_is_not_ready(
         "False",
         message,
     )
+
+
+def test_a_container_that_runs_again_despite_its_policy_stays_terminated_in_the_status() -> None:
+    world = up(make_pod(containers=["main", {"name": "once", "restartPolicy": "Never"}]))
+    world.exit("once-0", 0)
+    world.settle()
+    world.kill_sandbox("s0")
+    for _ in range(4):
+        world.pod = {**world.pod, "status": world.status}
+        world.settle(2)
+        assert "terminated" in world.status["containerStatuses"][1]["state"]
+    world.exit("once-1", 0)
+    world.settle()
+    assert world.status["containerStatuses"][1]["restartCount"] == 1

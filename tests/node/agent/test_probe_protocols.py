@@ -136,7 +136,7 @@ async def test_the_request_of_an_http_probe(server: Server) -> None:
             ),
             3,
         ),
-        ({"exec": {"command": ["a"]}}, Result(False, 'command timed out: "a" timed out after 3s'), 4),
+        ({"exec": {"command": ["a"]}}, Result(False, 'command timed out: "a" timed out after 3s'), 124),
         ({"sleep": {"seconds": 2}}, Result(True, ""), 2),
         ({"sleep": {"seconds": 9}}, Result(True, ""), 3),
         ({"sleep": {}}, Result(True, ""), 0),

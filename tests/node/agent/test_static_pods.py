@@ -145,7 +145,7 @@ async def test_a_manifest_with_an_unreadable_value_is_skipped(node: StaticNode, 
 
 
 @pytest.mark.parametrize(
-    ("spec", "is_warned"),
+    ("spec", "is_refused"),
     [
         ("serviceAccountName: robot", True),
         ("volumes: [{name: v, configMap: {name: settings}}]", True),
@@ -153,11 +153,11 @@ async def test_a_manifest_with_an_unreadable_value_is_skipped(node: StaticNode, 
         ("volumes: [{name: v, projected: {sources: [{downwardAPI: {}}]}}]", False),
     ],
 )
-def test_a_reference_to_the_api_gets_a_warning(tmp_path: Path, caplog, spec: str, is_warned: bool) -> None:
+def test_a_reference_to_the_api_is_refused(tmp_path: Path, caplog, spec: str, is_refused: bool) -> None:
     (tmp_path / "proxy.yaml").write_text(f"{MANIFEST}  {spec}\n")
     manager = Mock()
     pods = static_pods.StaticPods(tmp_path, "node-1", Mock(), manager, dict)
     pods.look()
     pods.look()
-    assert manager.added.call_count == 1
-    assert caplog.text.count("a kubelet refuses this static pod") == int(is_warned)
+    assert manager.added.call_count == int(not is_refused)
+    assert caplog.text.count("manifest not used") == int(is_refused)

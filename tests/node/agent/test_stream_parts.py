@@ -77,17 +77,22 @@ async def test_sizes_end_at_what_is_none(pieces: list[bytes], expected: list[tup
 
 
 @pytest.mark.parametrize(
-    ("stdin", "tty", "output_bytes", "lasts_s"),
+    ("is_exec", "stdin", "tty", "output_bytes", "lasts_s"),
     [
-        pytest.param(None, False, 0, 0, id="without stdin"),
-        pytest.param([], False, 0, 2, id="without input"),
-        pytest.param([b"a"], True, 0, 2, id="on a terminal"),
-        pytest.param([b"a"], False, 64 << 20, 4 * 3600, id="with input"),
-        pytest.param([b"a"], False, (64 << 20) + 1, 0, id="with much output"),
+        pytest.param(False, None, False, 0, 0, id="an attachment without stdin"),
+        pytest.param(False, [], False, 0, 2, id="an attachment without input"),
+        pytest.param(True, [b"a"], True, 0, 2, id="on a terminal"),
+        pytest.param(True, None, False, 64 << 20, 4 * 3600, id="without stdin"),
+        pytest.param(True, [b"a"], False, (64 << 20) + 1, 0, id="with much output"),
     ],
 )
 async def test_how_long_a_command_outlives_its_client(
-    virtual_time: Clock, stdin: list[bytes] | None, tty: bool, output_bytes: int, lasts_s: float
+    virtual_time: Clock,
+    is_exec: bool,
+    stdin: list[bytes] | None,
+    tty: bool,
+    output_bytes: int,
+    lasts_s: float,
 ) -> None:
     async def run(streams: Streams) -> int:
         while streams.stdin and await streams.stdin.read():
@@ -99,7 +104,7 @@ async def test_how_long_a_command_outlives_its_client(
     gone = SimpleNamespace(write=AsyncMock(side_effect=ConnectionResetError))
     streams = Streams(None if stdin is None else Given(*stdin), gone, tty=tty)
     began_s = asyncio.get_running_loop().time()
-    assert await command.attended(run, streams, "", ended) is None
+    assert await command.attended(run, streams, "", ended, is_exec) is None
     assert asyncio.get_running_loop().time() - began_s == pytest.approx(lasts_s, abs=0.1)
 
 

@@ -53,7 +53,6 @@ class Runtime:
         return int(command[-1])
 
     async def attach(self, container_id: str, streams: Streams) -> None:
-        streams.on_replay()
         await self.exec(container_id, ["0"], streams)
 
 
@@ -80,19 +79,14 @@ async def upper(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
 
 
 @pytest.fixture
-def warnings() -> asyncio.Queue[str]:
-    return asyncio.Queue()
-
-
-@pytest.fixture
-async def port(warnings: asyncio.Queue[str]) -> AsyncIterator[int]:
+async def port() -> AsyncIterator[int]:
     backend = await asyncio.start_server(upper, "127.0.0.1", 0)
     manager = SimpleNamespace(
         worker=lambda namespace, name: SimpleNamespace(pod=POD, uid="u") if name == "p" else None
     )
     network = Network(backend.sockets[0].getsockname()[1])
     app = web.Application()
-    StreamingServer(manager, Runtime(), network, lambda *event: warnings.put_nowait(event[-1])).add_to(app)
+    StreamingServer(manager, Runtime(), network).add_to(app)
     runner = web.AppRunner(app, handler_cancellation=True, shutdown_timeout=1)
     await runner.setup()
     site = web.TCPSite(runner, "127.0.0.1", 0)
@@ -307,31 +301,12 @@ async def test_a_message_that_is_not_base64_is_skipped(http: ClientSession) -> N
         assert await websocket.receive_str() == "1aGk="
 
 
-async def test_only_a_command_that_ends_with_its_client_gets_a_warning(http: ClientSession, warnings) -> None:
-    async with http.ws_connect(EXEC) as websocket:
-        await messages(websocket)
-    assert warnings.empty()
-    async with http.ws_connect("/exec/ns/p/c?command=hang&output=1") as websocket:
-        await websocket.receive()
-    assert "SIGHUP" in await warnings.get()
-
-
-@pytest.mark.parametrize(("silence_s", "expected"), [(60, 0), (-1, 1)], ids=["in time", "late"])
-async def test_input_after_the_pods_end_gets_a_warning_if_it_is_late(
-    monkeypatch, silence_s, expected
-) -> None:
-    monkeypatch.setattr(port_forward, "SILENCE_S", silence_s)
-    pipe, warnings = over_websocket.Pipe(), []
-    channels = SimpleNamespace(input=lambda _: pipe, ended=asyncio.Event())
-    connection = port_forward._ChannelConnection(channels, 0, warnings.append)
+async def test_input_does_not_prolong_a_connection_that_the_pod_has_ended(monkeypatch) -> None:
+    monkeypatch.setattr(port_forward, "LAST_INPUT_S", 0)
+    pipe = over_websocket.Pipe()
+    connection = port_forward._ChannelConnection(
+        SimpleNamespace(input=lambda _: pipe, ended=asyncio.Event()), 0
+    )
     await pipe.feed(b"more")
-    channels.ended.set()
     await connection.end()
-    assert await connection.read() == b"more"
-    assert len(warnings) == expected
-
-
-async def test_an_attach_that_gets_earlier_output_gets_a_warning(http: ClientSession, warnings) -> None:
-    async with http.ws_connect("/attach/ns/p/c?output=1") as websocket:
-        await messages(websocket)
-    assert "wrote earlier" in warnings.get_nowait()
+    assert [await connection.read(), await connection.read()] == [b"more", b""]

@@ -208,7 +208,7 @@ async def test_one_pod_is_evicted_at_a_time(
         Worker("ccc"),
         Worker("d", **limited),
     ]
-    *spared, small, large, over = workers
+    critical, created, small, large, over = workers
     parts = SimpleNamespace(
         clock=clock,
         host=SimpleNamespace(minor=37),
@@ -226,14 +226,16 @@ async def test_one_pod_is_evicted_at_a_time(
         over.is_released = True
         await asyncio.sleep(99)
     assert [
-        (each.ended_s, each.outcome.grace_s, each.outcome.disruption) for each in (over, large, small)
+        (each.ended_s, each.outcome.grace_s, each.outcome.disruption)
+        for each in (over, created, large, small)
     ] == [
         (0, 1, ""),
         (first_s, grace_s, "TerminationByKubelet"),
         (first_s + 30, grace_s, "TerminationByKubelet"),
+        (first_s + 60, grace_s, "TerminationByKubelet"),
     ]
-    assert ([each.occupies for each in spared], eviction.conditions, len(changes)) == (
-        [True, True],
+    assert (critical.occupies, eviction.conditions, len(changes)) == (
+        True,
         {"MemoryPressure"},
         1,
     )

@@ -354,7 +354,11 @@ def test_every_user_can_enter_a_volume_whatever_the_umask(tmp_path: Path) -> Non
         atomic_writer.write(tmp_path / "v", {"x/y": File(b"1", 0o644)})
     finally:
         os.umask(before)
-    assert {(tmp_path / each).stat().st_mode & 0o777 for each in ("v", "v/..data", "v/x")} == {0o755}
+    assert [(tmp_path / each).stat().st_mode & 0o777 for each in ("v", "v/..data", "v/x")] == [
+        0o777,
+        0o755,
+        0o755,
+    ]
 
 
 @pytest.mark.parametrize("expression", ["$(EMPTY)", "$(UNSET)", "data/$(EMPTY)"])

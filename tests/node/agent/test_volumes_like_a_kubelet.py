@@ -187,12 +187,11 @@ async def test_each_failed_source_of_a_projected_volume_is_named_once(cluster: C
 
 
 @pytest.mark.usefixtures("all_ids_exist")
-@pytest.mark.parametrize(("mode", "debugger", "warnings"), [(0o400, 0, 1), (0o400, 7, 0), (0o644, 0, 0)])
-async def test_a_token_that_a_kubelet_would_lock_away(
-    cluster: Cluster, mode: int, debugger: int, warnings: int
+@pytest.mark.parametrize(("debugger", "owner"), [(0, None), (7, 7)])
+def test_a_token_has_no_owner_if_an_ephemeral_container_has_another_user(
+    debugger: int, owner: int | None
 ) -> None:
-    pod = pod_with({"projected": {"defaultMode": mode, "sources": [{"serviceAccountToken": {"path": "t"}}]}})
+    pod = pod_with({"projected": {"sources": [{"serviceAccountToken": {"path": "t"}}]}})
     pod["spec"]["securityContext"] = {"runAsUser": 7}
     pod["spec"]["ephemeralContainers"] = [{"name": "debug", "securityContext": {"runAsUser": debugger}}]
-    await cluster.manager.set_up(pod)
-    assert [reason for reason, _ in cluster.events] == ["DiffersFromKubernetes"] * warnings
+    assert ownership.user_of(pod) == owner

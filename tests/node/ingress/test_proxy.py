@@ -442,7 +442,6 @@ async def test_the_class_nginx_asks_for_a_large_chunked_body_and_gives_it_a_leng
     rig: Rig, monkeypatch
 ) -> None:
     size = 2 << 20
-    monkeypatch.setattr(exchange, "_MAX_HOLD_S", 600)
     monkeypatch.setattr(exchange, "_MAX_SHARED_BYTES", size + 100)
     await rig.start(echo, route=Route("ingress default/web", like_nginx=True))
     client = await rig.connect()
@@ -457,7 +456,6 @@ async def test_the_class_nginx_asks_for_a_large_chunked_body_and_gives_it_a_leng
 
 @pytest.mark.parametrize("limit", ["_MAX_BUFFERED_BYTES", "_MAX_SHARED_BYTES", None])
 async def test_a_body_stays_chunked_beyond_a_limit_or_without_buffering(rig: Rig, monkeypatch, limit) -> None:
-    monkeypatch.setattr(exchange, "_MAX_HOLD_S", 600)
     if limit:
         monkeypatch.setattr(exchange, "_ALWAYS_BUFFERED_BYTES", 1)
         monkeypatch.setattr(exchange, limit, 1)
@@ -471,38 +469,9 @@ async def test_a_body_stays_chunked_beyond_a_limit_or_without_buffering(rig: Rig
     assert ("Content-Length" in headers.get("warning", "")) == bool(limit)
 
 
-@pytest.mark.parametrize(
-    ("head", "is_warned"),
-    [
-        (head_of("POST / HTTP/1.1"), True),
-        (head_of("POST / HTTP/1.1", "Content-Length: 0"), False),
-        (GET, False),
-    ],
-)
-async def test_the_class_nginx_warns_when_it_adds_a_length_of_zero(rig: Rig, head, is_warned) -> None:
+@pytest.mark.parametrize("fields", [[], ["Content-Length: 0"]])
+async def test_the_class_nginx_adds_no_length_to_an_empty_post(rig: Rig, fields) -> None:
     await rig.start(echo, route=Route("ingress default/web", like_nginx=True))
     client = await rig.connect()
-    client.send(head)
-    assert ("warning" in (await client.answer())[1]) == is_warned
-
-
-@pytest.mark.parametrize(("fields", "size"), [(["Expect: 100-continue"], 2), ([], 2 << 20)])
-async def test_an_upload_that_waits_for_its_backend_is_streamed_with_a_warning(
-    rig: Rig, monkeypatch, fields, size
-) -> None:
-    async def acknowledge(reader, writer) -> None:
-        await reader.readuntil(b"\r\n\r\n")
-        await reader.readexactly(size)
-        writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
-        await reader.read()
-
-    monkeypatch.setattr(exchange, "_MAX_HOLD_S", 0.01)
-    await rig.start(acknowledge, route=Route("ingress default/web", like_nginx=True))
-    client = await rig.connect()
-    client.send(head_of("POST / HTTP/1.1", "Transfer-Encoding: chunked", *fields))
-    if fields:
-        await client.head()
-    client.send(b"%x\r\n%b\r\n" % (size, bytes(size)))
-    status, headers = await client.head()
-    assert status == 200
-    assert "proxy-request-buffering" in headers["warning"]
+    client.send(head_of("POST / HTTP/1.1", *fields))
+    assert (b"Content-Length: 0" in (await client.answer())[2]) == bool(fields)

@@ -73,8 +73,8 @@ async def test_the_image_is_all_that_is_seen(pods: Pods, runtime: ProcessRuntime
         pytest.param("app", SecurityContext(), "1500 1600 1600 29 44 /home/app", id="name"),
         pytest.param("1500", SecurityContext(), "1500 1600 1600 29 44 /home/app", id="number-with-an-entry"),
         pytest.param("4000", SecurityContext(), "4000 0 0 /", id="number-without-an-entry"),
-        pytest.param("app:video", SecurityContext(), "1500 44 44 29 /home/app", id="group-by-name"),
-        pytest.param("4000:5000", SecurityContext(), "4000 5000 5000 /", id="two-numbers"),
+        pytest.param("app:video", SecurityContext(), "1500 1600 1600 29 44 /home/app", id="group-is-ignored"),
+        pytest.param("4000:5000", SecurityContext(), "4000 0 0 /", id="two-numbers"),
         pytest.param(
             "app",
             SecurityContext(run_as_user=0, supplemental_groups=[7]),
@@ -199,8 +199,10 @@ async def test_a_restricted_program_has_the_capabilities_of_its_file(
         pytest.skip("there is only one user here")
     shutil.copy(base / "bin/grep", base / "bin/capable")
     os.setxattr(base / "bin/capable", "security.capability", struct.pack("<5I", 0x02000001, 1 << 13, 0, 0, 0))
-    image_tree.install(runtime, IMAGE, [base], User="4000:5000")
-    security = SecurityContext(no_new_privs=True, drop_capabilities=["ALL"], add_capabilities=["NET_RAW"])
+    image_tree.install(runtime, IMAGE, [base], User="4000")
+    security = SecurityContext(
+        run_as_group=5000, no_new_privs=True, drop_capabilities=["ALL"], add_capabilities=["NET_RAW"]
+    )
     for program, held in (("capable", 1 << 13), ("grep", 0)):
         command = [program, "-E", "Groups|CapPrm", "/proc/self/status"]
         text = await pods.output("", command=command, image=IMAGE, security=security)

@@ -314,7 +314,7 @@ async def test_attach_joins_a_container_whose_input_is_for_one(pods: Pods, runti
     await pods.logged(container, "prompt")
     out, err = Taken(), Taken()
     await runtime.attach(container, Streams(Given(b"typed\n"), out, err))
-    assert (out.data, err.data, (await pods.ended(container)).exit_code) == (b"prompt\ntyped\n", b"e\n", 0)
+    assert (out.data, err.data, (await pods.ended(container)).exit_code) == (b"typed\n", b"e\n", 0)
 
 
 async def test_other_input_outlives_an_attach(

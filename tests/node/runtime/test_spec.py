@@ -19,7 +19,6 @@ from node.runtime.interface import (
 )
 from node.runtime.process import spec
 from node.runtime.process.limits import NO_PLAN, Cpuset, Limiter, weight_of
-from node.runtime.process.set_images import Image
 from node.runtime.process.shim import capabilities
 from tests.support.waiting import stretched
 
@@ -291,15 +290,3 @@ def test_a_pipe_in_place_of_the_list_of_users_is_not_read(tmp_path: Path) -> Non
     with ThreadPoolExecutor(1) as thread, (tmp_path / "etc/passwd").open("r+b", buffering=0):
         lookup = thread.submit(spec.identity_of, config(), image(tmp_path, User="7"))
         assert lookup.result(stretched(3)).uid == 7
-
-
-@pytest.mark.parametrize(
-    ("user", "expected"),
-    [("app", False), ("app:6", False), ("app:7", True), ("9:0", False), ("9:9", True), ("ghost:7", False)],
-)
-def test_an_image_tells_whether_its_user_gets_another_group(
-    tmp_path: Path, user: str, expected: bool
-) -> None:
-    (tmp_path / "etc").mkdir()
-    (tmp_path / "etc/passwd").write_text("app:x:5:6::/:\n")
-    assert Image("", "x", "", (str(tmp_path),), {"User": user}, 0).status().changes_group is expected

@@ -154,7 +154,7 @@ async def test_attach_joins_input_and_output(runtime: ProcessRuntime, pods: Pods
     out, err = Taken(), Taken()
     async with asyncio.timeout(stretched(DEADLINE_S)):
         await runtime.attach(container, Streams(Given(b"a line\n"), out, err))
-    assert bytes(out.data) == b"first\na line\n"
+    assert bytes(out.data) == b"a line\n"
     assert bytes(err.data) == b"bye\n"
     assert (await pods.ended(container)).exit_code == 0
     assert "a line" in log_text(await runtime.container_status(container))
@@ -190,10 +190,10 @@ async def test_hanging_up_ends_input_for_one(runtime: ProcessRuntime, pods: Pods
 
 async def test_two_are_attached_and_one_is_slow(runtime: ProcessRuntime, pods: Pods) -> None:
     container = await pods.start(
-        "echo ready; read go; head -c 3000000 /dev/zero | tr '\\0' '\\n'", stdin=True
+        "read first; echo ready; read go; head -c 3000000 /dev/zero | tr '\\0' '\\n'", stdin=True
     )
     quick, slow = Taken(), Taken(delay_s=0.005)
-    tasks = [asyncio.create_task(runtime.attach(container, Streams(None, slow)))]
+    tasks = [asyncio.create_task(runtime.attach(container, Streams(Given(b"\n", ends=False), slow)))]
     await eventually(lambda: _true(slow.data == b"ready\n"))
     slow.data.clear()
     tasks.append(asyncio.create_task(runtime.attach(container, Streams(Given(b"\n", ends=False), quick))))
@@ -229,22 +229,14 @@ async def _sizes(*sizes: TerminalSize) -> AsyncIterator[TerminalSize]:
         yield size
 
 
-@pytest.mark.parametrize(("script", "expected"), [("exec sleep 60", False), ("sleep 60 & wait", True)])
-async def test_a_timeout_tells_whether_it_kills_children(runtime, container, script, expected) -> None:
-    with pytest.raises(ExecTimeout) as caught:
-        await runtime.exec_sync(container, ["sh", "-c", script], stretched(0.5))
-    assert caught.value.has_killed_children is expected
-
-
-@pytest.mark.parametrize(("script", "expected"), [("sleep 60 >&- 2>&- &", False), ("sleep 60 &", True)])
-async def test_a_result_tells_whether_children_hold_the_output(runtime, container, script, expected) -> None:
-    result = await runtime.exec_sync(container, ["sh", "-c", script], stretched(1))
-    assert result.is_output_open is expected
-
-
-async def test_only_the_first_attach_reports_earlier_lines(runtime: ProcessRuntime, pods: Pods) -> None:
-    container, replays = await pods.start("echo early; cat", stdin=True), []
-    await pods.logged(container, "early")
-    for _ in range(2):
-        await runtime.attach(container, Streams(Given(), Taken(), on_replay=lambda: replays.append(True)))
-        assert len(replays) == 1
+async def test_children_may_hold_the_output_beyond_the_timeout_but_not_for_ever(
+    runtime, container, monkeypatch
+) -> None:
+    timeout_s = stretched(1)
+    result = await runtime.exec_sync(
+        container, ["sh", "-c", f"(sleep {timeout_s + 0.5}; echo a) &"], timeout_s
+    )
+    assert result.stdout == b"a\n"
+    monkeypatch.setattr("node.runtime.process.exec_output.OPEN_OUTPUT_S", 0)
+    with pytest.raises(ExecTimeout):
+        await runtime.exec_sync(container, ["sh", "-c", "sleep 60 &"], timeout_s)

@@ -17,9 +17,6 @@ OF_VERSION: dict[str, str] = {
     r" ≠ .*preemption: found a potential placement|found a potential placement .*: absent ≠ seen$": (
         "pkg/scheduler/framework/preemption/preemption.go of 1.37: the message names the chosen node"
     ),
-    r"^\.Event/StatefulSet Warning DiffersFromKubernetes .*: absent ≠ seen$": (
-        "pkg/controller/statefulset/stateful_set_control.go: Balsa warns of what MaxUnavailableStatefulSet changes"
-    ),
     r"^\.Event/StatefulSet \w+ \w+ \S+: ((create|delete) .*: seen ≠ absent|(Create|Delete) .*: absent ≠ seen)$": (
         "pkg/controller/statefulset/stateful_pod_control.go: messages begin with a capital"
     ),

@@ -64,6 +64,11 @@ OF_VERSION = (
         when=_REPLACED,
     ),
     Known(
+        r"^\.log\.\w+\.previous=true: 400 previous .* not found ≠ 200 ",
+        "a log request finds the previous run through that last state",
+        when=_REPLACED,
+    ),
+    Known(
         r"^\.container\.debug\.lastState\.terminated: absent ≠ |^\.log\.debug\.previous=true: 400 .* ≠ 200 ",
         "kubelet_pods.go also keeps the last state of an ephemeral container that could not start",
         when=r"debug\(\('no-such-program",
@@ -110,28 +115,15 @@ OF_SPEED = (
         when=r"^(?=.*set_deadline\(1\))(?=.*'phase': 'Pending')(?=.*Warning FailedMount)",
     ),
 )
-WITH_A_WARNING = (
-    Known(r"^\.event\.Warning DiffersFromKubernetes .*: absent ≠ seen$", "this is the warning itself"),
+# docs/reference/differences.md lists these as known gaps.
+OPEN = (
     Known(
-        r"^\.status\.(podIPs?: absent ≠ |conditions\.PodReadyToStartContainers\.status: False ≠ True)"
+        r"^\.status\.conditions\.PodReadyToStartContainers\.status: False ≠ True"
         r"|^\.container\.\w\.state\.waiting\.(reason: ContainerCreating|message: absent) ≠ "
         r"|^\.log\..*ContainerCreating ≠ 400 .* is waiting to start",
         "a kubelet reports nothing while a postStart hook runs; from 1.36 on, only that the sandbox is ready",
         when=r'^(?!.*release\(\)).*"hold"',
     ),
-    Known(
-        r"^\.log\.\w+\.previous=true: (400 previous .* not found|200 unable to retrieve .*) ≠ 200 ",
-        "a kubelet removes a previous run early, such as that of an init container; Balsa keeps its log",
-        when=_REPLACED,
-    ),
-    Known(
-        r"^\.log\.\S+: 200 (unable to retrieve container logs|failed to try resolving symlinks) .* ≠ 200 ",
-        "Balsa also keeps the logs of a deleted pod that a finalizer holds",
-        when="'deletion': 0",
-    ),
-)
-# docs/maintainers/differences.md lists these as known gaps.
-OPEN = (
     Known(
         r"^\.event\.Warning BackOff .* Back-off restarting failed container .*: seen ≠ absent$",
         "a kubelet announces the backoff after a failed probe, and only then sees that exit code 0 is the end",
@@ -209,8 +201,4 @@ def unexplained(lines: Iterable[str], situation: str) -> list[str]:
 
 @lru_cache(maxsize=10_000)
 def _matching(line: str) -> list[Known]:
-    return [
-        each
-        for each in (*OF_VERSION, *OF_SPEED, *WITH_A_WARNING, *OPEN, *BY_CHANCE)
-        if re.search(each.line, line)
-    ]
+    return [each for each in (*OF_VERSION, *OF_SPEED, *OPEN, *BY_CHANCE) if re.search(each.line, line)]

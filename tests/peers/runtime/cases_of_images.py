@@ -24,7 +24,6 @@ from tests.peers.runtime.case import (
 
 TRAPS = 'for each in 1 2 3 10 15 28 37; do trap "echo got $each; exit 0" $each; done; '
 BIND_SERVICE = struct.pack("<5I", 0x02000001, 1 << 10, 0, 0, 0).decode("latin-1")  # cap_net_bind_service=ep
-KEEPS_GROUP = "Kubernetes drops the group of an image's user, Balsa keeps it and warns"
 SCRIPT = "#!/bin/sh\necho ran $0 >/dev/termination-log\n"
 
 
@@ -75,14 +74,14 @@ CASES = [
     user("name", "app", shows="uid=1500(app) gid=1600(app)"),
     user("number", "1500"),
     user("number-without-entry", "1000"),
-    user("name-and-group", "app:audio", differs=KEEPS_GROUP),
-    user("name-and-gid", "app:2000", differs=KEEPS_GROUP),
-    user("uid-and-group", "1000:video", differs=KEEPS_GROUP),
-    user("uid-and-gid", "1000:2000", differs=KEEPS_GROUP, shows="DiffersFromKubernetes"),
+    user("name-and-group", "app:audio"),
+    user("name-and-gid", "app:2000"),
+    user("uid-and-group", "1000:video"),
+    user("uid-and-gid", "1000:2000"),
     user("empty-group", "1000:"),
     user("name-and-empty-group", "app:"),
-    user("only-group", ":audio", differs=KEEPS_GROUP),
-    user("three-parts", "app:audio:x", differs=KEEPS_GROUP),
+    user("only-group", ":audio"),
+    user("three-parts", "app:audio:x"),
     user("unknown-name", "ghost"),
     user("unknown-group", "app:ghosts"),
     user("without-home", "homeless"),

@@ -171,7 +171,7 @@ CASES = [
     Case("child-of-a-hook-prints-later", AWAITS_CHILD, container={"lifecycle": {"postStart": leaving("(sleep 3; echo a; echo b >&2; {done}) &")}}, shows="done"),
     Case("child-of-a-hook-is-a-daemon", AWAITS_CHILD, container={"lifecycle": {"postStart": leaving("setsid sh -c 'sleep 2; {done}' >/dev/null 2>&1 &")}}, shows="done"),
     Case("child-of-a-hook-holds-the-next-container", "sleep 6", container={"lifecycle": {"postStart": leaving("(sleep 3; touch /dev/shm/a) &")}}, pod={"containers": [helper("next", "ls /dev/shm")]}, shows='"a"'),
-    Case("child-of-a-probe-prints-later", AWAITS_CHILD, container={"startupProbe": {**leaving("(sleep 8; echo a; {done}) &"), "timeoutSeconds": 5, "periodSeconds": 3}}, shows="done", differs="Balsa does not wait for the child beyond the timeout, and warns of that"),
+    Case("child-of-a-probe-prints-later", AWAITS_CHILD, container={"startupProbe": {**leaving("(sleep 8; echo a; {done}) &"), "timeoutSeconds": 5, "periodSeconds": 3}}, shows="done"),
     Case("child-of-a-probe-that-hangs", AWAITS_CHILD, container={"readinessProbe": {**leaving("(sleep 4; {done}) & wait"), "timeoutSeconds": 2}}, differs="a command that times out is killed with its children, which containerd leaves"),
     deleted("child-of-a-hook", SAVES, container={"lifecycle": {"preStop": leaving(f"(sleep 2; echo a; echo child >>{REPORT}) &")}}, shows='"child", "saved"'),
     Case("hook-fails-at-start", WAIT, container={"lifecycle": {"postStart": FAILS}}, pod=SHORT_GRACE),

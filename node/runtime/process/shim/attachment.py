@@ -15,7 +15,6 @@ import time
 from typing import Any
 
 MAX_PENDING_BYTES = 256 * 1024  # per pipe
-MAX_BACKLOG_BYTES = 64 * 1024  # the output kept for the first client that attaches
 STALL_S = 4 * 3600.0  # the kubelet's streaming-connection-idle-timeout
 LAST_PIPE_BYTES = 1024 * 1024  # the largest pipe that Linux gives an ordinary user
 
@@ -92,20 +91,3 @@ class Attachment:
     def _mark_finished(self, fd: int) -> None:
         del self.pending[fd]
         self._finished.append(fd)
-
-
-class Backlog:
-    """What an interactive container wrote before the first attach: its prompt should not be lost."""
-
-    def __init__(self, wanted: bool) -> None:
-        self._pieces: list[tuple[str, bytes]] = []
-        self._room = MAX_BACKLOG_BYTES if wanted else 0
-
-    def add(self, stream: str, data: bytes) -> None:
-        if kept := data[: self._room]:
-            self._pieces.append((stream, kept))
-            self._room -= len(kept)
-
-    def take(self) -> list[tuple[str, bytes]]:
-        pieces, self._pieces, self._room = self._pieces, [], 0
-        return pieces

@@ -18,7 +18,7 @@ import time
 from typing import Any
 
 from node.runtime.process.shim import machine_limits, one_user
-from node.runtime.process.shim.attachment import Attachment, Backlog
+from node.runtime.process.shim.attachment import Attachment
 from node.runtime.process.shim.launch import EXIT_START_ERROR, lacks_default_profile
 from node.runtime.process.shim.logs import ROTATION_DELAY_S, LineSplitter, LogFile
 
@@ -57,7 +57,6 @@ class Container:
         self.stdin = -1  # the writing end if the container wants stdin, or the terminal's master
         self.attachments: list[Attachment] = []
         self.is_held = False  # its output is not read while an attached client is behind
-        self._backlog = Backlog(self.spec["stdin"])
         self.is_recorded = True  # if false, no exit is written, and a later reader assumes a reboot
         # Readable when the program tries to change its user and cannot (one_user.py).
         self.change_of_user = -1
@@ -117,14 +116,6 @@ class Container:
         self.readers[master] = ("stdout", LineSplitter())
         if self.spec["stdin"]:
             self.stdin = os.dup(master)
-
-    def attach(self, attachment: Attachment) -> bool:
-        """Attach a client, and return whether it gets whole lines of earlier output, and not just a prompt."""
-        self.attachments.append(attachment)
-        backlog = self._backlog.take()
-        for stream, data in backlog:
-            attachment.feed(stream, data)
-        return any(b"\n" in data for _, data in backlog)
 
     def started(self, pid: int) -> None:
         self.pid = pid
@@ -189,8 +180,6 @@ class Container:
             if self.spec["one_user"]:
                 self._last_output = (self._last_output + data)[-LAST_OUTPUT_BYTES:]
             self.log.write(stream, splitter.feed(data), time.time_ns())
-            if not self.attachments:
-                self._backlog.add(stream, data)
             for attachment in self.attachments:
                 attachment.feed(stream, data)
             return True

@@ -10,8 +10,7 @@ Requests and answers are one JSON object per message of a SOCK_SEQPACKET connect
     exec {cid, argv, tty} + 3 fds        -> {exit_code}               when it has ended; hanging up kills it
          with tty, without fds           -> {started} + the terminal's master, then {exit_code}
          with sighup                                                  hanging up sends SIGHUP instead
-    children {}                          -> {children}                whether this connection's exec has any
-    attach {cid, stdin, outputs} + fds   -> {attached, replayed} + where to write input, then {ended} at its end
+    attach {cid, stdin, outputs} + fds   -> {attached} + where to write input, then {ended} at its end
     close_stdin {cid}                    -> nothing: the attached client sends no more (stdin_once)
     forget {cid}                         -> {}                        an ended container leaves the table
     subscribe {}                         -> {status: ...} for every container now and after each change
@@ -261,10 +260,6 @@ class Shim:
             self.clients.answer(client, {"started": True}, (master,))
             os.close(master)
 
-    def _do_children(self, client: socket.socket, request: dict[str, Any], fds: list[int]) -> dict[str, Any]:
-        pids = (pid for pid, (waiting, _) in self.execs.items() if waiting is client)
-        return {"children": any(map(processes.descendants, pids))}
-
     def _do_attach(self, client: socket.socket, request: dict[str, Any], fds: list[int]) -> None:
         container = self._require_container(request)
         if not container.running:
@@ -272,8 +267,8 @@ class Shim:
         outputs = dict(zip(request["outputs"], [os.dup(fd) for fd in fds], strict=True))
         has_stdin = request["stdin"] and container.stdin >= 0
         attachment = Attachment(client, outputs, has_stdin)
-        answer = {"attached": True, "replayed": container.attach(attachment)}
-        self.clients.answer(client, answer, (container.stdin,) if has_stdin else ())
+        container.attachments.append(attachment)
+        self.clients.answer(client, {"attached": True}, (container.stdin,) if has_stdin else ())
         self.output.update(container)
 
     def _do_close_stdin(self, client: socket.socket, request: dict[str, Any], fds: list[int]) -> None:

@@ -164,9 +164,8 @@ async def test_the_event_names_the_offenders(tmp_path: Path, monkeypatch: pytest
     node.parts.warn.assert_not_called()
 
 
-async def test_a_pod_without_containers_is_spared_with_a_warning(tmp_path: Path) -> None:
+async def test_a_pod_without_containers_is_evicted_too(tmp_path: Path) -> None:
     node = Node(tmp_path, "memory.available<1Ti")
     node.worker.containers = []
     await node.manager.round()
-    assert not node.outcomes
-    assert node.parts.warn.call_args.args[1] == "DiffersFromKubernetes"
+    assert [each.reason for each in node.outcomes] == ["Evicted"]

@@ -17,7 +17,7 @@ import pytest
 
 from node.runtime.process.limits import NO_PLAN
 from node.runtime.process.shim import cgroups, one_user
-from node.runtime.process.shim.attachment import Attachment, Backlog
+from node.runtime.process.shim.attachment import Attachment
 from node.runtime.process.shim.container import Container, write_record
 from node.runtime.process.shim.memory_watch import MemoryWatch
 from node.runtime.process.shim.output_watch import OutputWatch
@@ -118,19 +118,6 @@ def test_an_exit_is_synced_with_its_directory_and_a_start_is_not(
     assert (tmp_path / "other").read_text() == '{"a": 1}'
 
 
-def test_the_first_to_attach_gets_the_first_64_kib_of_an_interactive_container() -> None:
-    backlog, unwanted = Backlog(True), Backlog(False)
-    for stream, size in (("stdout", 40 * KIB), ("stderr", 40 * KIB), ("stdout", 1)):
-        backlog.add(stream, b"x" * size)
-        unwanted.add(stream, b"x" * size)
-    assert [(stream, len(data)) for stream, data in backlog.take()] == [
-        ("stdout", 40 * KIB),
-        ("stderr", 24 * KIB),
-    ]
-    backlog.add("stdout", b"later")
-    assert (backlog.take(), unwanted.take()) == ([], [])
-
-
 class Attached:
     """A client whose pipe holds one page, and the loop that fills it."""
 
@@ -141,7 +128,7 @@ class Attached:
         self.reader, writer = os.pipe2(os.O_NONBLOCK)
         self.page = fcntl.fcntl(writer, fcntl.F_SETPIPE_SZ, 1)
         self.watch.start(container)
-        container.attach(Attachment(None, {"stdout": writer}, has_stdin=True))
+        container.attachments.append(Attachment(None, {"stdout": writer}, has_stdin=True))
 
     def write(self, size: int) -> None:
         for start in range(0, size, 4 * KIB):
