@@ -75,19 +75,27 @@ def written(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Cluster,
         cluster.balsa("down", "--now", check=False)
 
 
-def remove_hold(kubectl: Kubectl, name: str) -> None:
+@pytest.fixture
+def cluster(written: tuple[Cluster, Path]) -> Iterator[Cluster]:
+    """Yield that cluster, started by today's code."""
+    try:
+        written[0].balsa("up")
+        yield written[0]
+    finally:
+        written[0].balsa("down", "--now", check=False)
+
+
+def remove_hold(kubectl: Kubectl, *names: str) -> None:
     """Remove the test's finalizer, and leave those of Balsa's controllers to them."""
     patch = [
         {"op": "test", "path": "/metadata/finalizers/0", "value": HOLD},
         {"op": "remove", "path": "/metadata/finalizers/0"},
     ]
-    kubectl("patch", name, "--type=json", "-p", json.dumps(patch))
+    kubectl("patch", *names, "--type=json", "-p", json.dumps(patch))
 
 
-def test_each_object_can_be_changed_restored_and_deleted(written: tuple[Cluster, Path]) -> None:
-    cluster, _ = written
+def test_each_object_can_be_changed_restored_and_deleted(cluster: Cluster) -> None:
     kubectl = kubectl_for(cluster)
-    cluster.balsa("up")
     cluster.balsa("snapshot")
     kubectl("label", *NAMES, "changed=yes")
     assert kubectl.json("get", "thing/forbidden-property")["closed"] == {"a": {"b": 1}}
@@ -113,14 +121,12 @@ def test_each_object_can_be_changed_restored_and_deleted(written: tuple[Cluster,
     assert "should be a multiple of 0.01" in refusal.stderr
 
     cluster.balsa("restore")
-    assert all(
-        "changed" not in each["metadata"].get("labels", {}) for each in kubectl.json("get", *NAMES)["items"]
-    )
+    labelled = kubectl.json("get", *NAMES)["items"]
+    kept = [each["kind"] for each in labelled if "changed" in each["metadata"].get("labels", {})]
+    assert kept == ["Node"], "a restore leaves only nodes as they are"
 
-    others = NAMES[1:]
-    for name in others:
-        remove_hold(kubectl, name)
-    kubectl("delete", *others, "--timeout=60s")
+    remove_hold(kubectl, *NAMES[1:])
+    kubectl("delete", *NAMES[1:], "--timeout=60s")
     remove_hold(kubectl, DEFINITION)
     kubectl("delete", DEFINITION, "--timeout=60s")
 
@@ -128,12 +134,10 @@ def test_each_object_can_be_changed_restored_and_deleted(written: tuple[Cluster,
 def test_a_saved_namespace_loads_and_can_be_deleted(written: tuple[Cluster, Path], tmp_path: Path) -> None:
     cluster = Cluster(tmp_path / "home")
     kubectl = kubectl_for(cluster)
-    written[0].balsa("down", "--now", check=False)  # Both clusters have the same node ports.
     try:
         cluster.balsa("up", "--from", str(written[1]))
         kubectl("delete", "namespace/shop", "--wait=false")
-        for name in NAMES:
-            remove_hold(kubectl, name)
+        remove_hold(kubectl, *NAMES)
         kubectl("wait", "--for=delete", "namespace/shop", "--timeout=90s")
     finally:
         cluster.balsa("down", "--now", check=False)

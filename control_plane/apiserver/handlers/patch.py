@@ -68,10 +68,9 @@ async def patched(ctx: Context, patch_body: bytes, stored: Object, options: Writ
         body.fill_kind(given, resource.gvk)
         result = body.checked(ctx, given, resource.gvk, IGNORE, [])
     else:
-        given = apply_patch(
-            ctx.request.content_type(), patch_body, served, patch_schema.of_resource(resource)
-        )
-        if not given.get("apiVersion"):
+        content_type = ctx.request.content_type()
+        given = apply_patch(content_type, patch_body, served, patch_schema.of_resource(resource))
+        if not given.get("apiVersion") and content_type != STRATEGIC_MERGE_PATCH:
             _refuse_without_version(ctx, given, options)
         _check_kind(given, resource.gvk)
         result = checked(ctx, given, resource.gvk, _untouched(ctx, given, served), patch_body, options)

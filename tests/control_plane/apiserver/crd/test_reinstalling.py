@@ -301,7 +301,7 @@ def test_a_definition_stays_while_one_of_its_objects_is_unreadable(api):
     api.wait(1)
     api.request("DELETE", CRD)
     api.until(lambda: "cannot be read" in str(api.get(CRD)["status"]["conditions"]))
-    api.run(api.store.delete(b"/registry/example.test/widgets/default/a"))
+    api.run(api.store.delete_range(b"/registry/example.test/widgets/default/a"))
     api.until(lambda: api.request("GET", CRD).status == 404)
 
 
