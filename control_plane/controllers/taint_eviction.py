@@ -100,7 +100,7 @@ class TaintEvictionController(Controller):
         self.pods.add_handler(
             on_add=self.enqueue,
             on_update=self._pod_changed,
-            on_delete=lambda pod: self._due.pop(meta.key_of(pod), None),
+            on_delete=self._pod_gone,
         )
         self.nodes.add_handler(
             on_add=self._record_node_taints,
@@ -181,6 +181,9 @@ class TaintEvictionController(Controller):
         moved = meta.nested(old, "spec", "nodeName") != meta.nested(new, "spec", "nodeName")
         if moved or meta.nested(old, "spec", "tolerations") != meta.nested(new, "spec", "tolerations"):
             self.enqueue(new)
+
+    def _pod_gone(self, pod: Object) -> None:
+        self._due.pop(meta.key_of(pod), None)
 
     def _node_changed(self, old: Object, new: Object) -> None:
         if standing(old) != standing(new):

@@ -10,8 +10,8 @@ from cluster.why.world import World
 from control_plane.api import meta, selectors
 from control_plane.api.meta import Object
 from node.dns import names
-from node.network.policy.family import DNS_LABELS, DNS_NAMESPACE, DNS_PORTS
-from node.network.policy.model import EGRESS, INGRESS, Address, Pod
+from node.network.policy.family import DNS_PORTS
+from node.network.policy.model import DNS_LABELS, DNS_NAMESPACE, EGRESS, INGRESS, Address, Pod
 from node.network.policy.table import Table
 
 _CLIENT = "client"  # a key in the table
@@ -74,7 +74,9 @@ def _build_policy_table(world: World) -> Table:
     table = Table(world.all("allnetworkpolicies"), filter(None, map(Pod.of, world.all("peers"))), labels)
     address = meta.nested(world.anywhere("allservices", *names.SERVICE) or {}, "spec", "clusterIP")
     if address and not table.selected(DNS_NAMESPACE, selectors.from_set(DNS_LABELS)):
-        table.put_pod(names.SERVICE, Pod(DNS_NAMESPACE, "", ip_address(address), DNS_LABELS, DNS_PORTS))
+        like_a_pod = next(iter(table.addresses()), None)  # An ipBlock of the pods' range matches the DNS too.
+        dns = Pod(DNS_NAMESPACE, "", ip_address(address), DNS_LABELS, DNS_PORTS, like_a_pod)
+        table.put_pod(names.SERVICE, dns)
     return table
 
 

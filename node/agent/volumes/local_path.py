@@ -9,8 +9,8 @@ of the annotation, on which the controller lets the volume go. Everything is rea
 sync, so that a restart at any point changes nothing. What belongs to a volume that was retained is left alone.
 
 A shared volume lies with the first node of the machine. Another node may make its directory there, and names it in
-its own annotation until the volume is marked, which waits for the first node's report. Until then it also deletes
-the directory, since the first node may be down.
+its own annotation until the volume is marked, which waits for the first node's report. That keeps a deleted
+volume until the first node, which may be down, has removed the directory.
 """
 
 from __future__ import annotations
@@ -160,7 +160,9 @@ class LocalVolumes:
         for name in sorted(there | _split_names(self._held() or "")):
             volume = await self._volume(name)
             if volume is None:
-                dropped.add(name)
+                # A node cannot read a shared volume that none of its pods uses.
+                if name in there or self._shared is None or not (self._shared / segment(name)).is_dir():
+                    dropped.add(name)
             elif must_go(volume):
                 try:
                     await self._remove_directory(name, volume)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -93,3 +94,14 @@ async def test_a_node_that_only_has_the_label_mounts_nothing(tmp_path: Path, vol
 def test_a_users_own_volume_on_the_machine_is_an_ordinary_host_path(volume: Object) -> None:
     volume["metadata"]["annotations"] = {}
     assert not is_shared(volume)
+
+
+async def test_a_node_answers_for_an_unreadable_volume_until_its_directory_is_gone(tmp_path: Path) -> None:
+    (directory := tmp_path / "first/v").mkdir(parents=True)
+    report, read = AsyncMock(), AsyncMock(return_value=None)
+    local = LocalVolumes(tmp_path / "own", read, lambda: "v", report, SystemClock(), shared=directory.parent)
+    await local.look()
+    report.assert_not_called()
+    directory.rmdir()
+    await local.look()
+    report.assert_called_once_with("")

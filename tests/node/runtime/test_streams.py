@@ -232,7 +232,7 @@ async def _sizes(*sizes: TerminalSize) -> AsyncIterator[TerminalSize]:
 async def test_children_may_hold_the_output_beyond_the_timeout_but_not_for_ever(
     runtime, container, monkeypatch
 ) -> None:
-    timeout_s = stretched(1)
+    timeout_s = min(stretched(1), 5)
     result = await runtime.exec_sync(
         container, ["sh", "-c", f"(sleep {timeout_s + 0.5}; echo a) &"], timeout_s
     )
