@@ -1,7 +1,6 @@
 """The annotations in which autoscaling/v1 carries the fields that only autoscaling/v2 has.
 
 Their JSON differs from that of v2: metrics have the flat shape of v2beta1, and the behaviour uses Go's field names.
-The shape of v2 is accepted too, because manifests that were exported from earlier releases of Balsa have it.
 """
 
 from __future__ import annotations
@@ -102,8 +101,8 @@ def _nest_metric(metric: Object, layouts: dict[str, str]) -> Object:
     nested = dict(metric)
     for source, layout in layouts.items():
         given = metric.get(source)
-        if not isinstance(given, dict) or "current" in given or meta.nested(given, "target", "type"):
-            continue  # the source is absent, or already has the shape of v2
+        if not isinstance(given, dict):
+            continue
         made = nested[source] = {}
         for name, (*above, last), is_always in _parse_layout(layout):
             if given.get(name) is not None or is_always:

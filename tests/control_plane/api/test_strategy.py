@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from copy import deepcopy
 from typing import Any
 
@@ -291,26 +290,6 @@ def test_autoscalers_convert_both_ways() -> None:
     v2["spec"]["metrics"].reverse()  # as in Kubernetes: the CPU's comes last, and its reading gets a value
     v2["status"]["currentMetrics"][0]["resource"]["current"]["averageValue"] = "0"
     assert back == v2
-
-
-def test_an_autoscaler_that_an_earlier_release_showed_as_v1_keeps_its_metrics() -> None:
-    metric = (
-        '[{"type":"Pods","pods":{"metric":{"name":"x"},"target":{"type":"AverageValue","averageValue":"1"}}}]'
-    )
-    behavior = '{"scaleDown":{"stabilizationWindowSeconds":1}}'
-    texts = {
-        "autoscaling.alpha.kubernetes.io/metrics": metric,
-        "autoscaling.alpha.kubernetes.io/behavior": behavior,
-    }
-    v1 = {
-        "apiVersion": "autoscaling/v1",
-        "kind": "HorizontalPodAutoscaler",
-        "metadata": {"annotations": texts},
-    }
-    assert convert(v1, "autoscaling/v2")["spec"] == {
-        "metrics": json.loads(metric),
-        "behavior": json.loads(behavior),
-    }
 
 
 def test_events_convert_both_ways() -> None:
