@@ -22,9 +22,10 @@ RELEASES = {
     "3ac05a8e": "0.5.0",
     "4d36fd46": "0.6.0",
     "a7c41522": "0.7.0",
+    "e36878bf": "0.8.0",
 }
-"""Every released commit, with its version. What they offered keeps working, and what they stored opens."""
-FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, LAST = RELEASES
+"""Every released commit, with its version. What they stored opens."""
+FIRST, SECOND, THIRD, *_, LAST = RELEASES
 COMMITS = {1: FIRST, 2: "38d42fcd8f", 3: SECOND}
 """The stored format → the release that this repository promises to open. Who changes the
 format adds a commit that writes the new one."""

@@ -1,7 +1,8 @@
-"""A cluster of the last release is upgraded while it runs, and keeps its objects, its volumes and its pods."""
+"""A cluster of the last release keeps its objects and volumes, and its pods too if it is upgraded live."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -15,32 +16,72 @@ from tests.support import kubectl as kubectls
 from tests.support.kubectl import Kubectl
 from tests.support.versions import Code
 
+pytestmark = [
+    pytest.mark.timeout(360),
+    pytest.mark.skipif(not is_known(LAST), reason=f"the git history here does not reach {LAST}"),
+]
 
-@pytest.mark.core
-@pytest.mark.timeout(360)
-@pytest.mark.skipif(not is_known(LAST), reason=f"the git history here does not reach {LAST}")
-def test_up_upgrades_it_and_it_starts_again(tmp_path: Path) -> None:
-    cluster, home = Cluster(tmp_path / "home"), Home(tmp_path / "home")
-    kubectl = Kubectl(kubectls.newest(), cluster.kubeconfig, tmp_path / "cache", "shop")
+
+@pytest.fixture
+def released(tmp_path: Path) -> Code:
     (checkout := tmp_path / "checkout").mkdir()
-    released = Code(unpack(LAST, checkout))
+    unpack(LAST, checkout)
     # Just after a release the two are the same code, and `up` would have nothing to do.
     (checkout / "cluster" / "released.py").touch()
+    return Code(checkout)
+
+
+@pytest.fixture
+def cluster(released: Code, tmp_path: Path) -> Iterator[Cluster]:
+    """A cluster that the last release has started."""
+    made = Cluster(tmp_path / "home")
     try:
-        released.balsa(home, "up", *state.SIZE)
-        released.balsa(home, "image", "set", "shop:1", "--", "sleep", "3600")
-        state.fill(kubectl)
-        before, pids = contents.read(cluster.home), set(released.pids(home).values())
-        pids.discard(cluster.status()["supervisor_pid"])
-
-        cluster.balsa("up")
-        assert pids.isdisjoint(each["pid"] for each in cluster.status()["processes"])
-        assert lost(before, cluster.home) == {}
-        check_workloads(kubectl, starts=1)
-
-        cluster.balsa("down", "--now")
-        cluster.balsa("up")
-        assert lost(before, cluster.home) == {}
-        check_workloads(kubectl, starts=2)
+        released.balsa(Home(made.home), "up", *state.SIZE)
+        released.balsa(Home(made.home), "image", "set", "shop:1", "--", "sleep", "3600")
+        yield made
     finally:
-        cluster.balsa("down", "--now", check=False)
+        made.balsa("down", "--now", check=False)
+
+
+@pytest.fixture
+def kubectl(cluster: Cluster, tmp_path: Path) -> Kubectl:
+    """The client of that cluster, which has filled it."""
+    made = Kubectl(kubectls.newest(), cluster.kubeconfig, tmp_path / "cache", "shop")
+    state.fill(made)
+    return made
+
+
+@pytest.mark.core
+def test_up_upgrades_it_and_it_starts_again(released: Code, cluster: Cluster, kubectl: Kubectl) -> None:
+    before, pids = contents.read(cluster.home), set(released.pids(Home(cluster.home)).values())
+    pids.discard(cluster.status()["supervisor_pid"])
+    containers = _containers(kubectl)
+
+    cluster.balsa("up")
+    assert pids.isdisjoint(each["pid"] for each in cluster.status()["processes"])
+    assert lost(before, cluster.home) == {}
+    check_workloads(kubectl, starts=1)
+    assert _containers(kubectl) == containers
+    assert kubectl("exec", "db-0", "--", "cat", "/data/starts") == "started\n"
+
+    cluster.balsa("down", "--now")
+    cluster.balsa("up")
+    assert lost(before, cluster.home) == {}
+    check_workloads(kubectl, starts=2)
+
+
+def test_a_stopped_cluster_opens_whole(released: Code, cluster: Cluster, kubectl: Kubectl) -> None:
+    before = contents.read(cluster.home)
+    released.balsa(Home(cluster.home), "down", "--now")
+
+    cluster.balsa("up")
+    assert lost(before, cluster.home) == {}
+    check_workloads(kubectl, starts=2)
+
+
+def _containers(kubectl: Kubectl) -> list[str]:
+    """List the IDs of the containers of the running pods. A restart changes a container's ID."""
+    path = "jsonpath={.items[*].status.containerStatuses[*].containerID}"
+    found = kubectl("get", "pods", "--field-selector=status.phase=Running", "-o", path).split()
+    assert found
+    return sorted(found)

@@ -1,4 +1,4 @@
-"""A checkout is updated while its cluster runs: commands warn, and `balsa up` restarts it with today's code."""
+"""A checkout is updated while a cluster older than 0.8.0 runs: `balsa up` refuses, and `balsa down` stops it."""
 
 from __future__ import annotations
 
@@ -8,9 +8,10 @@ from pathlib import Path
 import pytest
 
 from certs.kubeconfig import KubeConfig
+from cluster import control
 from cluster.client import ApiClient
 from cluster.home import Home
-from tests.compatibility.release import SECOND, THIRD, is_known, unpack
+from tests.compatibility.release import RELEASES, SECOND, is_known, unpack
 from tests.e2e.conftest import Cluster
 from tests.support import leftovers
 from tests.support.versions import PACKAGES, ROOT, Code
@@ -20,8 +21,8 @@ CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 
 
 @pytest.mark.timeout(360)
-@pytest.mark.parametrize("commit", [SECOND, THIRD])
-def test_up_restarts_a_cluster_of_an_earlier_release(commit: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize("commit", [SECOND, "02a28cc3", "a7c41522"], ids=RELEASES.get)
+def test_a_cluster_of_an_old_release_has_to_be_stopped_first(commit: str, tmp_path: Path) -> None:
     if not is_known(commit):
         pytest.skip(f"the git history here does not reach {commit}")
     cluster, home = Cluster(tmp_path / "home"), Home(tmp_path / "home")
@@ -33,15 +34,21 @@ def test_up_restarts_a_cluster_of_an_earlier_release(commit: str, tmp_path: Path
             shutil.rmtree(checkout / package, ignore_errors=True)  # a release has fewer
             (checkout / package).symlink_to(ROOT / package)
 
-        assert "the cluster runs another version of Balsa" in cluster.balsa("status")
-        assert "an earlier release of Balsa runs this cluster" in cluster.balsa(
-            "chaos", "inject", "pause", "node", check=False
-        )
-        assert "nothing was changed" in cluster.balsa("up", "--flag=node=--no-such-flag", check=False)
-        assert home.is_running()
-        assert "runs an earlier release of Balsa; restarting it" in cluster.balsa("up")
+        assert "run `balsa down` first" in cluster.balsa("status")
+        files = (home.spec, *home.pki.iterdir())
+        before = [each.read_bytes() for each in files], _pids(home)
+        assert "run `balsa down` first" in cluster.balsa("up", "--nodes=2", check=False)
+        assert ([each.read_bytes() for each in files], _pids(home)) == before
+
+        cluster.balsa("down")
+        assert leftovers.of_cluster(cluster.home) == []
+        cluster.balsa("up")
         assert "another version" not in cluster.balsa("status")
         assert ApiClient(KubeConfig.load(home.admin)).find(f"{CONFIG_MAPS}/kept")
     finally:
         cluster.balsa("down", check=False)
     assert leftovers.of_cluster(cluster.home) == []
+
+
+def _pids(home: Home) -> list[int]:
+    return [row["pid"] for row in control.call(home, {"op": "status"})["processes"]]

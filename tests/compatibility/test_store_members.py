@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from store.client import Compare, Op
-from tests.compatibility.release import FOURTH, THIRD, is_known, unpack
+from tests.compatibility.release import LAST, THIRD, is_known, unpack
 from tests.store.conftest import BalsaCluster, BalsaMember, tls, wait_ready  # noqa: F401 - a fixture
 from tests.support.ports import free_port
 from tests.support.waiting import eventually, stretched
@@ -81,10 +81,10 @@ async def test_a_rolling_upgrade_fails_no_write_and_then_keeps_old_members_out(t
             await member.kill()
 
 
-@pytest.mark.skipif(not is_known(FOURTH), reason=f"the git history here does not reach {FOURTH}")
-async def test_members_without_repair_and_hashes_are_upgraded_under_load_and_never_suspected(tmp_path, tls):  # noqa: F811
+@pytest.mark.skipif(not is_known(LAST), reason=f"the git history here does not reach {LAST}")
+async def test_members_of_the_last_release_are_upgraded_under_load_and_never_suspected(tmp_path, tls):  # noqa: F811
     (old := tmp_path / "source").mkdir()
-    unpack(FOURTH, old)
+    unpack(LAST, old)
     cluster = BalsaCluster(tmp_path, tls, 3)
     counts, is_done = dict.fromkeys((b"a", b"b", b"c", b"d"), 0), False
 
@@ -110,8 +110,8 @@ async def test_members_without_repair_and_hashes_are_upgraded_under_load_and_nev
             await wait_ready(alone, member.process)
         await more_writes()
 
-    async def compares(member, silent):
-        """Make the member lead, and wait for a comparison in which so many others give no hash."""
+    async def compares(member):
+        """Make the member lead, and wait for a comparison in which all others give their hash."""
         began = len(member.log.read_text())
         status = await client.status(member.url)
         if status.leader != status.member_id:
@@ -119,7 +119,7 @@ async def test_members_without_repair_and_hashes_are_upgraded_under_load_and_nev
 
         def has_compared():
             lines = member.log.read_text()[began:].splitlines()
-            return any("compared hashes" in each and each.count(":none") == silent for each in lines)
+            return any("compared hashes" in each and ":none" not in each for each in lines)
 
         await eventually(has_compared)
 
@@ -133,13 +133,11 @@ async def test_members_without_repair_and_hashes_are_upgraded_under_load_and_nev
             writers = asyncio.gather(*map(write, counts))
             first, second, third = cluster.members
             await restart(first, None)
-            await compares(first, silent=2)
+            await compares(first)
             await restart(second, None)
-            await compares(second, silent=1)
-            await restart(first, old)
+            await compares(second)
             await restart(third, None)
-            await restart(first, None)
-            await compares(third, silent=0)
+            await compares(third)
             is_done = True
             await writers
             assert len({await client.hash_kv(url) for url in cluster.urls}) == 1
