@@ -30,6 +30,7 @@ bottom, each layer imports only those below it:
     store_access.py     the endpoints and credentials of the store
     etcdctl_wrapper.py  lets etcdctl's flags take precedence over the variables that Balsa has added
     store_variables.py  which of etcdctl's variables a command or a child process gets
+    old_releases.py     recognizes a running cluster that is too old for a live upgrade
     control.py, stop.py the supervisor's control socket
     home.py, cluster_spec.py, errors.py     the paths, the specification and the errors that all share
     role.py             the role of a machine in its cluster

@@ -1,4 +1,4 @@
-printf 'test-e2e:\n\t$(or $(KIND),true) get clusters\n\tkubectl get nodes\ntest:\n\t$(TEST_ASSET_ETCD) --version\n\ttest -x $(TEST_ASSET_KUBE_APISERVER)\n' >Makefile
+printf 'test-e2e:\n\t$(or $(KIND),true) get clusters\n\tkubectl get nodes\ntest:\n\t$(TEST_ASSET_ETCD) --help\n\ttest -x $(TEST_ASSET_KUBE_APISERVER)\n' >Makefile
 example guides/ci:6
 printed 'node-1 +Ready'
 mkdir manifests
@@ -7,7 +7,7 @@ example guides/ci:56 'balsa run' 'fails balsa run'
 printed 'is invalid'
 program go 'kubectl get nodes'
 example guides/testing:104
-program go '"$KUBEBUILDER_ASSETS/etcd" --version; test -x "$KUBEBUILDER_ASSETS/kube-apiserver"'
+program go '"$KUBEBUILDER_ASSETS/etcd" --help; test -x "$KUBEBUILDER_ASSETS/kube-apiserver"'
 example guides/testing:115
 example guides/testing:128
 

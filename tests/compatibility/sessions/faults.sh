@@ -23,8 +23,10 @@ balsa up
 example guides/dashboard:6 'balsa dashboard' 'balsa dashboard >dashboard.log 2>&1 &'
 eventually 'login=' cat dashboard.log
 kill $!
-example guides/chaos:31 'balsa chaos' 'timeout --preserve-status --signal=INT 5 balsa chaos'
-printed linearizable
+example guides/chaos:31 'balsa chaos' 'env --default-signal=INT balsa chaos >observed.log 2>&1' --observe '--observe &'
+eventually Observing cat observed.log
+kill -INT $!
+wait $!
 
 kubectl delete deployment web
 kubectl create deployment web --image=python:3 --replicas=2 -- python3 -m http.server 8080
@@ -41,4 +43,4 @@ kubectl create deployment web -n shop --image=busybox --replicas=2 -- sleep 3600
 kubectl rollout status -n shop deployment/web
 program smoke-test.sh true
 cp .venv/bin/smoke-test.sh .
-example guides/chaos:80 ' -- ' ' --fault pod-kill -- '
+example guides/chaos:80 ' -- ' " --fault 'pod-kill app=web' -- "

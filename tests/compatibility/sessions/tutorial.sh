@@ -9,7 +9,7 @@ example tutorial/application:116
 example tutorial/application:134
 printed 'workers/ann'
 eventually 'already expired' example tutorial/application:147 'sleep 12' ''
-example tutorial/application:166 '--order listed' '--fault pod-kill'
+example tutorial/application:166
 example tutorial/application:192
 eventually 'the cluster has problems' example tutorial/application:199
 example tutorial/application:221
@@ -18,5 +18,5 @@ example tutorial/application:237
 printed 'shop +5/5'
 example tutorial/application:251
 eventually '\["tea"\]' example tutorial/application:269
-example tutorial/application:281 'rm report.html' 'rm -f report.html'
+example tutorial/application:281
 printed 'deleted the cluster'
