@@ -121,7 +121,7 @@ def test_an_interrupt_typed_is_a_signal(box: Kubectl) -> None:
     assert b"caught" in output
 
 
-def test_a_killed_kubectl_takes_its_command_along(box: Kubectl) -> None:
+def test_a_killed_kubectl_leaves_its_command_running(box: Kubectl) -> None:
     running = subprocess.Popen(
         [
             str(box.binary),
@@ -132,18 +132,18 @@ def test_a_killed_kubectl_takes_its_command_along(box: Kubectl) -> None:
             "--",
             "sh",
             "-c",
-            "exec sleep 4711",
+            "cat; sleep 3; touch /tmp/outlived-4711",
         ],
         env={**os.environ, "KUBECONFIG": str(box.kubeconfig)},
         stdin=subprocess.PIPE,
     )
     find = ("exec", "box", "--", "sh", "-c", "grep -l 471[1] /proc/[0-9]*/cmdline 2>/dev/null | wc -l")
     try:
-        until(lambda: box(*find).strip() == "1", "the command runs")
+        until(lambda: box(*find).strip() != "0", "the command runs")
     finally:
         running.kill()
         running.communicate()
-    until(lambda: box(*find).strip() == "0", "the command is gone")
+    until(lambda: "outlived-4711" in box("exec", "box", "--", "ls", "/tmp"), "the command's end")
 
 
 def test_cp_both_ways(box: Kubectl, tmp_path: Path) -> None:

@@ -15,7 +15,7 @@ import grpc
 import pytest
 
 from node.ingress import from_ingress
-from node.ingress.proxy import client_side, exchange
+from node.ingress.proxy import client_side
 from node.ingress.routes import Table
 from node.proxy.rules import Backend
 from tests.node.ingress.rig import Rig
@@ -65,9 +65,6 @@ async def proxies(tmp_path, monkeypatch):
     if not shutil.which("nginx"):
         pytest.skip("nginx is not installed")
     monkeypatch.setattr(client_side, "CHECK_INTERVAL_S", 0.2)
-    monkeypatch.setattr(
-        exchange, "_MAX_HOLD_S", 600
-    )  # Otherwise the machine's load decides what gets a length.
     chat = {"Chat": grpc.stream_stream_rpc_method_handler(_chat)}
     server = grpc.aio.server(handlers=[grpc.method_handlers_generic_handler("Shop", chat)])
     rig, ours, theirs, of_grpc = (
