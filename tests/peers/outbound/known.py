@@ -13,10 +13,6 @@ KNOWN = {
     r"^\.backend\.X-Forwarded-(Proto|Host): absent .*/proxy/": (
         "Balsa tells a pod the scheme and the host by which it was reached."
     ),
-    r"^\.backend\.(path|X-Forwarded-Uri\[0\]): \S+ ≠ \S*%2F.*/proxy/": (
-        "Balsa leaves an escaped slash in the path of a pod escaped."
-    ),
-    r"^\.client\.Warning: [^≠]* ≠ 299 - .Kubernetes decodes %2F": "Balsa warns of that slash.",
     r"^\.backend\.Host\[0\]: 127\.0\.0\.1:PORT ≠ \S+:8(080|443) \| \w+ \S+/proxy/": (
         "A pod gets the client's Host from Kubernetes, and its own address from Balsa."
     ),
