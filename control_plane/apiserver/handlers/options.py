@@ -143,7 +143,7 @@ def _delete_fields(request: Request) -> dict[str, Any]:
     fields: dict[str, Any] = {
         "gracePeriodSeconds": query_integer(request, "gracePeriodSeconds"),
         "preconditions": {
-            name: request.first(name) for name in ("uid", "resourceVersion") if name in request.query
+            name: request.first(name) for name in ("uid", "resourceVersion") if request.first(name)
         },
     }
     if propagation := request.query.get("propagationPolicy"):

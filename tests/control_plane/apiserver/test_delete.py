@@ -165,3 +165,5 @@ def test_an_empty_precondition_does_not_hold(api: Harness, namespace: str, field
     api.create(path_of(namespace), config_map("a"))
     answer = api.request("DELETE", path_of(namespace, name="a"), {"preconditions": {field: ""}})
     assert answer.status == 409
+    unset = api.request("DELETE", path_of(namespace, name="a") + f"?{field}=")
+    assert unset.status == 200, "in a query, an empty value is no precondition"
