@@ -220,7 +220,7 @@ SUPERVISOR = """
 import sys
 from pathlib import Path
 from cluster.home import Home
-from cluster.supervisor import Supervisor
+from cluster.supervisor.loop import Supervisor
 home = Home(Path(sys.argv[1]))
 home.note_pid(home.take_lock())
 Supervisor(home, {}, {}, {}).run()

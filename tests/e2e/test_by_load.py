@@ -23,7 +23,7 @@ from tests.support.waiting import stretched, until
 # In a hurry, and content with the little that a busy machine leaves to the tests.
 UP = """
 import sys
-from cluster import by_load
+from cluster.supervisor import autoscale as by_load
 by_load.SETTLE_S = by_load.ADD_AFTER_S = by_load.DRAIN_AFTER_S = 2.0
 by_load.BUSY = by_load.IDLE = 0.06
 from cluster.cli import main

@@ -220,7 +220,7 @@ def test_restore_and_save(own: Victim, tmp_path: Path) -> None:
         before = own.maps()
         own.dies(step, "restore")
         until(own.runs, "the end of the pause")
-        assert "run `balsa restore` again" in own.balsa("up") or own.maps() in (before, objects)
+        assert "balsa restore` again" in own.balsa("up") or own.maps() in (before, objects)
         own.balsa("restore")
         assert own.maps() == objects
         assert "has not finished" not in own.balsa("up")

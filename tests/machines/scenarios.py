@@ -153,7 +153,7 @@ def root(laptop: Laptop) -> None:
     shell.prompt = "root@terminal#"
     shell.run("balsa doctor", ENFORCED)
     shell.run("docker build --quiet --tag shop:dev /opt/guest/shop")
-    enter = "python -c 'from cluster import scope; print(scope.settle(\"\"))'"
+    enter = "python -c 'from cluster.supervisor import scope; print(scope.settle(\"\"))'"
     shell.run(f"{MODULES} unshare --pid --fork --mount-proc {enter}", "outside this PID namespace")
     shell.run(f"balsa up {SMALLEST}")
     _deploy(shell, MEMORY_MAX, CPU_MAX)

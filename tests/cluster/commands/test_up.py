@@ -74,7 +74,7 @@ def test_what_a_start_adds_to_its_advice(sim, monkeypatch):
         "  ✓ apiserver ready              1.0 s\n"
         "  ✓ 1 node Ready                 1.5 s\n"
         "the cluster is ready after 1.5 s. Now run:\n"
-        "  export KUBECONFIG=HOME/kubeconfig BALSA_HOME='' BALSA_NAME=shop\n"
+        "  export KUBECONFIG=HOME/kubeconfig BALSA_HOME='' BALSA_NAME=shop BALSA_SELECTED_BY_ENV=shop\n"
         "  # kubectl is 1.20: it is old\n"
         '  # eval "$(balsa --name shop env)" exports the same, and the variables of etcdctl\n'
         "  kubectl get nodes\n"
@@ -319,7 +319,8 @@ def test_what_keeps_a_stopped_cluster_from_starting(sim):
         "starting the cluster in HOME\n"
         "2> balsa: the supervisor ended: the data of store-1 and store-3 is missing from "
         "HOME/store, and the store needs the data of most of its 3 members. Nothing was changed. "
-        "Restore the missing data, or go on without it: `balsa up --cluster-reset` makes a new store from the "
+        "Restore the missing data, or go on without it: `BALSA_HOME=HOME balsa up --cluster-reset` "
+        "makes a new store from the "
         "newest data that is left\n"
         "exit 1\n"
     )
@@ -347,7 +348,7 @@ def test_what_killed_commands_have_left(sim):
     sim.balsa("down")
     assert sim.balsa("up") == (
         "2> balsa: the cluster in HOME was not unpacked whole; `balsa up --from 'my shop.balsa'` "
-        "begins it again, and `balsa down --delete` removes it\n"
+        "begins it again, and `BALSA_HOME=HOME balsa down --delete` removes it\n"
         "exit 1\n"
     )
     intents.Fill.clear(sim.home)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import shutil
 import subprocess
 from collections.abc import Callable, Iterator
@@ -12,7 +13,6 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 
 from balsa_cluster import Cluster
-from balsa_cluster.store.connection import _exported
 from certs.ca import private_pem
 from tests.peers import go_programs
 from tests.peers.clients import programs
@@ -43,10 +43,14 @@ def test_a_client_with_the_variables_of_env(cluster: Cluster, name: str) -> None
     needs, build = CLIENTS[name]
     if missing := [each for each in needs if shutil.which(each) is None]:
         pytest.skip(f"{missing[0]} is not installed")
-    key = Path(_exported(cluster.balsa("env"))["ETCDCTL_KEY"])
+    key = Path(exported(cluster)["ETCDCTL_KEY"])
     today = key.read_bytes()
     key.write_bytes(private_pem(serialization.load_pem_private_key(today, None)))  # as earlier releases did
-    variables = os.environ | _exported(cluster.balsa("env"))
+    variables = os.environ | exported(cluster)
     reported = subprocess.check_output([*build(), name], env=variables, text=True, timeout=STORY_TIMEOUT_S)
     assert reported.splitlines() == ["get: hello", "watch: hello", "after the lease: 0"]
     assert key.read_bytes() == today
+
+
+def exported(cluster):
+    return dict(word.split("=", 1) for word in shlex.split(cluster.balsa("env")) if "=" in word)
