@@ -49,7 +49,7 @@ def _modules(code: str) -> set[str]:
 @pytest.mark.slow
 def test_the_plugin_costs_projects_nothing_that_do_not_use_it() -> None:
     added = _modules("import pytest, balsa_cluster.pytest_plugin") - _modules("import pytest")
-    assert added == {"balsa_cluster", "balsa_cluster.pytest_plugin"}
+    assert added == {"balsa_cluster", "balsa_cluster.pytest_plugin", "balsa_cluster.pytest_isolation"}
 
 
 @pytest.mark.slow
