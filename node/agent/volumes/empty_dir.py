@@ -46,17 +46,22 @@ class EmptyDirVolume:
 PLUGIN = EmptyDirVolume()
 
 
+def memory_sources(pod: Object) -> dict[str, Object]:
+    """Return by name the pod's emptyDir volumes with `medium: Memory`. The sandbox mounts the unused ones too,
+    because an ephemeral container may need them later."""
+    sources = ((each["name"], each.get("emptyDir") or {}) for each in pod["spec"].get("volumes") or [])
+    return {name: source for name, source in sources if source.get("medium") == "Memory"}
+
+
 def in_memory(pod: Object, pod_directory: Path, memory_bytes: int) -> list[MemoryVolume]:
     """Return the pod's emptyDir volumes that its sandbox keeps in memory. The size of each is the smallest of its
     own limit, the pod's limit, and the node's memory.
     """
     group = int((pod["spec"].get("securityContext") or {}).get("fsGroup") or 0)
     made = []
-    for volume in pod["spec"].get("volumes") or []:
-        source = volume.get("emptyDir") or {}
-        if source.get("medium") == "Memory":
-            path = pod_directory / "volumes" / PLUGIN.directory / volume["name"]
-            sizes = [memory_bytes, qos.memory_limit_bytes(pod), parse(source.get("sizeLimit") or 0).value()]
-            size = min((each for each in sizes if each > 0), default=0)
-            made.append(MemoryVolume(str(path), size, group))
+    for name, source in memory_sources(pod).items():
+        path = pod_directory / "volumes" / PLUGIN.directory / name
+        sizes = [memory_bytes, qos.memory_limit_bytes(pod), parse(source.get("sizeLimit") or 0).value()]
+        size = min((each for each in sizes if each > 0), default=0)
+        made.append(MemoryVolume(str(path), size, group))
     return made

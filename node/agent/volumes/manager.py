@@ -21,7 +21,17 @@ from node.agent import env_file, metrics
 from node.agent.errors import MountError, NotAttached, VolumeError, VolumeErrors
 from node.agent.path_names import segment
 from node.agent.pod_spec import containers_by_role, ephemeral_containers, uid
-from node.agent.volumes import cleanup, csi, host_path, local_path, memory, nested, pod_files, subpath
+from node.agent.volumes import (
+    cleanup,
+    csi,
+    empty_dir,
+    host_path,
+    local_path,
+    memory,
+    nested,
+    pod_files,
+    subpath,
+)
 from node.agent.volumes.interface import Request, Services, Volume
 from node.agent.volumes.registry import BY_DIRECTORY, PLUGINS
 from node.agent.volumes.usage import VolumeUsage
@@ -47,7 +57,7 @@ class VolumeManager:
         return self._root / "pods" / segment(pod_uid)
 
     async def set_up(self, pod: Object) -> None:
-        """Set up all volumes that the pod's containers use. Raises VolumeError, naming all that fail."""
+        """Set up all volumes that the pod uses. Raises VolumeError, naming all that fail."""
         async with self._lock(uid(pod)):
             used, failures = _used_volume_names(pod), []
             ready = self._volumes.setdefault(uid(pod), {})
@@ -293,9 +303,8 @@ def _plugin_field(volume: Object) -> str:
 
 
 def _used_volume_names(pod: Object) -> set[str]:
-    return (
-        env_file.volumes(pod) | _volume_names_in(pod, "volumeMounts") | _volume_names_in(pod, "volumeDevices")
-    )
+    mounted = _volume_names_in(pod, "volumeMounts") | _volume_names_in(pod, "volumeDevices")
+    return mounted | env_file.volumes(pod) | set(empty_dir.memory_sources(pod))
 
 
 def _volume_names_in(pod: Object, field: str) -> set[str]:

@@ -106,6 +106,13 @@ def test_a_volume_in_memory_is_as_large_as_the_pods_limit(spec: Object, size: in
     assert [each.size_bytes for each in empty_dir.in_memory(pod, Path("/"), 1000)] == [size]
 
 
+async def test_an_unused_volume_in_memory_has_a_directory_for_its_tmpfs(cluster: Cluster) -> None:
+    pod = make_pod(volumes=[{"name": "v", "emptyDir": {"medium": "Memory"}}])
+    await cluster.manager.set_up(pod)
+    (volume,) = empty_dir.in_memory(pod, cluster.manager.pod_directory(pod["metadata"]["uid"]), 1000)
+    assert Path(volume.host_path).is_dir()
+
+
 def test_links_that_a_killed_agent_has_not_made_are_made(tmp_path: Path) -> None:
     atomic_writer.write(tmp_path, {"a": File(b"1")})
     (tmp_path / "a").unlink()
