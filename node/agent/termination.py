@@ -1,9 +1,10 @@
 """How a pod is stopped, pure: main containers together, then sidecars in reverse order, then the sandbox.
 
 The grace period is the pod's as a whole, counted from the moment its stop began. As on a kubelet, a
-second deletion does not shorten it, unless the pod has the annotation for a quick stop. Sidecars wait
-for what they serve until the deadline; a container always gets MIN_GRACE_S between SIGTERM and SIGKILL. All
-preStop hooks begin at once, those of sidecars too, so that a proxy can drain while its clients end.
+second deletion does not shorten it, unless the pod has the annotation for a quick stop. An eviction does,
+because the machine is short of memory or disk space. Sidecars wait for what they serve until the deadline; a
+container always gets MIN_GRACE_S between SIGTERM and SIGKILL. All preStop hooks begin at once, those of sidecars
+too, so that a proxy can drain while its clients end.
 """
 
 from __future__ import annotations
@@ -63,10 +64,15 @@ def _without_pre_stop(action: Action, now_s: float) -> Action:
 def grace_of_stop_s(view: View, outcome: Outcome | None) -> float:
     """Return the pod's grace period. An eviction's replaces the pod's own, but a deletion can shorten it."""
     if view.kill_grace_s is not None and not stops_quickly(view.pod):
-        return view.kill_grace_s
+        limit_s = _eviction_grace_s(view)
+        return view.kill_grace_s if limit_s is None else min(view.kill_grace_s, limit_s)
     if outcome is None or outcome.grace_s is None:
         return grace_s(view.pod)
     return min(outcome.grace_s, grace_s(view.pod)) if is_deleting(view.pod) else outcome.grace_s
+
+
+def _eviction_grace_s(view: View) -> float | None:
+    return None if view.outcome is None else view.outcome.grace_s
 
 
 def _plan_stops(view: View, deadline_s: float) -> tuple[list[Action], float | None]:
@@ -97,7 +103,8 @@ def _plan_pre_stop(view: View, status: ContainerStatus, deadline_s: float) -> li
 def _stop(view: View, status: ContainerStatus, deadline_s: float) -> list[Action]:
     due_s = max(deadline_s, view.now_s + MIN_GRACE_S)
     current = view.stopping.get(status.id)
-    if current is not None and (current <= due_s + _SLACK_S or not stops_quickly(view.pod)):
+    may_shorten = stops_quickly(view.pod) or _eviction_grace_s(view) is not None
+    if current is not None and (current <= due_s + _SLACK_S or not may_shorten):
         return []
     name = status.config.name
     is_first = current is None and status.id not in view.prepared

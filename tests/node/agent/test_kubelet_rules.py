@@ -964,6 +964,16 @@ async def test_a_second_deletion_does_not_shorten_a_stop(life):
     assert life.worker.is_released
 
 
+@pytest.mark.parametrize("lifecycle", [{}, {"preStop": run("sleep", "3000")}])
+async def test_an_eviction_shortens_a_stop(life, lifecycle):
+    life.runtime.stubborn = True
+    await life.start(containers=main(lifecycle=lifecycle))
+    await life.edit(deleted(3600))
+    life.worker.end(Outcome("Failed", "Evicted", "The node was low on resource: memory.", 1))
+    await asyncio.sleep(5)
+    assert life.worker.is_released
+
+
 async def test_a_container_with_its_own_policy_never_runs_again_in_a_new_sandbox(life):
     await life.start(containers=["main", {"name": "once", "restartPolicy": "Never"}])
     await life.runtime.stop_pod_sandbox(*life.runtime.sandboxes)
