@@ -5,7 +5,7 @@ advance.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 
 import orjson
@@ -29,6 +29,7 @@ class Served:
     kind: str
     verbs: frozenset[str]
     has_scale: bool = False
+    other_versions: tuple[str, ...] = ()  # the other API versions in which the resource is served
 
 
 class Catalog:
@@ -100,7 +101,10 @@ def _distinct_resources(groups: list[Object]) -> list[Served]:
     found: dict[tuple[str, str], Served] = {}
     for group in groups:
         for served in _served_in_group(group):
-            found.setdefault((served.gvr.group, served.gvr.resource), served)
+            key = served.gvr.group, served.gvr.resource
+            if (preferred := found.setdefault(key, served)) is not served:
+                others = (*preferred.other_versions, served.gvr.api_version)
+                found[key] = replace(preferred, other_versions=others)
     return list(found.values())
 
 

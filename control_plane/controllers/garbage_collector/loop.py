@@ -330,9 +330,11 @@ class GarbageCollector(Controller):
         return state
 
     async def _is_served(self, version: str, kind: str) -> bool:
+        """Tell whether a kind is served in an API version, or was when discovery last showed the kind. The
+        dependents of a custom object must still be deleted once its CustomResourceDefinition is gone."""
         group_kind = meta.group_version(version)[0], kind
         preferred = self._preferred.get(group_kind) or self._unwatched.get(group_kind)
-        if preferred is not None and preferred.gvr.api_version == version:
+        if preferred is not None and version in (preferred.gvr.api_version, *preferred.other_versions):
             return True
         with missing_is_fine():
             answer = await self.client.request(

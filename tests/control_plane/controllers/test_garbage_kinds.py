@@ -226,6 +226,25 @@ async def test_the_dependent_of_an_owner_in_an_unserved_version_stays() -> None:
         assert loop.names(PODS) == ["p"]
 
 
+@pytest.mark.parametrize(("version", "left"), [("v1beta1", []), ("v1alpha1", ["p"])])
+async def test_a_deleted_definition_takes_the_dependents_that_name_one_of_its_last_versions(
+    version: str, left: list[str]
+) -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        versions = ("v1", "v1beta1", "v1alpha1")
+        things = {name: (GVR("example.com", name, "things"), "Thing", VERBS) for name in versions}
+        await discovered(loop, POD, *things.values())
+        await discovered(loop, POD, things["v1"], things["v1beta1"])
+        await discovered(loop, POD)
+        loop.fail_next(lambda _, target: "/apis/example.com/" in target, errors.path_not_found, times=10)
+        owner = job() | {"apiVersion": f"example.com/{version}", "kind": "Thing"}
+        loop.add(PODS, builders.pod("p", namespace="default", uid="p", owner=owner))
+        with suppress(ConnectionFailed):
+            await loop.step("p")
+        assert loop.names(PODS) == left
+
+
 async def test_garbage_is_still_deleted_if_its_resource_was_briefly_not_served() -> None:
     async with Stepper(GarbageCollector) as loop:
         await watching(loop)
