@@ -5,16 +5,12 @@ from __future__ import annotations
 NO_STAND_INS = "an image is files here, and never only a name"
 NO_IMAGE_VOLUMES = "containerd has image volumes since 2.1"
 LAST_OUTPUT = "containerd lets go of a container that has ended before everybody has read its last output"
-NO_EARLIER_OUTPUT = "a client that attaches sees only the output from then on"
 
 ALWAYS = {
     "test_an_image_is_only_a_name_for_a_container_with_a_command": NO_STAND_INS,
     "test_an_image_is_here_once_a_container_ran_as_it": NO_STAND_INS,
     "test_image_volumes": NO_IMAGE_VOLUMES,
     "test_an_image_volume_shows_nothing_else": NO_IMAGE_VOLUMES,
-    "test_attach_joins_input_and_output": NO_EARLIER_OUTPUT,
-    "test_only_the_first_attach_reports_earlier_lines": NO_EARLIER_OUTPUT,
-    "test_a_timeout_tells_whether_it_kills_children[sleep 60 & wait-True]": "children outlive a timed-out command",
 }
 SOMETIMES = {
     "test_the_last_output_is_in_the_log_when_the_container_has_ended": LAST_OUTPUT,
@@ -24,5 +20,4 @@ WAITS_IN_VAIN = {
     "test_a_stop_signal_of_ones_own": "containerd 1.6 knows the image's stop signal only",
     "test_exec_survives_input_that_is_not_read": "exec ends when its input is read or closed",
     "test_a_cancelled_exec_kills_its_command": "a command goes on when who has started it hangs up",
-    "test_a_result_tells_whether_children_hold_the_output[sleep 60 &-True]": "exec waits for such children",
 }
