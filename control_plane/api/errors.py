@@ -76,9 +76,8 @@ class FieldError:
     value: Any = ""
     detail: str = ""
     may_stay: bool = False  # the old object had the same error, so it causes only a warning
-    may_be_stored: bool = (
-        False  # a stored custom object may have this error, although its schema has not changed
-    )
+    may_be_stored: bool = False  # a stored custom object may have this error under an unchanged schema
+    causes: tuple[str, ...] = ()  # why each alternative of an `anyOf` or `oneOf` fails; never shown
 
     def body(self) -> str:
         """Return the message without the field's name, such as `Invalid value: "x": must be …`."""

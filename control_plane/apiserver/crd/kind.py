@@ -202,8 +202,8 @@ def _without_stored_errors(found: list[FieldError], stored: list[FieldError]) ->
     """
     if not any(error.may_be_stored for error in stored):
         return found
-    known = {str(error) for error in stored}
-    return [error for error in found if str(error) not in known]
+    known = {(str(error), error.causes) for error in stored}
+    return [error for error in found if (str(error), error.causes) not in known]
 
 
 def _below_status(error: FieldError) -> FieldError:

@@ -253,10 +253,9 @@ def _validate_all_of(value: Any, schemas: Sequence[Schema], schema: Schema, path
 
 
 def _validate_any_of(value: Any, schemas: Sequence[Schema], schema: Schema, path: str) -> Errors:
-    closest = _closest(value, schemas, path)
-    if closest is not None:
-        yield _composition_error(path, "must validate at least one schema (anyOf)")
-        yield from closest
+    found = [list(validate(value, each, path)) for each in schemas]
+    if found and all(found):
+        yield from _none_valid(path, "must validate at least one schema (anyOf)", found)
 
 
 def _validate_one_of(value: Any, schemas: Sequence[Schema], schema: Schema, path: str) -> Errors:
@@ -264,12 +263,11 @@ def _validate_one_of(value: Any, schemas: Sequence[Schema], schema: Schema, path
         return
     found = [list(validate(value, each, path)) for each in schemas]
     valid = sum(1 for each in found if not each)
-    if valid == 1:
-        return
-    message = f"Found {valid} valid alternatives" if valid else "Found none valid"
-    yield _composition_error(path, f"must validate one and only one schema (oneOf). {message}")
+    words = "must validate one and only one schema (oneOf)"
     if not valid:
-        yield from min(found, key=len)
+        yield from _none_valid(path, f"{words}. Found none valid", found)
+    elif valid > 1:
+        yield _composition_error(path, f"{words}. Found {valid} valid alternatives")
 
 
 def _validate_not(value: Any, schema_not: Schema, schema: Schema, path: str) -> Errors:
@@ -277,11 +275,15 @@ def _validate_not(value: Any, schema_not: Schema, schema: Schema, path: str) -> 
         yield _composition_error(path, "must not validate the schema (not)")
 
 
-def _closest(value: Any, schemas: Sequence[Schema], path: str) -> list[FieldError] | None:
-    """Validate a value against alternative schemas, and return the shortest list of errors, or None
-    if one accepts it."""
-    found = [list(validate(value, each, path)) for each in schemas]
-    return None if not found or not all(found) else min(found, key=len)
+def _none_valid(path: str, words: str, alternatives: Sequence[list[FieldError]]) -> Errors:
+    """Yield the error for a value that fails every alternative, and then the errors of the closest alternative."""
+    found = [error for each in alternatives for error in each]
+    yield replace(
+        _composition_error(path, words),
+        may_be_stored=any(error.may_be_stored for error in found),
+        causes=tuple(text for error in found for text in (str(error), *error.causes)),
+    )
+    yield from min(alternatives, key=len)
 
 
 def _composition_error(path: str, words: str) -> FieldError:

@@ -1,9 +1,11 @@
 """Unusual values of custom objects are refused as in Kubernetes, and similar ones are accepted."""
 
+import json
+
 import pytest
 
 from tests.control_plane.apiserver.crd import samples
-from tests.control_plane.apiserver.local import Local
+from tests.control_plane.apiserver.local import MERGE, Local
 
 FREE = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
 EMBEDDED = FREE | {"x-kubernetes-embedded-resource": True}
@@ -54,3 +56,18 @@ def test_only_the_unusual_value_is_refused(api, schema, valid, unusual):
     stored = api.create(path, obj | {"spec": valid})
     assert api.request("PUT", f"{path}/a", stored).status == 200
     assert api.request("PUT", f"{path}/a", stored | {"spec": unusual}).status == 422
+
+
+@pytest.mark.parametrize("keyword", ["anyOf", "oneOf"])
+def test_a_stored_value_in_any_alternative_blocks_no_other_change(api, keyword):
+    priced = {"required": ["price"], "properties": {"price": {"multipleOf": 0.01}}}
+    properties = {"price": {"type": "number"}, "free": {"type": "boolean"}}
+    path, obj = serve(api, FREE | {"properties": properties, keyword: [{"required": ["free"]}, priced]})
+    api.create(path, obj | {"spec": {"price": 0.07, "undeclared": 1}})
+    key = f"{obj['apiVersion'].partition('/')[0]}/crontabs/a"
+    stored = json.loads(api.stored(key))
+    stored["spec"]["price"] = 0.29
+    api.run(api.store.put(f"/registry/{key}".encode(), json.dumps(stored).encode()))
+    assert api.patch(f"{path}/a", {"metadata": {"labels": {"a": "b"}}})["spec"]["price"] == 0.29
+    for price in (0.57, None):
+        assert api.request("PATCH", f"{path}/a", {"spec": {"price": price}}, MERGE).status == 422
