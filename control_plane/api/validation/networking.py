@@ -120,7 +120,7 @@ def _validate_loopback(new: Object, old: Object) -> Errors:
     Pods have loopback addresses on a node without network namespaces. A mirrored slice only repeats the addresses
     of a stored Endpoints object.
     """
-    if dig(new, "metadata", "labels", _MANAGED_BY) == _MIRRORING:
+    if "addressType" in new and dig(new, "metadata", "labels", _MANAGED_BY) == _MIRRORING:
         return
     if found := list(_loopback_addresses(new)):
         stored = {text for _, text in _loopback_addresses(old)}

@@ -79,9 +79,11 @@ async def _evict(ctx: Context, options: DeleteOptions) -> bool:
     stored, _ = await write.current_object(ctx, live=True)
     if stored is None:
         raise not_found(ctx)
-    options = replace(options, uid=options.uid or meta.uid_of(stored.object))
+    uid = meta.uid_of(stored.object)
+    if options.uid is None:
+        options = replace(options, uid=uid)
     may_turn_ready = await _pass_budget(ctx, stored.object, options.dry_run)
-    is_guarded = may_turn_ready and not options.resource_version and options.uid == meta.uid_of(stored.object)
+    is_guarded = may_turn_ready and options.resource_version is None and options.uid == uid
     if is_guarded:
         options = replace(options, resource_version=str(stored.revision))
     try:
@@ -139,7 +141,7 @@ async def _mark(ctx: Context, options: DeleteOptions) -> DeleteOptions:
         return write.Plan(new)
 
     outcome = await write.guaranteed_update(other, change)
-    if not options.resource_version:
+    if options.resource_version is None:
         return options
     return replace(options, resource_version=meta.resource_version_of(outcome.object))
 

@@ -138,6 +138,14 @@ def loopback_endpoints(site):
     return Request("POST", f"{site.core}/endpoints", endpoints)
 
 
+@case(422, "may not be in the loopback range")
+def loopback_endpoints_with_the_label_of_a_mirror(site):
+    labels = {"endpointslice.kubernetes.io/managed-by": "endpointslicemirroring-controller.k8s.io"}
+    subsets = [{"addresses": [{"ip": "127.0.0.1"}]}]
+    endpoints = {"metadata": {"name": "a", "labels": labels}, "subsets": subsets}
+    return Request("POST", f"{site.core}/endpoints", endpoints)
+
+
 @case(422, 'endpoints[0].addresses[0]: Invalid value: "::1": may not be in the loopback range')
 def loopback_endpoint_slice(site):
     path = site.create(f"/apis/discovery.k8s.io/v1/namespaces/{site.name}/endpointslices", addressType="IPv6")
@@ -233,6 +241,23 @@ def replica_sets_by_replicas(site):
 @case(409, "the UID in the precondition () does not match")
 def empty_precondition(site):
     return Request("DELETE", site.create(f"{site.core}/configmaps"), {"preconditions": {"uid": ""}})
+
+
+def _eviction(site, **preconditions):
+    site.api.create(f"{site.core}/pods", site.pod())
+    eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "a"}}
+    options = {"deleteOptions": {"preconditions": preconditions}}
+    return Request("POST", f"{site.core}/pods/a/eviction", eviction | options)
+
+
+@case(409, "the UID in the precondition () does not match")
+def eviction_with_empty_uid(site):
+    return _eviction(site, uid="")
+
+
+@case(409, "the ResourceVersion in the precondition () does not match")
+def eviction_with_empty_version(site):
+    return _eviction(site, resourceVersion="")
 
 
 @case(400, "a container name must be specified for pod a, choose one of: [c d]")

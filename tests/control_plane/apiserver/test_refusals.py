@@ -20,7 +20,7 @@ def api(tmp_path_factory):
 def test_the_request_is_refused_and_changes_nothing(api, name):
     prepare, status, words = refused.CASES[name]
     request = prepare(refused.Site(api))
-    target = re.sub(r"/watch(?=/)|/(?=/)|(/status.*|/scale|/log)?(\?.*)?$", "", request.path)
+    target = re.sub(r"/watch(?=/)|/(?=/)|(/status.*|/scale|/log|/eviction)?(\?.*)?$", "", request.path)
 
     def stored():
         answer = api.request("GET", target)
