@@ -277,6 +277,7 @@ def _start(
             build=build,
         )
     except Waiting as error:
+        _set_autostart(home, args.autostart, "cluster")
         if (request.chosen.keys() - {"listen"}) or request.reset or contents.objects or described.charts:
             raise Waiting(
                 f"{error} Type this command again then; the others do not know of it, so it will not last."

@@ -10,8 +10,10 @@ import pytest
 
 from cluster.commands import up as up_command
 from cluster.commands.doctor.finding import Finding
+from cluster.errors import Waiting
 from cluster.home import Home
 from cluster.lifecycle import store_reset
+from cluster.machines import autostart
 from cluster.state import images, instances, intents, pki, spec_file
 from control_plane.cloud.local.state import STOPPED
 from node.proxy import host_ports
@@ -451,3 +453,13 @@ def test_a_refused_change_does_not_reset_the_store(sim, monkeypatch):
     monkeypatch.setattr(store_reset, "reset", reset := Mock())
     assert "nothing was changed" in sim.balsa("up --cluster-reset --etcd-prefix /a")
     reset.assert_not_called()
+
+
+def test_the_unit_is_updated_while_the_machine_waits_for_the_others(sim, monkeypatch, tmp_path):
+    unit = tmp_path / "unit"
+    unit.write_text((Path(__file__).parents[1] / "machines/unit-0.8.0.service").read_text())
+    monkeypatch.setattr(autostart, "_unit_file_path", lambda _: unit)
+    monkeypatch.setattr(autostart, "_systemctl", Mock())
+    monkeypatch.setattr(up_command.start, "start", Mock(side_effect=Waiting("The store has no majority.")))
+    assert "is still waiting for the others" in sim.balsa("up")
+    assert '"-m" "balsa_cluster" up' in unit.read_text()
