@@ -10,7 +10,7 @@ import copy
 from collections.abc import Iterator
 from typing import Any
 
-from control_plane.api import meta
+from control_plane.api import meta, pod_references
 from control_plane.api.meta import Object
 from control_plane.journal import Difference
 from control_plane.journal.change import differences
@@ -66,7 +66,7 @@ def _assigned(past: Object, present: Object | None) -> Iterator[Field]:
             yield from (("spec", name) for name in ("clusterIP", "clusterIPs"))
         case "", "Pod":
             yield ("spec", "ephemeralContainers")
-            yield from [("spec", "nodeName")] if present else ()
+            yield from [("spec", "nodeName")] if present or _needs_scheduler(past) else ()
         case "", "PersistentVolume" if present and _keeps_binding(past, present):
             yield ("spec", "claimRef")
             yield (*_ANNOTATIONS, _BOUND_BY_CONTROLLER)
@@ -76,6 +76,14 @@ def _assigned(past: Object, present: Object | None) -> Iterator[Field]:
                 "volumeName"
             ):
                 yield ("spec", "volumeName")
+
+
+def _needs_scheduler(pod: Object) -> bool:
+    """Tell whether a recreated pod has to be scheduled again. Its claims may be new too, and then only the
+    scheduler gets them a volume. A `nodeName` that the pod's author has set stays."""
+    managers = pod["metadata"].get("managedFields") or ()
+    is_pinned = any("f:nodeName" in meta.nested(each, "fieldsV1", "f:spec", default={}) for each in managers)
+    return any(pod_references.claims(pod)) and not is_pinned
 
 
 def _keeps_binding(past: Object, present: Object) -> bool:

@@ -24,6 +24,23 @@ def made(kind: str, uid: str = "then", metadata: Object | None = None, **fields:
     return {"apiVersion": version, "kind": kind, "metadata": known, **fields}
 
 
+@pytest.mark.parametrize(
+    ("volume", "managed", "node"),
+    [
+        ({"persistentVolumeClaim": {"claimName": "c"}}, {}, None),
+        ({"ephemeral": {}}, {}, None),
+        ({"ephemeral": {}}, {"f:nodeName": {}}, "n"),
+        ({"emptyDir": {}}, {}, "n"),
+    ],
+)
+def test_a_recreated_pod_with_a_claim_is_scheduled_again_unless_its_author_chose_the_node(
+    volume: Object, managed: Object, node: str | None
+) -> None:
+    metadata = {"managedFields": [{"fieldsV1": {"f:spec": managed}}]}
+    past = made("Pod", metadata=metadata, spec={"nodeName": "n", "volumes": [{"name": "v", **volume}]})
+    assert replacement(past, None)["spec"].get("nodeName") == node
+
+
 def test_what_was_added_since_goes_away_also_from_an_object_that_was_made_again() -> None:
     now = made("ConfigMap", "now", {"resourceVersion": "9", "labels": {"b": "2"}}, data={"a": "2", "b": "2"})
     body = replacement(made("ConfigMap", data={"a": "1"}), now)
