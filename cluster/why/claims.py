@@ -160,6 +160,20 @@ def _explain_pending(world: World, claim: Object, about: str) -> Cause:
     return _explain_provisioning(world, claim, storage_class, about)
 
 
+def _explain_consumer(pods: list[Object], about: str) -> Cause:
+    """Explain a claim that waits for the scheduler to select a node for one of these pods."""
+    pod = next((each for each in pods if not each["spec"].get("nodeName")), pods[0])
+    user = f"pod/{meta.name_of(pod)}"
+    if pod["spec"].get("nodeName"):
+        pinned = Cause(user, "sets nodeName, so the scheduler never sees it")
+        step = "create the pod again with a nodeSelector for kubernetes.io/hostname in place of nodeName"
+        return Cause(about, "waits for the scheduler to select a node", because=(pinned,), do=(step,))
+    waiting = Cause(user, "uses it and has no node yet")
+    return Cause(
+        about, "waits until the pod that uses it has a node", because=(waiting,), do=(f"balsa why {user}",)
+    )
+
+
 def _explain_provisioning(world: World, claim: Object, storage_class: Object, about: str) -> Cause:
     class_name, provisioner = meta.name_of(storage_class), storage_class.get("provisioner", "")
     late = storage_class.get("volumeBindingMode") == "WaitForFirstConsumer"
@@ -171,12 +185,7 @@ def _explain_provisioning(world: World, claim: Object, storage_class: Object, ab
                 f"{UNUSED}, as the storage class {class_name} says",
                 do=("create the pod that mounts the claim; waiting is normal until then",),
             )
-        waiting = tuple(
-            Cause(f"pod/{meta.name_of(pod)}", "uses it and has no node yet")
-            for pod in users(world, claim)[:1]
-        )
-        step = f"balsa why {waiting[0].about}"
-        return Cause(about, "waits until the pod that uses it has a node", because=waiting, do=(step,))
+        return _explain_consumer(users(world, claim), about)
     if failed and f"use the class {shared_volumes.CLASS}" in failed:
         step = f"make the claim again with storageClassName: {shared_volumes.CLASS}, or with ReadWriteOnce"
         return Cause(

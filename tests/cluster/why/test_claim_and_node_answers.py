@@ -96,9 +96,18 @@ LATE = classes(mode="WaitForFirstConsumer")
                 "create the pod that mounts the claim; waiting is normal until then"
             ),
         ),
-        "no node": (
+        "a pod with a nodeName": (
             FAST,
             LATE | {"pods": USERS},
+            (
+                "persistentvolumeclaim/data waits for the scheduler to select a node [pod/a sets nodeName, so "
+                "the scheduler never sees it] → create the pod again with a nodeSelector for "
+                "kubernetes.io/hostname in place of nodeName"
+            ),
+        ),
+        "no node": (
+            FAST,
+            LATE | {"pods": [*USERS[1:], pod("a", on="", spec=CLAIMED)]},
             (
                 "persistentvolumeclaim/data waits until the pod that uses it has a node [pod/a uses it and "
                 "has no node yet] → balsa why pod/a"
