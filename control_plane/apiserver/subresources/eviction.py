@@ -61,7 +61,10 @@ async def create(ctx: Context) -> Response:
 def _deletion_options(ctx: Context, eviction: Object, dry_run: bool) -> DeleteOptions:
     _refuse_unsafe(eviction)
     options = delete_options(ctx.request, eviction.get("deleteOptions") or {})
-    return replace(options, dry_run=options.dry_run or dry_run)
+    # Kubernetes ignores an empty resourceVersion here, but not an empty UID.
+    return replace(
+        options, dry_run=options.dry_run or dry_run, resource_version=options.resource_version or None
+    )
 
 
 def _refuse_unsafe(eviction: Object) -> None:
@@ -83,7 +86,7 @@ async def _evict(ctx: Context, options: DeleteOptions) -> bool:
     if options.uid is None:
         options = replace(options, uid=uid)
     may_turn_ready = await _pass_budget(ctx, stored.object, options.dry_run)
-    is_guarded = may_turn_ready and options.resource_version is None and options.uid == uid
+    is_guarded = may_turn_ready and not options.resource_version and options.uid == uid
     if is_guarded:
         options = replace(options, resource_version=str(stored.revision))
     try:
@@ -141,7 +144,7 @@ async def _mark(ctx: Context, options: DeleteOptions) -> DeleteOptions:
         return write.Plan(new)
 
     outcome = await write.guaranteed_update(other, change)
-    if options.resource_version is None:
+    if not options.resource_version:
         return options
     return replace(options, resource_version=meta.resource_version_of(outcome.object))
 

@@ -243,21 +243,12 @@ def empty_precondition(site):
     return Request("DELETE", site.create(f"{site.core}/configmaps"), {"preconditions": {"uid": ""}})
 
 
-def _eviction(site, **preconditions):
-    site.api.create(f"{site.core}/pods", site.pod())
-    eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "a"}}
-    options = {"deleteOptions": {"preconditions": preconditions}}
-    return Request("POST", f"{site.core}/pods/a/eviction", eviction | options)
-
-
 @case(409, "the UID in the precondition () does not match")
 def eviction_with_empty_uid(site):
-    return _eviction(site, uid="")
-
-
-@case(409, "the ResourceVersion in the precondition () does not match")
-def eviction_with_empty_version(site):
-    return _eviction(site, resourceVersion="")
+    site.api.create(f"{site.core}/pods", site.pod())
+    eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "a"}}
+    options = {"deleteOptions": {"preconditions": {"uid": ""}}}
+    return Request("POST", f"{site.core}/pods/a/eviction", eviction | options)
 
 
 @case(400, "a container name must be specified for pod a, choose one of: [c d]")

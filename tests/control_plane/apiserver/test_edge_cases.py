@@ -35,6 +35,19 @@ def test_a_json_patch_may_add_an_ampersand_and_test_an_escaped_one(api):
     assert api.request("PATCH", f"{CORE}/configmaps/escapes", patch, headers).body["data"]["b"] == "&"
 
 
+@pytest.mark.parametrize("phase", ["Pending", "Running"])
+def test_an_eviction_ignores_an_empty_resource_version(api, phase):
+    namespace, metadata = f"/api/v1/namespaces/{phase.lower()}", {"name": "a"}
+    api.create("/api/v1/namespaces", {"metadata": {"name": phase.lower()}})
+    api.create(f"{namespace}/serviceaccounts", {"metadata": {"name": "default"}})
+    api.create(f"{namespace}/pods", {"metadata": metadata, "spec": POD_SPEC})
+    api.patch(f"{namespace}/pods/a/status", {"status": {"phase": phase}})
+    eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata}
+    options = {"deleteOptions": {"preconditions": {"resourceVersion": ""}}}
+    api.create(f"{namespace}/pods/a/eviction", eviction | options)
+    assert api.request("GET", f"{namespace}/pods/a").status == 404
+
+
 def test_a_loopback_address_needs_a_target(api):
     of_pod = {"ip": "127.1.0.2", "targetRef": {"kind": "Pod"}}
     api.create(f"{CORE}/endpoints", {"metadata": {"name": "local"}, "subsets": [{"addresses": [of_pod]}]})
