@@ -36,7 +36,11 @@ _DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 
 def upgrade(home: Home, spec: ClusterSpec, progress: Progress) -> None:
     """Convert the records of a ready cluster's nodes, and print the shared paths. Raises ClusterError."""
-    records = _records(home)
+    try:
+        records = _records(home)
+    except StateDamaged as error:  # That node refuses hostPaths, and everything else works.
+        progress.warn(str(error))
+        return
     if not (earlier := {places: each for places, each in records.items() if isinstance(each, Sides)}):
         return
     text = settings.MOUNTS.get(spec)
@@ -55,8 +59,11 @@ def upgrade(home: Home, spec: ClusterSpec, progress: Progress) -> None:
 
 
 def is_pending(home: Home) -> bool:
-    """Tell whether a node has not been converted yet. Raises ClusterError."""
-    return any(isinstance(each, Sides) for each in _records(home).values())
+    """Tell whether a node has not been converted yet."""
+    try:
+        return any(isinstance(each, Sides) for each in _records(home).values())
+    except StateDamaged:  # The node's agent reports it.
+        return False
 
 
 def current(home: Home) -> set[str]:
