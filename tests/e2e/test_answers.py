@@ -48,7 +48,7 @@ def test_a_crash_is_explained_now_and_later(cluster: Cluster, newest: Kubectl) -
     (pod,) = until(
         lambda: newest.json("get", "pods")["items"], "the backoff", wanted=lambda pods: "BackOff" in str(pods)
     )
-    assert "/x] no DB_URL" in balsa("logs", "deployment.apps/crashy", "-p")
+    assert "/host] no DB_URL" in balsa("logs", "deployment.apps/crashy", "-p")
     newest("delete", "deployment", "crashy")
     assert "it was deleted at" in balsa("revert", "deployment/crashy", "--to", "now")
     then, name = f"rev:{pod['metadata']['resourceVersion']}", pod["metadata"]["name"]
