@@ -34,10 +34,10 @@ def test_a_cluster_of_an_old_release_has_to_be_stopped_first(commit: str, tmp_pa
             shutil.rmtree(checkout / package, ignore_errors=True)  # a release has fewer
             (checkout / package).symlink_to(ROOT / package)
 
-        assert "run `balsa down` first" in cluster.balsa("status")
+        assert "balsa down` first" in cluster.balsa("status")
         files = (home.spec, *home.pki.iterdir())
         before = [each.read_bytes() for each in files], _pids(home)
-        assert "run `balsa down` first" in cluster.balsa("up", "--nodes=2", check=False)
+        assert "balsa down` first" in cluster.balsa("up", "--nodes=2", check=False)
         assert ([each.read_bytes() for each in files], _pids(home)) == before
 
         cluster.balsa("down")
