@@ -276,7 +276,7 @@ def test_a_suspended_leader_is_the_one_to_resume() -> None:
 def test_commands_without_a_cluster(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("BALSA_HOME", str(tmp_path / "none"))
     command = next(each for each in commands.COMMANDS if each.name == name)
-    arguments = argparse.Namespace(output="table", target="store", leader=False, command=["true"])
+    arguments = argparse.Namespace(output="table", target="store", leader=False, command=["true"], kind=False)
     with pytest.raises(NotRunning, match="balsa up"):
         command.run(arguments)
 

@@ -61,7 +61,6 @@ NESTED = {
     "a log that is followed": [logs.MAX_LINE_BYTES, log_reader.CHUNK_BYTES, logs.MAX_BYTES],
     "output on its way to `kubectl attach`": [
         logs.MAX_LINE_BYTES,
-        attachment.MAX_BACKLOG_BYTES,
         attachment.MAX_PENDING_BYTES,
         over_websocket.MAX_MESSAGE_BYTES,
     ],

@@ -106,8 +106,8 @@ def test_a_damaged_dictionary_costs_the_changes_up_to_the_next(file: Path) -> No
 def history(file: Path, monkeypatch: pytest.MonkeyPatch, name: str) -> int:
     journals.warn.cache_clear()
     monkeypatch.setenv("BALSA_HOME", str(file.parent.parent))
-    args = argparse.Namespace(target=[f"cm/{name}"], namespace="default", since="", follow=False, output="")
-    return history_command.run(args)
+    history_command.arguments(parser := argparse.ArgumentParser())
+    return history_command.run(parser.parse_args([f"cm/{name}", "--namespace=default"]))
 
 
 def test_history_shows_the_rest(

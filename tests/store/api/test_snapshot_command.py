@@ -228,11 +228,12 @@ async def test_save_with_a_password(
     assert (tmp_path / "file").exists() == (not error)
 
 
-async def test_save_still_reaches_a_tls_member_whose_endpoint_says_http(tls, tmp_path, capsys) -> None:
+async def test_save_fails_for_a_tls_member_whose_endpoint_says_http(tls, tmp_path, capsys) -> None:
     async with running_cluster(tmp_path, tls) as cluster:
         argv = [word.replace("https://", "http://") for word in save(cluster, tmp_path / "file")]
-        assert await asyncio.to_thread(main.main, argv) == 0
-    assert "https://" in capsys.readouterr().err
+        assert await asyncio.to_thread(main.main, argv) == 1
+    assert capsys.readouterr().err.startswith("error: http://127.0.0.1:")
+    assert not (tmp_path / "file").exists()
 
 
 async def test_save_without_tls_ignores_the_certificates_of_another_store(
