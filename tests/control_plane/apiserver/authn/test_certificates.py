@@ -21,6 +21,7 @@ from control_plane.apiserver.authn.x509 import X509Authenticator
 from tests.certs.hierarchy import SERVER, Issued, issue, needs_openssl
 from tests.control_plane.apiserver.authn.fakes import FakeReader, request
 from tests.control_plane.apiserver.harness import Harness
+from tests.control_plane.apiserver.preparation import make_certificates
 from tests.support.waiting import stretched
 
 CLUSTER = CertificateAuthority.create("cluster")
@@ -239,9 +240,11 @@ def test_in_a_server(tmp_path: Path) -> None:
         "--requestheader-allowed-names=proxy",
     )
     (tmp_path / "proxies.crt").write_bytes(proxies.pem)
-    (tmp_path / "users.crt").write_bytes(root.pem)
-    with Harness(tmp_path, *flags) as api:
-        trusted = (tmp_path / "pki" / "ca.crt").read_bytes()
+    api = Harness(tmp_path, *flags, certificates=False)
+    make_certificates(tmp_path / "pki", api.server)
+    trusted = (tmp_path / "pki" / "ca.crt").read_bytes()
+    (tmp_path / "users.crt").write_bytes(root.pem + trusted)  # The harness asks for /readyz as the admin.
+    with api:
 
         def who(certificate: Issued, *others: Issued, headers: dict[str, str] | None = None) -> str:
             """The user's name, or the status of the answer."""
