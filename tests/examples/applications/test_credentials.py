@@ -77,11 +77,14 @@ def test_only_the_servers_that_keep_their_certificate_fail(site, tmp_path):
 
 def test_the_certificate_is_back_when_the_holder_of_the_fault_is_killed(site):
     deploy(site, workload("held", python(credentials.RELOADING_SERVER), secret="issued"))
-    original = base64.b64decode(site.get("secret/issued")["data"]["tls.crt"])
-    (uid,) = (each["metadata"]["uid"] for each in site.list("pods", "app=held"))
-    (file,) = site.kubeconfig.parent.glob(f"nodes/*/pods/{uid}/volumes/*secret/tls/tls.crt")
+    original = base64.b64decode(site.get("secret/issued")["data"]["tls.crt"]).decode().strip()
+
+    def mounted():
+        return site.kubectl("exec", "deployment/held", "--", "cat", "/tls/tls.crt").strip()
+
+    assert mounted() == original
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as holder:
         site.balsa("chaos", "inject", f"--holder={holder.pid}", "secret-renew", "deployment/held", "for=1h")
-        assert file.read_bytes() != original
+        assert mounted() != original
         holder.kill()
-    until(lambda: file.read_bytes() == original, "the Secret's own certificate is back")
+    until(lambda: mounted() == original, "the Secret's own certificate is back")
