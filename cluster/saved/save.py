@@ -35,6 +35,7 @@ from cluster.snapshots.restore import State, States, with_states
 from cluster.state import pod_rights, relocation, unfinished_restore
 from component_base.program import durability
 from control_plane.apiserver.storage import keys
+from node.agent.volumes import usual_directories
 from node.images import export, pack
 from node.images.errors import InvalidName
 from node.images.layers import EMPTY
@@ -140,11 +141,9 @@ def _capture(
         # This runs in a child, since this process must keep one thread in order to fork.
         return pod_rights.call(lambda: health.guarded(home, lambda: _read_store(home, spec, out), api=False))
 
-    if not _glob_names(home, DIRECTORIES, file.DIRECTORY):
+    if not _directories(home):
         stored, records = read_store(), _read_records(home)
-        if not _glob_names(
-            home, DIRECTORIES, file.DIRECTORY
-        ):  # The first volume may have appeared meanwhile.
+        if not _directories(home):  # The first volume may have appeared meanwhile.
             return *stored, {}, records
     with freeze.frozen(home):
         return *read_store(), *pod_rights.call(lambda: _add_volumes(home, out, meter))
@@ -320,11 +319,21 @@ class _Meter:
 
 def _add_volumes(home: Home, out: BinaryIO, meter: _Meter) -> tuple[dict[str, Part], dict[str, bytes]]:
     directories = {}
-    for name in _glob_names(home, DIRECTORIES, file.DIRECTORY):
+    for name in _directories(home):
         offset = file.end(out)
         pack.pack(home.root / name, out, is_layer=False, report=meter)
         directories[name] = file.since(offset, out)
     return directories, _read_records(home)
+
+
+def _directories(home: Home) -> list[str]:
+    """Return the directories to save. A node's own files are left out if no pod has added to them."""
+    names = _glob_names(home, DIRECTORIES, file.DIRECTORY)
+    return [
+        each
+        for each in names
+        if not (Path(each).match("nodes/*/host") and usual_directories.hold_no_data(home.root / each))
+    ]
 
 
 def _read_records(home: Home) -> dict[str, bytes]:

@@ -9,14 +9,11 @@ from pathlib import Path
 from component_base.program import logs
 from node.agent.errors import VolumeError
 from node.agent.plugins.places import Places
-from node.agent.volumes import cleanup, path_record, path_upgrade, pod_files
+from node.agent.volumes import cleanup, path_record, path_upgrade, pod_files, usual_directories
 from node.agent.volumes.node_paths import make_directory
 from node.agent.volumes.path_record import Record, Sides
 from node.runtime import boot, leftovers, secret_files
 from node.runtime.process import node_client
-
-_TEMPORARY = ("/tmp", "/var/tmp", "/dev/shm")  # noqa: S108
-_USUAL = ("/home", "/mnt", "/opt", "/root", "/run", "/srv", "/var/lib", *_TEMPORARY)
 
 _log = logs.get("node.volumes")
 
@@ -49,11 +46,11 @@ def _boot(places: Places) -> None:
 
 def _make_usual_directories(places: Places) -> None:
     """Give the node the directories that every Linux machine has, since a hostPath may require them."""
-    for each in _USUAL:
+    for each in usual_directories.ALL:
         own = places.in_host(Path(each))
         if os.path.realpath(own) == os.path.realpath(places.host) + each:  # A pod's link may lead anywhere.
             make_directory(own)
-            if each in _TEMPORARY:
+            if each in usual_directories.TEMPORARY:
                 own.chmod(0o1777)
 
 

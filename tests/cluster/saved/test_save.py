@@ -176,7 +176,7 @@ def test_a_plain_cluster_is_saved_whole_without_a_pause(running):
 
 def test_volumes_are_copied_while_pods_stand_still_and_no_link_is_followed(running, tmp_path):
     names = ["nodes/node-1/local-volumes/a", "nodes/node-1/host", "images/a/rootfs"]
-    for each in (*names, "nodes/node-removed/host"):
+    for each in (*names, "nodes/node-1/host/data", "nodes/node-2/host/tmp", "nodes/node-removed/host/data"):
         (running.home.root / each).mkdir(parents=True)
     (running.home.nodes / "node-1/local-volumes/link").symlink_to(tmp_path)
     summary, index = running.save()

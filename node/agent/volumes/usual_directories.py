@@ -1,0 +1,22 @@
+"""The directories that every Linux machine has, and with which a node's own files begin."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+TEMPORARY = ("/tmp", "/var/tmp", "/dev/shm")  # noqa: S108
+ALL = ("/home", "/mnt", "/opt", "/root", "/run", "/srv", "/var/lib", *TEMPORARY)
+
+
+def hold_no_data(host: Path) -> bool:
+    """Tell whether a node's own files consist of nothing but these directories."""
+    usual = {host / each.relative_to("/") for path in map(Path, ALL) for each in (path, *path.parents)}
+    try:
+        return all(
+            entry in usual and entry.is_dir() and not entry.is_symlink()
+            for directory in usual
+            if directory.is_dir()
+            for entry in directory.iterdir()
+        )
+    except OSError:  # A pod has made a directory private.
+        return False
