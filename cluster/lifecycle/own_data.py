@@ -207,6 +207,8 @@ def _read_accounts(access: StoreAccess, home: Home) -> AuthState:
         cacert=access.cafile or None,
         cert=access.certfile or None,
         key=access.keyfile or None,
+        insecure_skip_tls_verify=False,
+        insecure_transport=True,
         user=login.user if login else "",
         password=login.password if login else "",
     )
