@@ -17,7 +17,13 @@ from tests.support.waiting import stretched
 
 ROOT = Path(__file__).parents[2]
 TIMEOUT_S = 150
-OF_ANOTHER_CLUSTER = ("BALSA_HOME", "KUBECONFIG", "ETCDCTL_")
+OF_ANOTHER_CLUSTER = (
+    "BALSA_HOME",
+    "BALSA_ADDED_VARIABLES",
+    "BALSA_DEFAULT_VARIABLES",
+    "KUBECONFIG",
+    "ETCDCTL_",
+)
 _VARIES = re.compile(r"shop(-[a-z0-9]+)+|\d[\d.,]* [µm]?s\b|(\d+[.,hms]?)+")
 
 
